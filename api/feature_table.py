@@ -42,6 +42,7 @@ FEATURES = (
     "network",
     "storagepool",
     "nodepools",
+    "builtin_objects",
 )
 """The features, in the order in which they register."""
 

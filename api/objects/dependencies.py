@@ -24,6 +24,9 @@ from holdfast.api.objects import conditions, configuration, owners, records, rol
 DEPENDS_ON = "holdfast.dev/depends-on"
 COMPLETED_EARLIER = "holdfast.dev/completed-before-restore"
 """Marks a suspended Job as complete, because not everyone who restores it may write its status."""
+MET_EARLIER = "holdfast.dev/met-before-restore"
+"""Lists the dependencies of a restored workload that need not exist. Admission moves them into its
+status."""
 STATUS = waiting.STATUS
 GATE = waiting.GATE
 DEPENDENCIES_MAX = 32
@@ -103,6 +106,11 @@ class Dependency(NamedTuple):
         """The object that is waited for."""
         return DependencyNode(self.resource, self.name)
 
+    @property
+    def completion(self) -> str:
+        """How `DependencyStatus.completed` names the object."""
+        return self.name if self.resource == JOBS else str(self.node)
+
     def __str__(self) -> str:
         is_default = self.condition is TARGETS[self.resource][0]
         return str(self.node) if is_default else f"{self.node}:{self.condition}"
@@ -114,7 +122,10 @@ class DependencyStatus(NamedTuple):
     started: tuple[str, ...] = ()
     """The hashes of the revisions whose dependencies have been met, oldest first."""
     completed: tuple[str, ...] = ()
-    """The names of the Jobs that were complete when last seen. They stay met once they are gone."""
+    """The names of the Jobs that were complete when last seen. They stay met once they are gone.
+
+    So do the objects of other kinds that were met before a restore, which appear as KIND/NAME.
+    """
     pending: str = ""
     """The hash of the revision that waits, or "" if the controller has seen none."""
     since: int = 0
@@ -262,7 +273,7 @@ def _decode_status(text: str) -> DependencyStatus:
 def required_objects(workload: Any) -> list[DependencyNode]:
     """Return the dependencies that must exist: all but the Jobs that have been seen complete."""
     status = status_of(workload) or DependencyStatus()
-    return [i.node for i in of(workload) if i.resource != JOBS or i.name not in status.completed]
+    return [i.node for i in of(workload) if i.completion not in status.completed]
 
 
 def revision(workload: Any) -> str:
@@ -318,15 +329,23 @@ def is_waiting(workload: Any) -> bool:
 
 def waiting_message(workload: Any) -> str:
     """Return a clause such as "waiting for service/db", or "" if the workload does not wait."""
+    if awaited := awaited_text(workload):
+        return f"waiting for {awaited}"
+    is_held = status_of(workload) is not None and is_waiting(workload)
+    return "about to start, because its dependencies are met" if is_held else ""
+
+
+def awaited_text(workload: Any) -> str:
+    """Return the dependencies that a workload waits for, with what keeps them unmet, or ""."""
     status = status_of(workload)
     if status is None or not is_waiting(workload):
         return ""
     is_current = status.pending == revision(workload)
     if is_current and not status.waiting:
-        return "about to start, because its dependencies are met"
+        return ""
     needed = status.waiting if is_current else map(str, of(workload))
     problem = f" ({status.problem})" if is_current and status.problem else ""
-    return f"waiting for {', '.join(needed)}{problem}"
+    return ", ".join(needed) + problem
 
 
 def failure_of(dependency: Dependency, target: Any) -> str:

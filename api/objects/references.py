@@ -174,9 +174,14 @@ def _ingress_dependencies(ingress: Any) -> Iterator[ObjectDependency]:
     for backend in (spec.defaultBackend, *(path.backend for path in paths)):
         port = str(backend.service.port.name or backend.service.port.number)
         yield ObjectDependency(SERVICES, backend.service.name, port, "its requests fail")
-    if not any(map(_ISSUANCE.search, ingress.metadata.annotations)):
+    if not asks_for_issuance(ingress):
         for tls in spec.tls:
             yield ObjectDependency(sources.SECRETS, tls.secretName, "", "it has no certificate")
+
+
+def asks_for_issuance(message: Any) -> bool:
+    """Return whether an Ingress or Gateway asks any controller to create its TLS Secrets."""
+    return any(map(_ISSUANCE.search, message.metadata.annotations))
 
 
 def probe_problems(spec: core.PodSpec) -> Iterator[str]:

@@ -37,11 +37,7 @@ if TYPE_CHECKING:
 
 MANAGED = "kube-aggregator.kubernetes.io/automanaged"
 _METRICS = ("metrics.k8s.io", "v1beta1")
-"""The built-in metrics API.
-
-If its APIService is deleted, the current leader does not recreate it, so that you can install
-metrics-server's in its place.
-"""
+"""The built-in metrics API, whose APIService steps aside for that of metrics-server."""
 _CRD_PRIORITIES = (1000, 100)
 """The group and version priorities of CRDs, as in Kubernetes."""
 
@@ -71,34 +67,24 @@ class AutoRegisterController:
     interval_s = 0.1
 
     def __init__(self) -> None:
-        self._metrics_deleted = False  # in this term, so not while it was a standby
-        self._has_reconciled = False
         self._served = Counter(_built_in_priorities().keys())
         """The number of CRDs that serve each (group, version), plus one if it is built in."""
         self.event_handlers: Mapping[str, EventHandler] = {
-            RESOURCE: self._on_api_service,
+            RESOURCE: own_key,
             CRD_RESOURCE: self._on_crd_change,
             "namespaces": _on_namespace,
         }
 
     def reconcile(self, view: ClusterView, key: ReconcileKey, now: float) -> Decision:
         """Create, repair or delete the APIService."""
-        self._has_reconciled = True
         version, _, group = key.name.partition(".")
         wanted = _desired_api_service(group, version) if self._served[group, version] else None
         entry = view.get(RESOURCE, "", key.name)
         if entry is not None:
             return Decision([WriteAction(intent) for intent in _repair_intents(entry, wanted, now)])
-        if wanted is None or (self._metrics_deleted and (group, version) == _METRICS):
+        if wanted is None:
             return NOTHING
         return Decision([WriteAction(Intent(IntentVerb.CREATE, RESOURCE, "", key.name, wanted))])
-
-    def _on_api_service(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-        """Enqueue a changed APIService, and remember if the built-in metrics one was deleted."""
-        is_metrics = update.entry.key.name == name_of(*_METRICS)
-        if is_metrics and self._has_reconciled and update.new is None and update.old:
-            self._metrics_deleted = not update.old.message.spec.HasField("service")
-        return own_key(view, update)
 
     def _on_crd_change(self, _view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
         """Enqueue the APIServices of the versions that a changed CRD starts or stops serving."""

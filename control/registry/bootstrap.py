@@ -6,13 +6,16 @@ default RBAC roles and bindings, and a default StorageClass.
 A control node runs this each time it becomes the leader. Existing objects are left alone, except
 that default roles get back missing rules. The StorageClass and the ServiceCIDR are created only
 once in a cluster's life, so that you can delete or change them. A cluster that was created by a
-Holdfast release without them gets them once after its upgrade.
+Holdfast release without them gets them once after its upgrade. During a term, the feature
+`builtin_objects` brings back what is deleted.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from typing import Any
+
+import structlog
 
 from holdfast.api import ip_families, release
 from holdfast.api.core.v1 import core_pb2
@@ -31,6 +34,7 @@ from holdfast.api.storage.v1 import storage_pb2
 from holdfast.control.access.rbac import defaults
 from holdfast.control.access.rbac.reconciliation import needs_recreation, reconcile_default
 from holdfast.control.registry.addresses import cidrs
+from holdfast.control.registry.addresses.ranges import AddressRanges
 from holdfast.control.registry.addresses.services import DNS_OWNER
 from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.registry.registry import Registry
@@ -46,26 +50,17 @@ work here too.
 """
 API_PORT = 443
 API_TARGET_PORT = 6443
+_TRANSIENT = (Reason.NOT_LEADER, Reason.UNAVAILABLE, Reason.UNKNOWN_OUTCOME)
 
 
 async def bootstrap(registry: Registry) -> None:
-    """Create the missing objects. Raises ApiError if a write fails."""
+    """Create the missing objects. Raises ApiError if the cluster cannot start without a write."""
     namespaces = [_namespace(name) for name in PROTECTED]
     namespaces[PROTECTED.index("kube-system")].metadata.annotations.update(gateway_settings.INITIAL)
-    priorities = [
-        scheduling_pb2.PriorityClass(
-            metadata=meta_pb2.ObjectMeta(name=name), value=value, description=description
-        )
-        for name, (value, description) in SYSTEM_CLASSES.items()
-    ]
-    service = _api_service(registry.ranges.first_service_ip)
     intents = [
         Intent(IntentVerb.CREATE, "namespaces", "", item.metadata.name, item) for item in namespaces
     ]
-    intents += [
-        Intent(IntentVerb.CREATE, PRIORITIES, "", item.metadata.name, item) for item in priorities
-    ]
-    intents.append(Intent(IntentVerb.CREATE, "services", "default", "kubernetes", service))
+    intents += _priorities_and_service(registry.ranges)
     # If none of these objects exists, the cluster is new. It has no nodes of an older release, so
     # it starts at the newest storage format.
     if not any(map(registry.has, intents)):
@@ -74,22 +69,41 @@ async def bootstrap(registry: Registry) -> None:
     else:
         _check_families(registry)
     missing = [intent for intent in intents if not registry.has(intent)]
-    for result in await registry.commit(missing, IDENTITY):
-        if isinstance(result, ApiError):
-            raise result
-    for result in await registry.commit(list(_rbac_intents(registry)), IDENTITY):
-        # Recreating an object fails while the deleted one waits for a finalizer. That is tolerated.
-        if isinstance(result, ApiError) and result.reason is not Reason.ALREADY_EXISTS:
-            raise result
-    storage_class = Intent(IntentVerb.CREATE, claims.CLASSES, "", STORAGE_CLASS, _storage_class())
-    await registry.create_once(storage_class, IDENTITY)
-    cidr = networking_pb2.ServiceCIDR()
-    cidr.spec.cidrs.extend(map(str, registry.ranges.service_ranges))
-    await registry.create_once(
-        Intent(IntentVerb.CREATE, CIDRS, "", cidrs.DEFAULT_NAME, cidr), IDENTITY
-    )
+    is_new = len(missing) == len(intents)
+    for writes in (missing, list(_rbac_intents(registry))):
+        for result in await registry.commit(writes, IDENTITY):
+            if not isinstance(result, ApiError):
+                continue
+            if is_new or result.reason in _TRANSIENT:
+                raise result
+            # Without a leader, nobody could remove the policy or the finalizer that is in the way.
+            structlog.get_logger().warning("a built-in object was not written", why=result.message)
+    await registry.create_once(storage_class_creation(is_default=True), IDENTITY)
+    await registry.create_once(_cidr_creation(registry.ranges), IDENTITY)
     if registry.ranges.dns_ip:
         await registry.reserve_service_ip(registry.ranges.dns_ip, DNS_OWNER)
+
+
+def required_objects(ranges: AddressRanges) -> list[Intent]:
+    """Return the creations of the objects that can be deleted, but that every cluster needs."""
+    intents = (*_priorities_and_service(ranges), *_rbac_creations(), _cidr_creation(ranges))
+    return [intent._replace(caller=IDENTITY) for intent in intents]
+
+
+def _priorities_and_service(ranges: AddressRanges) -> Iterator[Intent]:
+    for name, (value, description) in SYSTEM_CLASSES.items():
+        priority = scheduling_pb2.PriorityClass(
+            metadata=meta_pb2.ObjectMeta(name=name), value=value, description=description
+        )
+        yield Intent(IntentVerb.CREATE, PRIORITIES, "", name, priority)
+    service = _api_service(ranges.first_service_ip)
+    yield Intent(IntentVerb.CREATE, "services", "default", "kubernetes", service)
+
+
+def _cidr_creation(ranges: AddressRanges) -> Intent:
+    cidr = networking_pb2.ServiceCIDR()
+    cidr.spec.cidrs.extend(map(str, ranges.service_ranges))
+    return Intent(IntentVerb.CREATE, CIDRS, "", cidrs.DEFAULT_NAME, cidr)
 
 
 def _check_families(registry: Registry) -> None:
@@ -107,23 +121,27 @@ def _check_families(registry: Registry) -> None:
         raise ApiError(Reason.BAD_REQUEST, message)
 
 
-def _rbac_intents(registry: Registry) -> Iterator[Intent]:
-    """Yield the writes that reconcile the default roles and bindings."""
+def _rbac_creations() -> Iterator[Intent]:
     expected: list[tuple[str, Any]] = [(CLUSTER_ROLES, role) for role in defaults.cluster_roles()]
     expected += [(CLUSTER_BINDINGS, binding) for binding in defaults.cluster_bindings()]
     expected += [(ROLES, role) for role in defaults.roles()]
     expected += [(BINDINGS, binding) for binding in defaults.bindings()]
     for resource, wanted in expected:
         namespace, name = wanted.metadata.namespace, wanted.metadata.name
-        create = Intent(IntentVerb.CREATE, resource, namespace, name, wanted)
+        yield Intent(IntentVerb.CREATE, resource, namespace, name, wanted)
+
+
+def _rbac_intents(registry: Registry) -> Iterator[Intent]:
+    """Yield the writes that reconcile the default roles and bindings."""
+    for create in _rbac_creations():
         entry = registry.find(create)
         if entry is None:
             yield create
-        elif needs_recreation(entry.message, wanted):
-            yield Intent(IntentVerb.DELETE, resource, namespace, name)
+        elif needs_recreation(entry.message, create.message):
+            yield Intent(IntentVerb.DELETE, *entry.key)
             yield create
-        elif (new := reconcile_default(entry.message, wanted)) is not None:
-            yield Intent(IntentVerb.UPDATE, resource, namespace, name, new)
+        elif (new := reconcile_default(entry.message, create.message)) is not None:
+            yield Intent(IntentVerb.UPDATE, *entry.key, new)
 
 
 def _namespace(name: str) -> core_pb2.Namespace:
@@ -133,14 +151,15 @@ def _namespace(name: str) -> core_pb2.Namespace:
     return namespace
 
 
-def _storage_class() -> storage_pb2.StorageClass:
-    """Return the default StorageClass, which uses the built-in provisioner."""
+def storage_class_creation(*, is_default: bool) -> Intent:
+    """Return the creation of the StorageClass that uses the built-in provisioner."""
     storage_class = storage_pb2.StorageClass()
     storage_class.metadata.name = STORAGE_CLASS
-    storage_class.metadata.annotations[DEFAULT_CLASS] = "true"
+    if is_default:
+        storage_class.metadata.annotations[DEFAULT_CLASS] = "true"
     storage_class.provisioner, storage_class.volumeBindingMode = claims.LOCAL, claims.WAIT
     storage_class.allowVolumeExpansion = True
-    return storage_class
+    return Intent(IntentVerb.CREATE, claims.CLASSES, "", STORAGE_CLASS, storage_class)
 
 
 def _api_service(address: str) -> core_pb2.Service:

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from holdfast.control.cache import Cache
     from holdfast.control.registry.registry import Registry
 
+_APPROVAL = "api-approved.kubernetes.io"
 _TRANSIENT = (Reason.NOT_LEADER, Reason.UNAVAILABLE, Reason.UNKNOWN_OUTCOME)
 
 log = structlog.get_logger()
@@ -84,11 +85,16 @@ def _missing(cache: Cache, bundle: CrdBundle, added: tuple[str, ...]) -> list[An
     names = set(added) - {entry.key.name for entry in existing}
     if not existing or not names:
         return []
-    # The annotations name the API's version and channel.
-    versions = [dict(entry.message.metadata.annotations).items() for entry in existing]
-    return [
-        crd
-        for crd in shipped_definitions(bundle)
-        if crd.metadata.name in names
-        and all(dict(crd.metadata.annotations).items() <= version for version in versions)
-    ]
+    wanted = (crd for crd in shipped_definitions(bundle) if crd.metadata.name in names)
+    return [crd for crd in wanted if fits_installed(cache, crd)]
+
+
+def fits_installed(cache: Cache, crd: Any) -> bool:
+    """Return whether the installed definitions of a shipped one's group are all of its version."""
+    # The annotations name the API's version and channel. Each kind can have its own approval.
+    version = {item for item in crd.metadata.annotations.items() if item[0] != _APPROVAL}
+    return all(
+        version.issubset(entry.message.metadata.annotations.items())
+        for entry in cache.list(CRD_RESOURCE)
+        if entry.key.name.endswith(f".{crd.spec.group}")
+    )

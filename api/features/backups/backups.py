@@ -45,7 +45,12 @@ SAVED_ANNOTATION = "holdfast.dev/last-backup"
 OLD_S = 7 * 86400.0
 """The age from which a cluster's newest backup is too old, if no schedule says otherwise."""
 CLAIM_ANNOTATION = "holdfast.dev/backup"
-"""With the value "false", backups leave out the claim's data."""
+"""With the value "false", backups leave out the claim's data.
+
+On the namespace kube-system, it declares that the cluster needs no backups.
+"""
+FIRST_S = 86400.0
+"""The age by which a cluster should have its first backup."""
 RELAY_FEATURE = "BackupRelay"
 """The `status.declaredFeatures` entry of nodes that reach repositories through the leader."""
 
@@ -151,6 +156,11 @@ def saved_at(kube_system: Namespace) -> float | None:
         )
     except ValueError:
         return None
+
+
+def are_waived(kube_system: Namespace) -> bool:
+    """Return whether an administrator has declared that the cluster needs no backups."""
+    return kube_system.metadata.annotations.get(CLAIM_ANNOTATION) == "false"
 
 
 def age_order(backup: Backup) -> tuple[int, str]:

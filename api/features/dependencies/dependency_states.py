@@ -66,8 +66,10 @@ def evaluate(
     """
     target = lookup.get(dependency.resource, dependency.name)
     if target is None:
-        if dependency.resource == JOBS and dependency.name in completed:
-            return DependencyState(True, "completed and was deleted")
+        if dependency.completion in completed:
+            is_job = dependency.resource == JOBS
+            text = "completed and was deleted" if is_job else "was met before the restore"
+            return DependencyState(True, text)
         return DependencyState(False, MISSING)
     if target.metadata.HasField("deletionTimestamp"):
         return DependencyState(False, "is being deleted")

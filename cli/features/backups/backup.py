@@ -130,9 +130,11 @@ def add_repository(
     URL is an absolute path that all control nodes share, sftp:USER@HOST:/PATH or
     s3:https://HOST/BUCKET. S3 needs the environment variables AWS_ACCESS_KEY_ID and
     AWS_SECRET_ACCESS_KEY, and AWS_SESSION_TOKEN for temporary credentials. Keep the
-    password outside the cluster too: nothing can be restored without it.
+    password outside the cluster too: nothing can be restored without it. In a terminal, the command
+    asks for it unless you give --password-file. Add a repository again if it does not open because
+    its credentials are lost or wrong.
     """
-    data = repositories.secret_data(url, credentials)
+    data = repositories.secret_data(url, credentials, may_ask=sys.stdin.isatty())
 
     async def work(client: Client) -> None:
         await repositories.add(client, name, url, data, read_only=read_only)
@@ -222,8 +224,10 @@ def _print_result(backup: Backup) -> None:
     )
     for text in backups.omissions(backup):
         click.echo(f"not saved: {text}")
-    for text in filter(None, (backups.damage(backup), *backups.warnings(backup))):
+    for text in backups.warnings(backup):
         session.warn(text)
+    if damage := backups.damage(backup):
+        raise ApiError(Reason.NOT_READY, f'backup "{backup.metadata.name}" is damaged: {damage}')
 
 
 @command.command("schedule")

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from holdfast.cli.checks.table import CheckRegistry
 
 NAMED_MAX = 5
-DAY_S = 86400.0
+DAY_S = backups.FIRST_S
 BACKUP_OLD_S = backups.OLD_S
 
 
@@ -37,8 +37,6 @@ def register(checks: CheckRegistry) -> None:
     checks.add(restore, collect_restores, after="volume moves")
     standby = HealthCheck("standby", "the backups that standbys hold", StandbysFact, check_standbys)
     checks.add(standby, collect_standbys)
-    checks.covered |= {backups.REPOSITORIES, backups.SCHEDULES, standbys.RESOURCE}
-    checks.covered |= {"Restoring", "RestoreFailed", "NoRecentBackup"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +48,8 @@ class BackupFact:
     cluster_age_s: float
     problems: tuple[tuple[str, str], ...] = ()
     """Each failing repository or schedule, as TYPE/NAME, and what is wrong with it."""
+    age_matters: bool = True
+    """False if backups are waived, or if an active schedule determines when one is due."""
 
 
 async def collect_backup(scope: CheckScope) -> BackupFact | None:
@@ -60,10 +60,14 @@ async def collect_backup(scope: CheckScope) -> BackupFact | None:
         # This is the kube-system namespace, which has the backup's time in an annotation.
         namespace = await client.get("namespaces", load_balancer_pool.NAMESPACE, stale=True)
         backup_time, problems = await survey(client, namespace)
+        age_matters = not backups.are_waived(namespace)
+        with tolerating(Reason.NOT_FOUND, Reason.NOT_BUILT, Reason.FORBIDDEN):
+            schedules = (await client.list(backups.SCHEDULES, stale=True)).objects
+            age_matters &= all(schedule.spec.suspend for schedule in schedules)
     now = time.time()
     created_at = namespace.metadata.creationTimestamp.seconds
     age_s = None if backup_time is None else now - backup_time
-    return BackupFact(age_s, now - created_at, problems)
+    return BackupFact(age_s, now - created_at, problems, age_matters)
 
 
 async def survey(
@@ -105,10 +109,13 @@ def check_backup(fact: BackupFact) -> list[CheckResult]:
     if fact.age_s is None:
         if fact.cluster_age_s < DAY_S:
             return [ok("no backup yet, but the cluster is new")]
+        if not fact.age_matters:
+            return [ok("there is no backup, and none is due")]
         age = duration(fact.cluster_age_s)
         return [warning(f"there is no backup, and the cluster is {age} old", fix)]
     newest = f"the newest is {duration(fact.age_s)} old"
-    return [warning(newest, fix)] if fact.age_s > BACKUP_OLD_S else [ok(newest)]
+    is_old = fact.age_matters and fact.age_s > BACKUP_OLD_S
+    return [warning(newest, fix)] if is_old else [ok(newest)]
 
 
 @dataclass(frozen=True, slots=True)

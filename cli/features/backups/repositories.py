@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import functools
+import json
 import os
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -18,11 +19,13 @@ import click
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.backups import backups
 from holdfast.api.objects import conditions
+from holdfast.cli import session
 from holdfast.cli.progress import StatusLine
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup, BackupRepository
     from holdfast.api.client import Client
+    from holdfast.api.core.v1.core_pb2 import Secret
 
 NAMESPACE = "kube-system"
 LABEL = "holdfast.dev/backup-repository"
@@ -62,7 +65,7 @@ def credential_flags(function: Callable[..., None]) -> Callable[..., None]:
     return command
 
 
-def secret_data(url: str, files: CredentialFiles) -> dict[str, bytes]:
+def secret_data(url: str, files: CredentialFiles, *, may_ask: bool = False) -> dict[str, bytes]:
     """Return the data of the Secret for the repository at `url`. Raises click.UsageError."""
     from holdfast.api.features.backups.restic import layout
 
@@ -81,6 +84,9 @@ def secret_data(url: str, files: CredentialFiles) -> dict[str, bytes]:
         if path is not None:
             data[key] = _read(path, flag)
             sources[key] = f"{flag} {path}"
+        elif key == layout.PASSWORD and may_ask:
+            typed = click.prompt("Password", hide_input=True, confirmation_prompt=True, err=True)
+            data[key], sources[key] = os.fsencode(typed), "the password"
         elif applies and key != layout.CA_CERTIFICATE:
             raise click.UsageError(f"this repository needs {flag}")
     for name in layout.S3_VARIABLES if is_s3 else ():
@@ -118,15 +124,14 @@ async def add(
     """Add a repository, and wait until all its backups are listed. `data` is its Secret's.
 
     Raises ApiError. If the repository cannot be opened, the cluster is left as it was. Adding the
-    same repository again only waits, so an interrupted command can be repeated.
+    same repository again only waits, so an interrupted command can be repeated. If it does not
+    open with its present credentials, it gets these, provided that they work.
     """
     from holdfast.api.backups.v1.backups_pb2 import BackupRepository
     from holdfast.api.client import Write, WriteVerb
-    from holdfast.api.core.v1.core_pb2 import Secret
 
     if existing := await find(client, url):
-        await _require_same(client, existing, name, data, read_only)
-        await wait_until_ready(client, name)
+        await _add_again(client, existing, name, data, read_only)
         return
     repository = BackupRepository()
     repository.metadata.name, repository.spec.url = name, url
@@ -135,13 +140,10 @@ async def add(
     reference = repository.spec.secretRef
     reference.namespace, reference.name = NAMESPACE, f"backup-repository-{name}"
     await client.create(backups.REPOSITORIES, repository, dry_run=True)  # for the clearest error
-    secret = Secret(data=data)
-    secret.metadata.name, secret.metadata.namespace = reference.name, NAMESPACE
-    secret.metadata.labels[LABEL] = "true"
-    writes = [
-        Write(WriteVerb.CREATE, "secrets", secret),
-        Write(WriteVerb.CREATE, backups.REPOSITORIES, repository),
-    ]
+    writes = [Write(WriteVerb.CREATE, backups.REPOSITORIES, repository)]
+    # `kubectl delete backuprepository` leaves the Secret behind.
+    if not _holds(await _find_secret(client, NAMESPACE, reference.name), data):
+        writes.insert(0, Write(WriteVerb.CREATE, "secrets", _new_secret(reference.name, data)))
     for outcome in await client.batch(writes, atomic=True):
         if outcome.error is not None:
             raise outcome.error
@@ -153,7 +155,7 @@ async def add(
         raise
 
 
-async def _require_same(
+async def _add_again(
     client: Client, existing: BackupRepository, name: str, data: dict[str, bytes], read_only: bool
 ) -> None:
     reference, difference = existing.spec.secretRef, ""
@@ -161,11 +163,67 @@ async def _require_same(
         difference = "under that name"
     elif existing.spec.readOnly != read_only:
         difference = "as read-only" if existing.spec.readOnly else "as writable"
-    elif dict((await client.get("secrets", reference.name, reference.namespace)).data) != data:
+    elif _holds(secret := await _find_secret(client, reference.namespace, reference.name), data):
+        await wait_until_ready(client, name)
+    elif secret is None or backups.failed_condition(existing):
+        await _replace_credentials(client, existing, data)
+    else:
         difference = f"with other credentials, in the Secret {reference.namespace}/{reference.name}"
     if difference:
         message = f'repository "{existing.metadata.name}" has this URL and was added {difference}'
         raise ApiError(Reason.ALREADY_EXISTS, message)
+
+
+async def _replace_credentials(
+    client: Client, repository: BackupRepository, data: dict[str, bytes]
+) -> None:
+    """Try the credentials in a temporary Secret, so that wrong ones never overwrite a password."""
+    name, reference = repository.metadata.name, repository.spec.secretRef
+    final = reference.namespace, reference.name
+
+    async def refer_to(namespace: str, secret: str) -> None:
+        patch = {"spec": {"secretRef": {"namespace": namespace, "name": secret}}}
+        await client.patch(backups.REPOSITORIES, name, "", "merge", json.dumps(patch).encode())
+
+    trial = _new_secret("", data)
+    trial.metadata.generateName = "backup-repository-"
+    trial_name = (await client.create("secrets", trial)).metadata.name
+    try:
+        await refer_to(NAMESPACE, trial_name)
+        await wait_until_ready(client, name)
+        final, usual = (NAMESPACE, trial_name), f"backup-repository-{name}"
+        # If another repository shares the Secret with the usual name, the temporary one stays.
+        listed = (await client.list(backups.REPOSITORIES)).objects
+        if all(item.spec.secretRef.name != usual for item in listed):
+            write = client.update if await _find_secret(client, NAMESPACE, usual) else client.create
+            await write("secrets", _new_secret(usual, data))
+            final = NAMESPACE, usual
+    finally:
+        if final != (NAMESPACE, trial_name):
+            await refer_to(*final)
+            await client.delete("secrets", trial_name, NAMESPACE)
+
+
+def _new_secret(name: str, data: dict[str, bytes]) -> Secret:
+    from holdfast.api.core.v1.core_pb2 import Secret
+
+    secret = Secret(data=data)
+    secret.metadata.name, secret.metadata.namespace = name, NAMESPACE
+    secret.metadata.labels[LABEL] = "true"
+    return secret
+
+
+async def _find_secret(client: Client, namespace: str, name: str) -> Secret | None:
+    with tolerating(Reason.NOT_FOUND):
+        secret: Secret = await client.get("secrets", name, namespace)
+        return secret
+    return None
+
+
+def _holds(secret: Secret | None, data: dict[str, bytes]) -> bool:
+    """Return whether a Secret has this data. A typed password lacks the line end of a file's."""
+    stored = {key: value.strip() for key, value in secret.data.items()} if secret else None
+    return stored == {key: value.strip() for key, value in data.items()}
 
 
 async def wait_until_ready(client: Client, name: str) -> None:
@@ -176,10 +234,12 @@ async def wait_until_ready(client: Client, name: str) -> None:
             ready = conditions.condition(repository.status.conditions, backups.READY)
             is_current = repository.status.observedGeneration >= repository.metadata.generation
             if ready is not None and is_current and ready.status == "True":
-                return
+                break
             if ready is not None and is_current and ready.status == "False":
                 raise ApiError(Reason.NOT_READY, ready.message)
             await asyncio.sleep(POLL_S)
+    if ready.message:  # A restore might otherwise take an older backup unnoticed.
+        session.warn(f'the repository "{name}" {ready.message}')
 
 
 async def remove(client: Client, name: str) -> None:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api import names
+from holdfast.api import kinds, names, phrases
 from holdfast.api.bulk.pending_references import PendingObject, correct_warnings
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backups
@@ -33,6 +33,8 @@ if TYPE_CHECKING:
     from holdfast.cli.session import ClusterTarget
 
 MANAGER = "holdfast-restore"
+SEARCHED_MAX = 100
+"""The most backups that --or-earlier reads."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +51,8 @@ class _Flags:
     as_replacement: bool
     claim: str | None
     to_claim: str | None
+    only: str | None
+    or_earlier: bool
     storage_classes: tuple[str, ...]
     overwrite: bool
     reuse_volumes: bool
@@ -81,6 +85,16 @@ class _Flags:
 )
 @click.option("--claim", metavar="NAME", help="Restore only this claim of the namespace.")
 @click.option("--to-claim", metavar="NAME", help="Restore the claim under this name.")
+@click.option(
+    "--only",
+    metavar="TYPE[/NAME],...",
+    help="Restore only these objects, such as secret/tls. A custom TYPE is the name of its CRD.",
+)
+@click.option(
+    "--or-earlier",
+    is_flag=True,
+    help="With --only, go back to the newest backup that has the objects.",
+)
 @shared_flags.storage_classes
 @click.option(
     "--overwrite", is_flag=True, help="Replace existing objects, except claims, pods and Jobs."
@@ -125,7 +139,13 @@ def command(target: ClusterTarget, **given: Any) -> None:
     classes = dict(map(_class_pair, flags.storage_classes))
     namespaces = _namespaces(target, flags)
     scope = RestoreScope(
-        namespaces, claim, classes, flags.overwrite, flags.reuse_volumes, flags.as_replacement
+        namespaces,
+        claim,
+        classes,
+        flags.overwrite,
+        flags.reuse_volumes,
+        flags.as_replacement,
+        _only(flags),
     )
     secret = {} if flags.url is None else repositories.secret_data(flags.url, flags.credentials)
     session.run(target, lambda client: _restore(client, flags, scope, secret), MANAGER)
@@ -154,6 +174,28 @@ def _namespaces(target: ClusterTarget, flags: _Flags) -> dict[str, str]:
     return {name: new_name or name for name in selected}
 
 
+def _only(flags: _Flags) -> tuple[tuple[str, str], ...]:
+    """Return the resources and names that --only selects."""
+    if flags.only is None:
+        if flags.or_earlier:
+            raise click.UsageError("--or-earlier needs --only")
+        return ()
+    if flags.claim is not None:
+        raise click.UsageError("give either --only or --claim")
+    selected = []
+    for text in flags.only.split(","):
+        word, slash, name = text.strip().partition("/")
+        try:
+            resource = kinds.by_word(word).resource
+        except ApiError:
+            resource = word if "." in word else ""  # Its CRD may exist only in the backup.
+        if not resource or (slash and not name):
+            rule = "must be TYPE or TYPE/NAME, where TYPE is a built-in kind or the name of a CRD"
+            raise click.UsageError(f'--only: "{text}" {rule}')
+        selected.append((resource, name))
+    return tuple(selected)
+
+
 def _class_pair(text: str) -> tuple[str, str]:
     old, separator, new = text.partition("=")
     if not separator:
@@ -164,21 +206,43 @@ def _class_pair(text: str) -> tuple[str, str]:
 async def _restore(
     client: Client, flags: _Flags, scope: RestoreScope, secret_data: dict[str, bytes]
 ) -> None:
-    from holdfast.api.features.backups.restore import reading
-
     repository, is_added = await _open_repository(client, flags, secret_data)
     is_confirmed = False
     try:
         backup = await _find_backup(client, flags, repository, scope)
         async with StatusLine(f"reading backup {backup.metadata.name}"):
-            plan = await reading.make_plan(client, backup, scope)
+            backup, plan = await _plan(client, backup, scope, or_earlier=flags.or_earlier)
             warnings = [*_backup_warnings(backup, scope), *await _class_warnings(client, plan)]
+            warnings += await _label_warnings(client, plan)
         is_confirmed = _confirm(backup, plan, warnings, flags)
     finally:
         if is_added and not is_confirmed:
             await repositories.remove(client, repository)
     if is_confirmed:
         await _run(client, plan, flags)
+
+
+async def _plan(
+    client: Client, first: Backup, scope: RestoreScope, *, or_earlier: bool
+) -> tuple[Backup, RestorePlan]:
+    """Return the backup to restore, and its plan."""
+    from holdfast.api.features.backups.client import list_backups
+    from holdfast.api.features.backups.restore import choice, reading
+
+    if not or_earlier:
+        return first, await reading.make_plan(client, first, scope)
+    wanted, problem = set(scope.namespaces), ""
+    available = (item for item in await list_backups(client) if wanted <= {*item.status.namespaces})
+    candidates = choice.going_back(available, first)[:SEARCHED_MAX]
+    for backup in candidates:
+        try:
+            return backup, await reading.make_plan(client, backup, scope)
+        except ApiError as error:
+            if error.reason is not Reason.NOT_FOUND:
+                raise
+            problem = problem or error.message
+    searched = phrases.format_count(len(candidates) - 1, "earlier backup")
+    raise ApiError(Reason.NOT_FOUND, f"{problem}, and the search of {searched} failed too")
 
 
 async def _open_repository(
@@ -258,6 +322,15 @@ async def _class_warnings(client: Client, plan: RestorePlan) -> list[str]:
     ]
 
 
+async def _label_warnings(client: Client, plan: RestorePlan) -> list[str]:
+    """Return a warning about the labels of the old cluster's nodes that no node has here."""
+    nodes = (await client.list("nodes")).objects if plan.node_labels else ()
+    present = {f"{key}={value}" for node in nodes for key, value in node.metadata.labels.items()}
+    missing = [f"{text} ({node})" for text, node in plan.node_labels.items() if text not in present]
+    text = "no node has these labels of the old nodes, so set those that you need"
+    return [f"{text}: {phrases.join_first(missing, 10)}"] if missing else []
+
+
 def _confirm(backup: Backup, plan: RestorePlan, warnings: list[str], flags: _Flags) -> bool:
     """Print the plan, and return whether to carry it out."""
     from holdfast.api.features.backups.restore.plan import WRITES
@@ -276,7 +349,7 @@ def _confirm(backup: Backup, plan: RestorePlan, warnings: list[str], flags: _Fla
 
 
 async def _run(client: Client, plan: RestorePlan, flags: _Flags) -> None:
-    from holdfast.api.features.backups.restore.plan import WRITES, RestoreAction
+    from holdfast.api.features.backups.restore.plan import WRITES, RestoreAction, displaced_claims
     from holdfast.api.features.backups.restore.runner import RestoreRunner
     from holdfast.cli.features.backups import restore_output as output
 
@@ -301,8 +374,20 @@ async def _run(client: Client, plan: RestorePlan, flags: _Flags) -> None:
     keys = [item.key for item in restored if item.data_bytes is not None]
     if keys and flags.wait:
         await _wait_for_data(client, keys, flags.timeout)
+        has_kept = any(item.data_bytes is not None for item in plan.with_action(RestoreAction.KEEP))
+        click.echo(f"{'The restored' if has_kept else 'All'} claims have their data.")
     elif keys:
         click.echo("The cluster fills the claims. Their pods start when the data is complete.")
+    if denied := plan.with_action(RestoreAction.FORBIDDEN):
+        session.warn(f"the restore lacks {len(denied)} of the objects, which you may not create")
+    if displaced := displaced_claims(plan):
+        listed = phrases.join_first([f"{key.namespace}/{key.name}" for key in displaced], 10)
+        message = (
+            f"the data of {listed} was not restored, because a newer claim has the same name:"
+            " restore it beside that claim with --claim and --to-claim, or delete the claim and"
+            " restore again"
+        )
+        raise ApiError(Reason.NOT_READY, message)
 
 
 def _pending_objects(items: Iterable[RestoreItem]) -> Iterator[PendingObject]:
@@ -342,4 +427,3 @@ async def _wait_for_data(client: Client, keys: list[BulkKey], timeout_s: float) 
         if states[key].reason != RestoreReason.ABANDONED:
             message += " (the cluster keeps trying, and starts no pod with incomplete data)"
         raise ApiError(Reason.NOT_READY, message)
-    click.echo("All claims have their data.")

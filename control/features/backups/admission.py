@@ -24,6 +24,7 @@ from holdfast.api.objects import conditions
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.storage import claims
 from holdfast.control.access.authorization import decide
+from holdfast.control.features.backups import protection
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
 from holdfast.control.registry.strategies.generic import Strategy
@@ -34,6 +35,7 @@ if TYPE_CHECKING:
     from holdfast.api.backups.v1 import backups_pb2
     from holdfast.api.backups.v1.backups_pb2 import Backup, BackupRepository, BackupSchedule
     from holdfast.api.standbys.v1.standbys_pb2 import Standby
+    from holdfast.control.controllers.reconcile import ClusterView
 
 _PATH = f"metadata.annotations[{restores.SOURCE_CLAIM}]"
 
@@ -197,7 +199,12 @@ def _admit(resource: str, name: str, namespaces: Sequence[str], context: Request
     if formats.in_view(context.view) < formats.DATA_PROTECTION:
         message = f"scheduled backups are unavailable {formats.until(formats.DATA_PROTECTION)}"
         raise ApiError(Reason.FORBIDDEN, message, resource, name)
-    caller, view = context.caller, context.view
+    if problem := permission_problem(context.caller, namespaces, context.view):
+        raise ApiError(Reason.FORBIDDEN, problem, resource, name)
+
+
+def permission_problem(caller: Identity, namespaces: Sequence[str], view: ClusterView) -> str:
+    """Return why a user may not back up these namespaces, or "". None means all of them."""
     for namespace in namespaces or ("",):
         for decision in (
             decide(caller, "list", "secrets", namespace=namespace, view=view),
@@ -205,7 +212,8 @@ def _admit(resource: str, name: str, namespaces: Sequence[str], context: Request
         ):
             if not decision.allowed:
                 message = "backups need the permissions to list Secrets and to exec in pods"
-                raise ApiError(Reason.FORBIDDEN, f"{message}: {decision.reason}", resource, name)
+                return f"{message}: {decision.reason}"
+    return ""
 
 
 def _record_creator(
@@ -233,6 +241,7 @@ def register(admission: AdmissionRegistry) -> None:
     admission.add_strategies(STRATEGIES)
     plugin = AdmissionPlugin(validate=admit_claim, validate_status=source_changes)
     admission.add_plugin([claims.CLAIMS], plugin)
+    protection.register(admission)
 
 
 def admit_claim(

@@ -8,13 +8,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from holdfast.api import times
 from holdfast.api.features.backups import backups, restores, standbys
 from holdfast.api.features.backups.backups import BackupPhase
 from holdfast.api.features.backups.standbys import StandbyReason
 from holdfast.api.features.operations import operations
 from holdfast.api.objects import conditions
 from holdfast.api.objects.storage import claims
-from holdfast.control.features.backups import hooks
+from holdfast.api.recovery_steps import RecoveryStep, shell_line
+from holdfast.control.features.backups import hooks, lost_objects, schedule_health
 from holdfast.control.planning.diagnosis import nodes, storage
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_count, format_names
 from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState
@@ -42,7 +44,7 @@ _REPOSITORY_HINTS = {
     "ResticNotInstalled": "install it on all control nodes and nodes",
     "WrongPassword": 'put the right password into the key "password" of the Secret {secret}',
     "AccessDenied": "check the storage's permissions, and the credentials in the Secret {secret}",
-    "InvalidSecret": "create or correct the Secret {secret}",
+    "InvalidSecret": "correct the Secret {secret}, or repeat `holdfast backup repository add`",
     "RepositoryUnreachable": "check that the server runs, and that the control nodes can reach it",
     "RepositoryNotFound": "check the URL; a directory must be the same mount on all machines",
     "RepositoryFull": "free some space there, and then delete backups that you do not need",
@@ -59,6 +61,7 @@ def register(rules: HealthRules) -> None:
     rules.cluster_rules.append(_diagnose_age)
     rules.deletion_limits_s[backups.BACKUPS] = TRANSFER_S
     rules.populators.append((_add_restore, restores.CONDITION))
+    lost_objects.register(rules)
 
 
 def diagnose_repository(
@@ -76,7 +79,19 @@ def diagnose_repository(
         )
         if backups.failed_condition(entry.message):
             diagnosis.update(state=ProblemState.LASTING, since=ready.lastTransitionTime.seconds)
+            steps = _credential_steps(entry.message)
+            lost_objects.offer_steps(diagnosis, steps, "InvalidSecret", "WrongPassword")
     return diagnosis
+
+
+def _credential_steps(repository: BackupRepository) -> list[RecoveryStep]:
+    """Return the step that asks for the password. SFTP needs files that only the user knows."""
+    spec, text = repository.spec, "enter the repository's password again"
+    words = ["holdfast", "backup", "repository", "add", repository.metadata.name, spec.url]
+    words += ["--read-only"] if spec.readOnly else []
+    if spec.url.startswith("s3:"):
+        text += ", with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the environment"
+    return [] if spec.url.startswith("sftp:") else [RecoveryStep(text, (shell_line(*words),))]
 
 
 def diagnose_schedule(
@@ -84,7 +99,7 @@ def diagnose_schedule(
 ) -> Diagnosis:
     """Report why a schedule has no recent good backup, and the warnings of the one that it has."""
     schedule: BackupSchedule = entry.message
-    status, name = schedule.status, entry.key.name
+    status = schedule.status
     diagnosis = diagnose_configuration(context, entry, pods)
     diagnosis.summary = "it has no backup yet"
     if status.lastSuccessfulBackup:
@@ -93,20 +108,12 @@ def diagnose_schedule(
 
     if schedule.spec.suspend:
         diagnosis.summary = f"it is suspended, and {diagnosis.summary}"
-    elif failure := backups.failed_condition(schedule):
-        hint = "once the cause is fixed, take a backup at once"
-        command = f"holdfast backup create --from-schedule {name}"
-        if failure.reason == "FailedCreate":
-            hint, command = "its backups run as the user who last changed its spec", ""
-        diagnosis.report(
-            failure.reason,
-            failure.message,
-            hint,
-            command,
-            since=failure.lastTransitionTime.seconds,
-            origins=(Key(backups.REPOSITORIES, "", schedule.spec.template.repository),),
-            blocks=False,
-        )
+        schedule_health.check_suspended(context, schedule, diagnosis)
+    else:
+        if context.has_lasted(schedule.metadata.creationTimestamp.seconds):
+            reasons = "RepositoryMissing", "RepositoryReadOnly"  # Its next backup cannot succeed.
+            diagnosis.update(*reasons, state=ProblemState.LASTING, blocks=False)
+        schedule_health.check_active(context, schedule, diagnosis)
     if newest := context.get(backups.BACKUPS, "", status.lastSuccessfulBackup):
         _add_warnings(diagnosis, newest.message, f"in backup {newest.key.name}, ")
     if repository := context.get(backups.REPOSITORIES, "", schedule.spec.template.repository):
@@ -134,6 +141,7 @@ def diagnose_backup(
             "BackupFailed",
             f"it failed: {status.message}",
             "once the cause is fixed, take another backup",
+            steps=_repetition_steps(context, backup),
             state=ProblemState.FAILED,
             since=status.completionTime.seconds,
             origins=(Key(backups.REPOSITORIES, "", backup.spec.repository),),
@@ -166,6 +174,19 @@ def diagnose_backup(
     return diagnosis
 
 
+def _repetition_steps(context: DiagnosisContext, backup: Backup) -> list[RecoveryStep]:
+    """Return the step that repeats a failed backup, unless it was tried or flags cannot say it."""
+    spec, name = backup.spec, f"{backup.metadata.name[:50].rstrip('-.')}-again"
+    is_tried = backup.metadata.name.endswith("-again") or context.get(backups.BACKUPS, "", name)
+    if is_tried or spec.hooks or spec.schedule:
+        return []
+    words = ["holdfast", "backup", "create", name, f"--repository={spec.repository}"]
+    words += [f"--namespaces={','.join(spec.namespaces)}"] if spec.namespaces else []
+    words += [f"--max-pause={spec.maxPauseSeconds}s"] if spec.maxPauseSeconds else []
+    words += [f"--exclude-claim={claim}" for claim in spec.excludedClaims]
+    return [RecoveryStep("take the backup again", (shell_line(*words),))]
+
+
 def _is_superseded(context: DiagnosisContext, backup: Backup) -> bool:
     """Return whether a bad backup is left to its schedule or its cluster, or has been repeated."""
     is_foreign = backup.status.cluster not in ("", backups.cluster_uid(context.cluster))
@@ -186,22 +207,44 @@ def _good_backups(context: DiagnosisContext) -> list[Backup]:
 
 
 def _diagnose_age(context: DiagnosisContext) -> dict[str, Diagnosis]:
-    """Report that `backup save` is no longer run. A schedule reports its own delays."""
-    namespace, diagnosis = context.get("namespaces", "", "kube-system"), Diagnosis()
-    saved_at = backups.saved_at(namespace.message) if namespace else None
-    schedules = context.cluster.list(backups.SCHEDULES)
-    if saved_at is None or any(not entry.message.spec.suspend for entry in schedules):
+    """Report a cluster without a recent backup. A schedule reports its own delays."""
+    entry, diagnosis = context.get("namespaces", "", "kube-system"), Diagnosis()
+    if (
+        not entry
+        or backups.are_waived(entry.message)
+        or schedule_health.has_active_schedule(context)
+    ):
         return {}
-    newest_at = max([saved_at, *map(backups.taken_at, context.once(_good_backups))])
-    if context.now > newest_at + backups.OLD_S:
+    saved_at = backups.saved_at(entry.message)
+    if newest_at := max([saved_at or 0, *map(backups.taken_at, context.once(_good_backups))]):
+        due_at = newest_at + backups.OLD_S
+        cause = f"the newest backup was taken {context.ago(newest_at)}"
+    else:
+        created_at = entry.message.metadata.creationTimestamp.seconds
+        due_at = created_at + backups.FIRST_S
+        cause = f"there is no backup, and the cluster was created {context.ago(created_at)}"
+    if context.now > due_at:
         diagnosis.report(
             "NoRecentBackup",
-            f"the newest backup was taken {context.ago(newest_at)}",
-            "run `holdfast backup save FILE` daily, or set up `holdfast backup schedule`",
-            since=newest_at + backups.OLD_S,
+            cause,
+            "set up `holdfast backup schedule`, or declare that the cluster needs no backups",
+            f"holdfast annotate namespace kube-system {backups.CLAIM_ANNOTATION}=false",
+            steps=[_backup_step(context)],
+            since=due_at,
             label="Overdue",
+            is_quiet=saved_at is None,  # Only a routine that has stopped is worth an alert.
         )
     return {"backups": diagnosis}
+
+
+def _backup_step(context: DiagnosisContext) -> RecoveryStep:
+    for entry in context.list(backups.REPOSITORIES):
+        if not entry.message.spec.readOnly and not backups.failed_condition(entry.message):
+            command = shell_line("holdfast", "backup", "create", f"--repository={entry.key.name}")
+            return RecoveryStep("take a backup now", (command,))
+    text = "save the objects, without the volumes' data, to a file that you keep elsewhere"
+    day = times.time_text(int(context.now)).partition("T")[0]
+    return RecoveryStep(text, (f"holdfast backup save cluster-{day}.backup",))
 
 
 def _mute_hook(_context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
@@ -239,6 +282,8 @@ def diagnose_configuration(
         )
     elif repository is not None and repository.message.spec.readOnly:
         diagnosis.note("RepositoryReadOnly", f'its repository "{spec.repository}" is read-only')
+        command = schedule_health.writable_command(spec.repository)
+        diagnosis.propose("RepositoryReadOnly", RecoveryStep("make it writable", (command,)))
     if missing := [name for name in spec.namespaces if context.is_missing("namespaces", "", name)]:
         diagnosis.note(
             "NamespaceNotFound", f"it names namespaces that do not exist: {format_names(missing)}"

@@ -194,9 +194,14 @@ def _overdue_at(schedule: BackupSchedule, history: Sequence[Backup]) -> float:
 def _report(
     schedule: BackupSchedule, history: Sequence[Backup], rejection: str, is_late: bool, now: float
 ) -> None:
-    """Set the last success and the condition Healthy."""
+    """Set the last success and the condition Healthy.
+
+    Only a newer good backup ends a failure, and not the deletion of a Backup or a change of leader.
+    """
     status = schedule.status
     good = next(filter(backups.is_good, reversed(history)), None)
+    known = status.lastSuccessfulTime.seconds, status.lastSuccessfulBackup
+    has_succeeded = good is not None and backups.age_order(good) > known
     _set_time(status, "lastSuccessfulTime", good and backups.taken_at(good))
     status.ClearField("lastSuccessfulBackup")
     if good is not None:
@@ -215,6 +220,8 @@ def _report(
     elif is_late:
         since = backups.taken_at(good) if good else schedule.metadata.creationTimestamp.seconds
         health = "False", "Overdue", f"there is no good backup since {times.time_text(since)}"
+    elif backups.failed_condition(schedule) and not has_succeeded:
+        return
     else:
         health = "True", "UpToDate" if good else "NoBackupYet", ""
     conditions.set_condition(status.conditions, backups.HEALTHY, health[0], now, *health[1:])

@@ -60,7 +60,8 @@ def admit(
     path = _validate(new, old, is_supported=is_supported)
     items = dependencies.of(new) if is_supported else ()
     if items:
-        new.metadata.annotations[STATUS] = (status or _first_status(old)).encode()
+        status = _with_restored(status or _first_status(old), new)
+        new.metadata.annotations[STATUS] = status.encode()
     elif STATUS in new.metadata.annotations:
         del new.metadata.annotations[STATUS]
     labels_changed = items and old and dependencies.pod_labels(new) != dependencies.pod_labels(old)
@@ -117,6 +118,19 @@ def _first_status(old: UnknownObject | None) -> DependencyStatus:
     ):
         return DependencyStatus((revision,) if (revision := dependencies.revision(old)) else ())
     return DependencyStatus()
+
+
+def _with_restored(status: DependencyStatus, new: ApiObject) -> DependencyStatus:
+    """Move what a restore says was met from its annotation into the status.
+
+    That grants nothing, because the same writer could remove those dependencies.
+    """
+    if (text := new.metadata.annotations.get(dependencies.MET_EARLIER)) is None:
+        return status
+    del new.metadata.annotations[dependencies.MET_EARLIER]
+    listed = set(text.split(","))
+    met = (item.completion for item in dependencies.of(new) if str(item.node) in listed)
+    return status._replace(completed=tuple(dict.fromkeys((*status.completed, *met))))
 
 
 def _reject_cycle(

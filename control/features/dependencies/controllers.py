@@ -143,7 +143,7 @@ class DependencyController:
         ]
         needed = items if is_waiting or gated else ()
         self._follow(key, needed or jobs)
-        new = status._replace(completed=tuple(_completed(jobs, status, lookup)))
+        new = status._replace(completed=tuple(_completed(items, status, lookup)))
         unmet = [item for item in needed if not self._is_met(view, key.namespace, item, new)]
         revision = dependencies.revision(workload)
         if revision in new.started or not is_waiting:
@@ -167,11 +167,14 @@ class DependencyController:
 
 
 def _completed(
-    jobs: Iterable[Dependency], status: DependencyStatus, lookup: CachedNamespace
+    items: Iterable[Dependency], status: DependencyStatus, lookup: CachedNamespace
 ) -> Iterator[str]:
-    for name in dict.fromkeys(item.name for item in jobs):
-        job = lookup.get(JOBS, name)
-        if name in status.completed if job is None else dependency_states.is_complete(job):
+    for name, item in {item.completion: item for item in items}.items():
+        if (target := lookup.get(item.resource, item.name)) is None:
+            is_kept = name in status.completed
+        else:
+            is_kept = item.resource == JOBS and dependency_states.is_complete(target)
+        if is_kept:
             yield name
 
 

@@ -12,6 +12,7 @@ import structlog
 
 from holdfast.api import codec
 from holdfast.api.crd import definitions
+from holdfast.api.crd.objects import content_of
 from holdfast.api.errors import ApiError
 from holdfast.api.features.volumes import snapshots
 from holdfast.api.objects.storage import claims
@@ -37,7 +38,7 @@ async def create_default_class(registry: Registry, cache: Cache) -> None:
     while True:
         await wait_until(cache, lambda: _is_possible(cache), *resources)
         try:
-            return await registry.create_once(_creation(cache), IDENTITY)
+            return await registry.create_once(creation(cache), IDENTITY)
         except (ApiError, StoreError) as error:
             log.warning("the default VolumeSnapshotClass was not created", error=str(error))
             await asyncio.sleep(RETRY_S)
@@ -55,9 +56,16 @@ def _is_possible(cache: Cache) -> bool:
     return is_served and formats.in_view(cache) >= formats.DATA_PROTECTION
 
 
-def _creation(cache: Cache) -> Intent:
+def creation(cache: Cache) -> Intent:
+    """Return the class's creation. It becomes the default, unless its driver already has one."""
+    has_default = any(
+        entry.message.metadata.annotations.get(snapshots.DEFAULT_CLASS) == "true"
+        and content_of(entry.message).get("driver") == claims.LOCAL
+        for entry in cache.list(snapshots.CLASSES)
+    )
+    annotations = {} if has_default else {snapshots.DEFAULT_CLASS: "true"}
     tree = {
-        "metadata": {"name": STORAGE_CLASS, "annotations": {snapshots.DEFAULT_CLASS: "true"}},
+        "metadata": {"name": STORAGE_CLASS, "annotations": annotations},
         "driver": claims.LOCAL,
         "deletionPolicy": "Delete",
     }

@@ -297,3 +297,20 @@ def test_a_replicated_claim_needs_a_pool_and_never_gets_its_old_volume(has_data)
     assert plan.needing_pool([claim]) == [CLAIM_KEY] * has_data
     mapped = prepare(objects, RestoreScope(storage_classes={replicated.CLASS: "standard"}))
     assert not plan.needing_pool(mapped.items)
+
+
+def test_only_the_named_objects_are_restored():
+    objects = saved("secrets", "a") | saved("secrets", "b") | saved("configmaps", "a")
+    objects |= saved("namespaces", "shop", "")
+    scope = RestoreScope({"shop": "shop"}, only=(("secrets", "a"), ("services", "")))
+    assert [item.key for item in prepare(objects, scope).items] == [("secrets", "shop", "a")]
+    for only in ((("secrets", "a"), ("secrets", "c")), (("services", ""),)):
+        with pytest.raises(ApiError, match="has no"):
+            prepare(objects, RestoreScope(only=only))
+
+
+@pytest.mark.parametrize(("uid", "displaced"), [("uid-data", []), ("new", [CLAIM_KEY])])
+def test_a_new_claim_with_the_same_name_keeps_the_data_from_returning(uid, displaced):
+    existing = saved(claims.CLAIMS, "data", metadata={"uid": uid})
+    decided = plan.decide(prepare(claim_with_volume(claims.LOCAL)), WHOLE, existing, ())
+    assert plan.displaced_claims(decided) == displaced

@@ -144,8 +144,7 @@ async def test_built_in_apis_are_registered(scene: Scene) -> None:
         await scene.request(f"{API_SERVICES_PATH}/{name}", "DELETE")
     await until(scene.env, lambda: scene.env.get(RESOURCE, "v1.apps", ""))
     assert not apiservice_status.unavailable_reason(scene.env.get(RESOURCE, "v1.apps", ""))
-    # The metrics APIService is not recreated, so that a metrics-server can install its own.
-    await scene.request(f"{API_SERVICES_PATH}/v1beta1.metrics.k8s.io", status=404)
+    await until(scene.env, lambda: scene.env.get(RESOURCE, "v1beta1.metrics.k8s.io", ""))
 
 
 async def test_crd_apis_are_registered_while_the_crd_exists(scene: Scene) -> None:

@@ -200,3 +200,20 @@ def test_a_claim_that_cannot_be_read_fails_the_backup_unless_excluded(lab: Clust
     assert "0 claims" in tenant.run(*create)
     lab.run("backup", "delete", "lost")
     tenant.run("delete", "pvc", "--all")
+
+
+def test_a_repository_gets_only_credentials_that_work(lab: Cluster, tmp_path: Path) -> None:
+    secret = ("secret/backup-repository-main", "-n", "kube-system")
+    lab.run("delete", "backuprepository/main")
+    lab.run(*addition(tmp_path))
+    lab.run("patch", *secret, "-p", '{"stringData":{"password":"old"}}')
+    lab.eventually("holdfast backup repository add main", "why", "-A")
+    (tmp_path / "password").write_text("wrong")
+    assert "the password does not open" in lab.refused(*addition(tmp_path))
+    assert lab.run("get", *secret, "-o", "jsonpath={.data.password}") == "b2xk"
+    (tmp_path / "password").write_text("right")
+    lab.run(*addition(tmp_path))
+    lab.run("backup", "create", "after")
+    assert lab.run("get", "secrets", "-A", "-o", "name").count("backup-repository") == 1
+    search = ("restore", "after", "--or-earlier", "--only=secret/absent")
+    assert "has no secrets/absent" in lab.refused(*search)

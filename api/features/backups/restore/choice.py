@@ -48,3 +48,16 @@ def newest(
         message = "the backups are of different clusters or namespaces, so name one"
         raise ApiError(Reason.BAD_REQUEST, f"{message}; the newest of each are {names}")
     return candidates[-1]
+
+
+def going_back(available: Iterable[Backup], first: Backup) -> list[Backup]:
+    """Return a backup and the earlier good ones of its cluster and repository, the newest first."""
+    earlier = (
+        backup
+        for backup in available
+        if backups.is_good(backup)
+        and backups.age_order(backup) < backups.age_order(first)
+        and backup.status.cluster == first.status.cluster
+        and backup.spec.repository == first.spec.repository
+    )
+    return [first, *sorted(earlier, key=backups.age_order, reverse=True)]

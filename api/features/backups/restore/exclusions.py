@@ -14,6 +14,7 @@ from collections.abc import Iterable, Mapping
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.features.alerts import alerts
 from holdfast.api.features.backups import backups, restores, standbys
+from holdfast.api.features.backups.restore import settings
 from holdfast.api.features.backups.restore.objects import (
     JOBS,
     JsonObject,
@@ -125,6 +126,8 @@ def known_repositories(objects: Mapping[BulkKey, JsonObject], urls: Iterable[str
 def reason_to_skip(key: BulkKey, objects: Mapping[BulkKey, JsonObject]) -> str:
     """Return why the object `key` of `objects` is not restored, or "" if it is."""
     tree = objects[key]
+    if settings.has_settings(key, tree):
+        return ""
     if reason := _BY_RESOURCE.get(key.resource):
         return reason
     driver = tree.get("provisioner") or tree.get("driver")  # of a storage or snapshot class

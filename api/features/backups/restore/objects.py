@@ -59,6 +59,8 @@ class RestoreScope:
     """Whether claims get their old CSI, NFS or static volumes back, with the data now on them."""
     replaces_original: bool = False
     """Whether a renamed namespace takes over the hosts, ports and work of its original."""
+    only: tuple[tuple[str, str], ...] = ()
+    """If any, the resources and names of the only objects to restore. The name "" means all."""
 
     def target_of(self, key: BulkKey) -> BulkKey:
         """Return the key under which an object of the backup is restored."""

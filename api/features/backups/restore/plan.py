@@ -17,7 +17,13 @@ from holdfast.api import kinds
 from holdfast.api.bulk.batching import CRD_RESOURCE, BulkKey
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backups, restores
-from holdfast.api.features.backups.restore import exclusions, revisions, rewriting
+from holdfast.api.features.backups.restore import (
+    exclusions,
+    met_dependencies,
+    revisions,
+    rewriting,
+    settings,
+)
 from holdfast.api.features.backups.restore.copies.isolation import HeldBackError
 from holdfast.api.features.backups.restore.copies.namespace import NamespaceCopy, disown
 from holdfast.api.features.backups.restore.objects import (
@@ -34,7 +40,7 @@ from holdfast.api.features.backups.restore.objects import (
     value_at,
 )
 from holdfast.api.features.backups.restore.storage import ClaimData, StoragePlanner
-from holdfast.api.objects import labels
+from holdfast.api.objects import dependencies, labels
 from holdfast.api.objects.storage import claims, replicated
 from holdfast.api.objects.template_namespaces import TEMPLATES_FOR
 
@@ -125,6 +131,8 @@ class RestorePlan:
     """The resource and namespace of the objects that the caller may not read."""
     held_back: Mapping[BulkKey, str] = field(default_factory=dict)
     """The objects that a copy does not get, by their keys in the backup, each with the reason."""
+    node_labels: Mapping[str, str] = field(default_factory=dict)
+    """The labels of the old cluster's nodes, as KEY=VALUE, each with a node that had it."""
 
     def with_action(self, *actions: RestoreAction) -> list[RestoreItem]:
         """Return the items that have one of these actions."""
@@ -181,6 +189,7 @@ def prepare(
         wanted, rollback_note, _ = running.get(key, (objects[key], "", ()))
         tree, note = rewriting.rewrite(key, wanted, contents.name, scope)
         note = "; ".join(filter(None, (rollback_note, note)))
+        met_dependencies.record(key, tree, objects)
         data_bytes = None
         if key.resource == claims.VOLUMES:
             note = storage.complete_volume(key, tree)
@@ -194,8 +203,10 @@ def prepare(
         except HeldBackError as error:
             held_back[key] = str(error)
     items.sort(key=lambda item: (_rank(item.key.resource), item.key))
-    withheld = () if scope.claim else contents.withheld
-    return RestorePlan(contents.name, items, skipped, withheld, held_back)
+    _check_only(contents, scope, items)
+    withheld = () if scope.claim or scope.only else contents.withheld
+    node_labels = {} if scope.namespaces or scope.only else settings.node_labels(objects)
+    return RestorePlan(contents.name, items, skipped, withheld, held_back, node_labels)
 
 
 def decide(
@@ -215,14 +226,18 @@ def decide(
         current = existing.get(item.key)
         is_shared = is_copy and item.key.resource == CRD_RESOURCE
         action = _action(item, current, plan.backup, overwrite=scope.overwrite and not is_shared)
-        if action in WRITES and (item.key.resource, item.key.namespace) in forbidden:
-            action = RestoreAction.FORBIDDEN
+        chosen = replace(item, action=action, existing=current)
+        # The CRDs that come with a namespace serve the other namespaces too.
+        if not (scope.namespaces and item.key.resource == CRD_RESOURCE):
+            chosen = with_settings(chosen)
+        if chosen.action in WRITES and (item.key.resource, item.key.namespace) in forbidden:
+            chosen = replace(chosen, action=RestoreAction.FORBIDDEN)
         if value_at(current, "metadata", "deletionTimestamp"):
             message = f"{describe(item.key)} is being deleted: restore when it is gone"
             raise ApiError(Reason.CONFLICT, message)
         if item.key.resource == NAMESPACES and current is not None:
             _check_template_namespace(item, current)
-        items.append(replace(item, action=action, existing=current))
+        items.append(chosen)
     decided = replace(plan, items=items)
     denied = decided.with_action(RestoreAction.FORBIDDEN)
     # Without its claim, a StatefulSet would start with an empty one.
@@ -237,6 +252,30 @@ def decide(
         )
         raise ApiError(Reason.ALREADY_EXISTS, message)
     return decided
+
+
+def with_settings(item: RestoreItem) -> RestoreItem:
+    """Return a decided item, changed so that a built-in object gets the backup's settings."""
+    if item.action is not RestoreAction.KEEP or item.existing is None:
+        return item
+    merged = settings.merge(item.key, item.tree, item.saved, item.existing)
+    if merged is None or _is_same(item, item.existing):
+        return item
+    existing = None if item.key.resource in settings.PLACEHOLDERS else item.existing
+    tree, note = merged
+    return replace(item, action=RestoreAction.REPLACE, tree=tree, note=note, existing=existing)
+
+
+def displaced_claims(plan: RestorePlan) -> list[BulkKey]:
+    """Return the claims whose data is not restored, because new claims have taken their names."""
+    return [
+        item.key
+        for item in plan.with_action(RestoreAction.KEEP)
+        if item.data_bytes is not None
+        and item.existing is not None
+        and item.existing["metadata"].get("uid") != item.saved["metadata"].get("uid")
+        and not annotation(item.existing, RESTORED_FROM)
+    ]
 
 
 def _as_copy(item: RestoreItem, source: BulkKey, namespace: NamespaceCopy | None) -> RestoreItem:
@@ -292,20 +331,41 @@ def _check_scope(contents: BackupContents, scope: RestoreScope) -> None:
                 raise ApiError(Reason.NOT_FOUND, message)
 
 
+def _check_only(
+    contents: BackupContents, scope: RestoreScope, items: Sequence[RestoreItem]
+) -> None:
+    """Raise ApiError if an object of `scope.only` is missing, or if all its resources are."""
+    present = {(item.key.resource, name) for item in items for name in (item.key.name, "")}
+    absent = [wanted for wanted in scope.only if wanted not in present]
+    for resource, name in absent:
+        if any(resource == hidden for hidden, _ in contents.withheld):
+            message = f'you may not read the {resource} in the backup "{contents.name}"'
+            raise ApiError(Reason.FORBIDDEN, message)
+        if name or len(absent) == len(scope.only):
+            wanted = f"{resource}/{name}" if name else resource
+            message = f'the backup "{contents.name}" has no {wanted} that can be restored'
+            raise ApiError(Reason.NOT_FOUND, message)
+
+
 def _select(contents: BackupContents, scope: RestoreScope) -> list[BulkKey]:
     """Return the objects in the scope, with the volumes and CRDs that they need."""
-    if not scope.namespaces:
+    if not scope.namespaces and not scope.only:
         return list(contents.objects)
     if scope.claim:
         return [BulkKey(claims.CLAIMS, name, scope.claim[0]) for name in scope.namespaces]
-    selected = [key for key in contents.objects if key.namespace in scope.namespaces]
+    selected = [
+        key for key in contents.objects if not scope.namespaces or key.namespace in scope.namespaces
+    ]
     needed = {BulkKey(NAMESPACES, "", name) for name in scope.namespaces}
+    if only := set(scope.only):
+        selected = [k for k in selected if only & {(k.resource, k.name), (k.resource, "")}]
+        needed = set()
     for key in selected:
         needed.add(BulkKey(CRD_RESOURCE, "", key.resource))
         if key.resource == claims.CLAIMS:
             volume = value_at(contents.objects[key], "spec", "volumeName") or ""
             needed.add(BulkKey(claims.VOLUMES, "", volume))
-    return [*selected, *(key for key in needed if key in contents.objects)]
+    return [*selected, *(key for key in needed.difference(selected) if key in contents.objects)]
 
 
 def _rank(resource: str) -> int:
@@ -347,7 +407,12 @@ def _is_same(item: RestoreItem, current: JsonObject) -> bool:
 def _content(key: BulkKey, tree: JsonObject) -> JsonObject:
     content = copy.deepcopy(tree)
     rewriting.discard(content, "apiVersion", "kind")
-    rewriting.discard(content["metadata"]["annotations"], RESTORED_FROM, labels.LAST_APPLIED)
+    rewriting.discard(
+        content["metadata"]["annotations"],
+        RESTORED_FROM,
+        labels.LAST_APPLIED,
+        dependencies.MET_EARLIER,
+    )
     if key.resource == "services":
         rewriting.drop_cluster_ips(content)
         rewriting.drop_node_ports(content)

@@ -14,6 +14,7 @@ from typing import Any
 
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.features.backups import backups
+from holdfast.api.features.backups.restore import settings
 from holdfast.api.features.backups.restore.objects import (
     JOBS,
     NAMESPACES,
@@ -24,7 +25,9 @@ from holdfast.api.features.backups.restore.objects import (
     is_finished_job,
     value_at,
 )
+from holdfast.api.features.builtin_objects import LOST_RESOURCES
 from holdfast.api.features.federation import placements
+from holdfast.api.features.network import cluster_network
 from holdfast.api.kinds.columns.storage import LEGACY_CLASS_ANNOTATION
 from holdfast.api.objects import configuration, dependencies, labels, rollouts
 from holdfast.api.objects.rules import configs, jobs
@@ -33,6 +36,8 @@ _STATE_ANNOTATIONS = (
     configuration.RECORD,
     configuration.COPY_OF,
     dependencies.STATUS,
+    dependencies.MET_EARLIER,
+    LOST_RESOURCES,
     rollouts.ACTION,
     "deployment.kubernetes.io/revision",
     "holdfast.dev/last-backup",
@@ -173,6 +178,10 @@ def _repository(tree: JsonObject, _scope: RestoreScope) -> str:
     return "it comes back read-only"
 
 
+def _network(tree: JsonObject, _scope: RestoreScope) -> None:
+    tree["spec"] = settings.network_settings(tree)
+
+
 def _placement(_tree: JsonObject, _scope: RestoreScope) -> str:
     return "it places its templates whenever this cluster coordinates a federation"
 
@@ -187,6 +196,7 @@ _RULES: dict[str, Callable[[JsonObject, RestoreScope], str | None]] = {
     "clusterroles.rbac.authorization.k8s.io": _cluster_role,
     backups.SCHEDULES: _schedule,
     backups.REPOSITORIES: _repository,
+    cluster_network.RESOURCE: _network,
     placements.RESOURCE: _placement,
 }
 """Changes an object in place, and returns a note for the user, if there is one."""

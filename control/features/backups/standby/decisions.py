@@ -226,7 +226,7 @@ def following_plan(
 def promotion_plan(
     target: StandbyTarget, existing: Mapping[BulkKey, JsonObject], uid: str
 ) -> RestorePlan:
-    """Return the plan that creates what is missing, links the owners, and replaces nothing."""
+    """Return the plan that creates what is missing, links the owners, and takes over settings."""
     items = []
     for item in target.items:
         current = existing.get(item.key)
@@ -235,7 +235,8 @@ def promotion_plan(
         else:
             is_own = annotation(current, OWNER) == owner_mark(uid, item.key)
             action = RestoreAction.RESTORED if is_own else RestoreAction.KEEP
-        items.append(replace(marked(item, uid), action=action, existing=current))
+        own = item if action is RestoreAction.KEEP else marked(item, uid)
+        items.append(plan.with_settings(replace(own, action=action, existing=current)))
     return RestorePlan(target.contents.name, items, {}, ())
 
 

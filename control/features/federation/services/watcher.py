@@ -9,14 +9,12 @@ from holdfast.api.client.reflector import key_of
 from holdfast.api.features.federation import multicluster
 from holdfast.api.objects import topology
 from holdfast.control.controllers.runner import ControllerRunner
+from holdfast.control.features.federation.crds import MCS_API
 from holdfast.control.features.federation.members import PeerState
 from holdfast.control.features.federation.peers import FederationContext, FederationFeature
 from holdfast.control.features.federation.services.copies import ExportCopyController
-from holdfast.control.registry.shipped_crds import CrdBundle, install_crds
-from holdfast.control.store import formats
+from holdfast.control.registry.shipped_crds import install_crds
 from holdfast.control.taskgroup import run_together
-
-MCS_API = CrdBundle(multicluster.GROUP, "mcs_api", formats.DATA_PROTECTION)
 
 
 class ExportWatcher:

@@ -1,0 +1,6 @@
+"""The names that clients and control nodes share to bring deleted built-in objects back."""
+
+SERVICE = "holdfast.api.rpc.v1.BuiltinObjects"
+STORAGE_GROUP = "storage.k8s.io"
+LOST_RESOURCES = "holdfast.dev/lost-resources"
+"""On kube-system: the shipped CRDs that were deleted with users' objects, separated by commas."""

@@ -1,0 +1,1 @@
+"""The command that creates deleted built-in objects again."""

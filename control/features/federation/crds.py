@@ -1,0 +1,7 @@
+"""The CRDs that a cluster installs when it first joins a federation."""
+
+from holdfast.api.features.federation import multicluster
+from holdfast.control.registry.shipped_crds import CrdBundle
+from holdfast.control.store import formats
+
+MCS_API = CrdBundle(multicluster.GROUP, "mcs_api", formats.DATA_PROTECTION)
