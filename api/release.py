@@ -46,6 +46,16 @@ def exceeds_skew(version: str, other: str) -> bool:
     return all(matches) and (major != others_major or abs(minor - others_minor) > 1)
 
 
+def is_supported(version: str, newest: str) -> bool:
+    """Return whether a program works with control nodes of the version `newest`.
+
+    All releases up to this one work together, and so do any two adjacent minor releases.
+    """
+    texts = (UNREPORTED.version, version, newest, BASE_VERSION)
+    numbers = [[*map(int, re.findall(r"\d{1,9}", text)[:3])] for text in texts]
+    return numbers == sorted(numbers) or not exceeds_skew(version, newest)
+
+
 def incompatibility(other: Release, storage_format: int) -> str:
     """Return why the release `other` cannot read data in format number `storage_format`, or ""."""
     if other.format >= storage_format:

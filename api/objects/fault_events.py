@@ -17,6 +17,8 @@ DENIED = "NetworkPolicyDenied"
 """The reason for a connection that a policy denied. The Event is about the isolated pod."""
 VOLUME_FULL = "VolumeFull"
 """The reason for a volume without free space or inodes. The Event repeats while that lasts."""
+FULL_CLAIM = "holdfast.dev/full-claim"
+"""The annotation of that Event which names the claim, if the volume has one."""
 VOLUME_FILLING = "VolumeFilling"
 """The reason for a volume that will be full within a day. The Event is about its claim."""
 FILLING_REPEAT_S = 60.0
@@ -96,6 +98,8 @@ def _denial_annotation(event: core.Event, key: str) -> str:
 
 def full_claim(event: core.Event) -> str:
     """Return the name of the claim whose volume an Event reports as full, or ""."""
-    # Agents of every release name the claim in this form, and in no other field.
+    if claim := event.metadata.annotations.get(FULL_CLAIM):
+        return claim
+    # Older agents name the claim only in the message.
     match = re.search(r'\(claim "([^"]+)"\)', event.message)
     return match[1] if match else ""

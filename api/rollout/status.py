@@ -128,7 +128,8 @@ def deployment_status(deployment: apps.Deployment, *, brief: bool = False) -> Ro
 def pod_problem(pod: core.Pod) -> str:
     """Return what keeps a pod from running, or "" if nothing does.
 
-    Pods with the same cause get the same text, so callers can deduplicate it.
+    Pods with the same cause get the same text, so callers can deduplicate it. It is for the
+    progress lines of clients. A control node uses its health rules instead.
     """
     scheduled = readiness.condition(pod.status.conditions, "PodScheduled")
     if scheduled is not None and scheduled.status == "False":

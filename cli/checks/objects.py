@@ -10,7 +10,7 @@ from holdfast.api.client import Client
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.cli.checks.collectors.scope import CheckScope
-from holdfast.cli.checks.results import CheckResult, problems_or, warning
+from holdfast.cli.checks.results import CheckResult, ok, skipped, warning
 from holdfast.cli.output import problems
 from holdfast.cli.output.diagnosis import sanitize_line
 
@@ -20,6 +20,8 @@ if TYPE_CHECKING:
 NOTICE = "Notice"
 TERMINATING = "Terminating"
 STATUS_TIMEOUT_S = 3.0
+PATIENT_TIMEOUT_S = 8.0
+"""How long a control node on a busy machine may take to answer."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +29,10 @@ class ObjectsFact:
     """The lasting problems of the cluster's objects, as `holdfast why -A` lists them."""
 
     problems: Sequence[wire.ObjectProblem]
+    unknown: Sequence[wire.ObjectHealth] = ()
+    """What the leader could not measure."""
+    omitted: int = 0
+    """The number of further problems."""
 
 
 async def read_problems(client: Client, resource: str) -> list[ProblemDetail]:
@@ -75,28 +81,36 @@ async def read_health(
 
 
 async def collect_objects(scope: CheckScope) -> ObjectsFact | None:
-    """Collect the leader's list of problems. Other checks report a missing leader."""
+    """Collect the leader's list of problems. Raises ApiError if there is no leader to ask."""
     if scope.endpoint is None:
         return None
     async with Client.connect(scope.endpoint, others=scope.impersonation) as client:
-        try:
-            members = (await client.status(STATUS_TIMEOUT_S)).members
-        except ApiError:
-            return None
-        if not any(member.leader for member in members):
-            return None
-        return ObjectsFact((await problems.request_problems(client, "")).problems)
+        if not any(member.leader for member in (await client.status(PATIENT_TIMEOUT_S)).members):
+            raise ApiError(Reason.UNAVAILABLE, "there is no leader, so the problems are not known")
+        reply = await problems.request_problems(client, "")
+    return ObjectsFact(reply.problems, reply.unknown, reply.total - len(reply.problems))
 
 
 def check_objects(covered: Collection[str], fact: ObjectsFact) -> list[CheckResult]:
-    """Warn of each problem whose resource or reason no other check covers."""
+    """Warn of each problem, unless its resource or reason is among those `covered`."""
     results = []
     for listed in fact.problems:
         subject, reason = listed.object, listed.problem.reason
         if reason in covered or (subject.resource in covered and reason != TERMINATING):
             continue
-        name = f"{subject.kind.lower()}/{subject.name}"
-        name += f" -n {subject.namespace}" if subject.namespace else ""
-        fix = problems.step_of(listed) or f"`holdfast why {name}`"
+        name = _name_of(subject)
+        target = "-A" if subject.resource == "cluster" else name
+        fix = problems.step_of(listed) or f"`holdfast why {target}`"
         results.append(warning(sanitize_line(f"{name}: {listed.cause}"), fix))
-    return problems_or("no other object has a lasting problem", results)
+    if fact.omitted:
+        results.append(warning(f"and {fact.omitted} more", "run `holdfast why` in each namespace"))
+    results += (
+        skipped(sanitize_line(f"{_name_of(item)}: {item.summary}")) for item in fact.unknown
+    )
+    return results or [ok("no object has a lasting problem")]
+
+
+def _name_of(subject: wire.ObjectHealth) -> str:
+    return f"{subject.kind.lower()}/{subject.name}" + (
+        subject.namespace and f" -n {subject.namespace}"
+    )

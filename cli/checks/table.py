@@ -113,8 +113,11 @@ class CheckRegistry:
         self.checks = list(_CORE)
         self.collectors: dict[type, Collector] = {}
         """The collectors of the added checks, by the type of their fact."""
-        self.covered = {"nodes"}
-        """The resources and reason codes whose problems the check `objects` leaves to another."""
+        self.covered = set[str]()
+        """The resources and reason codes that the check `objects` leaves out.
+
+        Holdfast adds none, so that `check` shows all that `why -A` lists.
+        """
 
     def add(self, check: HealthCheck[Any], collector: Collector, after: str = "") -> None:
         """Add a check of the cluster behind the one named `after`, or else at the end."""

@@ -161,12 +161,48 @@ def deployment(
 @click.command("job")
 @_flags
 @click.argument("arguments", metavar="[-- COMMAND [ARG...]]", nargs=-1)
-@click.option("--image", required=True, help="Image to run.")
+@click.option("--image", help="Image to run.")
+@click.option("--from", "source", metavar="cronjob/NAME", help="The CronJob to run once, now.")
 def job(
-    target: ClusterTarget, name: str, arguments: tuple[str, ...], image: str, **opts: Any
+    target: ClusterTarget,
+    name: str,
+    arguments: tuple[str, ...],
+    image: str | None,
+    source: str | None = None,
+    **opts: Any,
 ) -> None:
-    """Create a Job, as in `create job NAME --image=IMAGE [-- COMMAND]`."""
-    _create(target, generators.job(name, image, list(arguments)), opts)
+    """Create a Job, as in `create job NAME --image=IMAGE [-- COMMAND]`, or from a CronJob."""
+    if image is not None and source is None:
+        _create(target, generators.job(name, image, list(arguments)), opts)
+    elif source is None or image is not None or arguments:
+        raise click.UsageError("give either --image, with or without a command, or --from")
+    else:
+        _create(target, _job_from(target, name, source), opts)
+
+
+def _job_from(target: ClusterTarget, name: str, source: str) -> skeletons.Tree:
+    """Return a Job that a CronJob owns, but that does not count as one of its scheduled runs."""
+    from holdfast.api import codec, kinds
+    from holdfast.api.objects import owners
+
+    kind, (word, _, source_name) = kinds.by_resource("cronjobs.batch"), source.partition("/")
+    if word.lower().removesuffix(".batch") not in ("cj", "cronjob", "cronjobs") or not source_name:
+        raise click.UsageError("--from must name a CronJob, as in --from=cronjob/nightly")
+    cron_job = session.run(
+        target, lambda client: client.get(kind.resource, source_name, target.namespace)
+    )
+    template = codec.to_json(cron_job.spec.jobTemplate)
+    given = template.get("metadata", {})
+    metadata = {
+        "name": name,
+        "labels": given.get("labels", {}),
+        "annotations": {
+            "cronjob.kubernetes.io/instantiate": "manual",
+            **given.get("annotations", {}),
+        },
+        "ownerReferences": [codec.to_json(owners.controller_reference(kind, cron_job))],
+    }
+    return {"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": template["spec"]}
 
 
 @click.command("cronjob")

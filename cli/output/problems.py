@@ -15,6 +15,7 @@ from holdfast.cli.output.diagnosis import sanitize_line
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
+    from holdfast.api.rpc.v1.planning_pb2 import Proposal
 
 SHOWN_MAX = 200
 TIMEOUT_S = 60.0
@@ -56,22 +57,40 @@ async def _require_namespace(client: Client, namespace: str) -> None:
 
 
 def step_of(problem: wire.ObjectProblem) -> str:
-    """Return the proposed step of a problem that has no object to ask `why` about, or else ""."""
-    step = problem.problem.step
-    text = ": ".join([step.text, *(f"`{line}`" for line in step.lines)])
-    return sanitize_line(text) if problem.object.resource == "cluster" else ""
+    """Return what `steps_of` does, on one line."""
+    return "; or ".join(steps_of(problem))
+
+
+def steps_of(problem: wire.ObjectProblem) -> list[str]:
+    """Return a line for each way to end a problem, the safest first.
+
+    A hint is included only if there are no steps, and no object to ask `why` about.
+    """
+    hints = [problem.problem.step] if problem.object.resource == "cluster" else []
+    return [format_step(step) for step in problem.problem.steps or hints if step.text]
+
+
+def format_step(step: Proposal) -> str:
+    """Return a step and its commands on one line. Its text names its machine and its loss."""
+    commands = ", then ".join(f"`{line}`" for line in step.lines)
+    return sanitize_line(f"{step.text}: {commands}" if commands else step.text)
 
 
 def format_problems(reply: wire.ProblemsReply, namespace: str) -> Iterator[str]:
     """Yield a line for each problem. Without a `namespace`, each line names its object's."""
-    if not reply.total:
+    if not reply.total and not reply.unknown:
         scope = f"namespace {namespace}" if namespace else "any namespace that you may read"
         yield f"no problems found in {scope}"
     for problem in reply.problems:
-        subject = problem.object
-        prefix = f"{subject.namespace}/" if subject.namespace and not namespace else ""
-        yield sanitize_line(f"{prefix}{subject.kind.lower()}/{subject.name}: {problem.cause}")
-        if step := step_of(problem):
-            yield f"  {step}"
+        yield sanitize_line(f"{_name_of(problem.object, namespace)}: {problem.cause}")
+        for index, step in enumerate(steps_of(problem)):
+            yield f"  or {step}" if index else f"  {step}"
     if omitted := reply.total - len(reply.problems):
         yield f"and {omitted} more"
+    for subject in reply.unknown:
+        yield sanitize_line(f"{_name_of(subject, namespace)}: unknown: {subject.summary}")
+
+
+def _name_of(subject: wire.ObjectHealth, namespace: str) -> str:
+    prefix = f"{subject.namespace}/" if subject.namespace and not namespace else ""
+    return f"{prefix}{subject.kind.lower()}/{subject.name}"

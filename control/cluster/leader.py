@@ -32,6 +32,7 @@ from holdfast.control.registry import bootstrap
 from holdfast.control.registry.shipped_crds import install_crds
 from holdfast.control.scheduler.loop import SchedulerLoop
 from holdfast.control.store.engine import StoreError
+from holdfast.control.webhooks.prober import WebhookProber
 
 if TYPE_CHECKING:
     from holdfast.control.cluster.api_endpoints import ApiEndpointsReconciler
@@ -68,6 +69,10 @@ class TermComponents:
             self._bootstrap,
             manager.hooks.format_holds,
         )
+        manager.planner.hooks.live_data += (
+            lambda: manager.registry.admission_history,
+            lambda: manager.term.runner.failures if manager.term else None,
+        )
         self._recorder = manager.new_recorder()
         self.standby = WarmStandby(manager.cache, self._build_loops, manager.rng)
         self._loops: ControlLoops | None = None
@@ -103,6 +108,7 @@ class TermComponents:
             component("controllers", run=self._run_controllers),
             *(component(name, run=partial(self._with_term, run)) for name, run in later.items()),
             component("api-service-status", run=self._run_api_service_status),
+            component("webhook-prober", run=self._run_webhook_prober),
         ]
 
     @property
@@ -169,6 +175,12 @@ class TermComponents:
         manager = self._manager
         return ApiServiceReconciler(
             manager.cache, manager.registry, manager.catalog, manager.clock, number
+        ).run()
+
+    def _run_webhook_prober(self, _number: int) -> Running:
+        manager = self._manager
+        return WebhookProber(
+            manager.cache, manager.webhooks, manager.registry.admission_history
         ).run()
 
     def _run_rebalancer(self, term: LeaderTerm) -> Running:

@@ -26,6 +26,7 @@ from holdfast.api import identity, kinds
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.objects import template_namespaces
+from holdfast.control.controllers.failures import ControllerFailures
 from holdfast.control.controllers.reconcile import (
     NOTHING,
     WRITES_MAX,
@@ -147,6 +148,7 @@ class ControllerRunner:
             if isinstance(worker.controller, RequestObserver)
         ]
         self.informer = Informer(cache, self._routes, self._dispatch)
+        self.failures = ControllerFailures()
         self._term = 0
 
     @property
@@ -290,6 +292,7 @@ class ControllerRunner:
                 decisions.append((key, decision))
                 writes += len(decision.actions)
             else:
+                self.failures.clear(worker.controller.name, key)
                 worker.queue.finish(key, ReconcileResult.DONE, self._clock(), decision.requeue_at)
         if decisions:
             self._start_commit(worker, decisions)
@@ -322,8 +325,9 @@ class ControllerRunner:
             decision = worker.controller.reconcile(self._cache, key, now)
             if decision.routing is not None and self._routing is not None:
                 self._routing.put((worker.controller.name, key), decision.routing)
-        except Exception:
+        except Exception as error:
             worker.counters.exceptions += 1
+            self.failures.record(worker.controller.name, key, type(error).__name__, now)
             log.exception("reconcile failed", controller=worker.controller.name, key=tuple(key))
             worker.queue.finish(key, ReconcileResult.FAILED, now)
             return None
@@ -409,6 +413,9 @@ class ControllerRunner:
                 result = ReconcileResult.CONFLICT if result is ReconcileResult.DONE else result
                 continue
             if result is not ReconcileResult.FAILED:  # report only the first failure
+                self.failures.record(
+                    worker.controller.name, key, response.message, self._clock(), action
+                )
                 self._record_event(action.failure_event, "{error}", response.message)
                 if action.on_failure is not None:
                     action.on_failure(response.message)
@@ -421,6 +428,8 @@ class ControllerRunner:
                     error=response.message,
                 )
             result = ReconcileResult.FAILED
+        if result is ReconcileResult.DONE:
+            self.failures.clear(worker.controller.name, key)
         return result
 
     def _record_event(self, event: RecordedEvent | None, placeholder: str, value: str) -> None:

@@ -14,6 +14,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.event_correlator import REPEAT_S_MAX
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import intorstring, readiness, taints, terminations
 from holdfast.control.planning import event_history
 from holdfast.control.planning.diagnosis.result import HealthProblem, reason_code
@@ -37,6 +38,7 @@ KILLED = 128
 PROBE_RECENT_S = 60.0
 """A failed liveness probe of a running container is mentioned for this long."""
 _STARTING = ("ContainerCreating", "PodInitializing", readiness.NODE_STOPPED, "")
+_NO_FAULTS = ("Starting", "Initializing", readiness.NODE_STOPPED)
 _PULL_PREFIX = re.compile(
     r'(Back-off pulling image "[^"]*": ErrImagePull: )?'
     r'([Ff]ailed to (pull image|pull and unpack image|resolve reference) "[^"]*": )*'
@@ -81,6 +83,32 @@ def describe(
     if problems := problems or [*_before_containers(warnings)]:
         return problems
     return [HealthProblem("Starting", f"{node.metadata.name} is starting it")]
+
+
+def status_problem(pod: core.Pod) -> HealthProblem | None:
+    """Return the first fault that the status of a pod shows, or None.
+
+    The text goes into other objects, so it omits termination messages, which may quote secrets.
+    """
+    if pod.status.phase == "Succeeded":
+        return None
+    scheduled = readiness.condition(pod.status.conditions, "PodScheduled")
+    if scheduled is not None and scheduled.status == "False":
+        return HealthProblem("Unscheduled", scheduled.message or scheduled.reason)
+    if any(_terminations_with_message(pod)):
+        pod = copy_of(pod)
+        for termination in _terminations_with_message(pod):
+            termination.ClearField("message")
+    now = float("inf") if readiness.pod_ready(pod) else 0.0  # A ready pod's restarts are over.
+    problems = _all_container_problems(pod, {}, (), now)
+    return next((problem for problem in problems if problem.reason not in _NO_FAULTS), None)
+
+
+def _terminations_with_message(pod: core.Pod) -> Iterator[core.ContainerStateTerminated]:
+    for status in (*pod.status.initContainerStatuses, *pod.status.containerStatuses):
+        for termination in (status.state.terminated, status.lastState.terminated):
+            if termination.message and termination.reason != "StartError":
+                yield termination
 
 
 def _exit_problems(pod: core.Pod) -> list[HealthProblem]:
@@ -160,7 +188,7 @@ def _container_problems(
     if is_restarting(status, now):
         exit_text = _describe_exit(name, status.lastState.terminated)
         times = format_times(status.restartCount)
-        text = f"{exit_text}; it is running again, and was restarted {times}"
+        text = f"{exit_text.cause}; it is running again, and was restarted {times}"
         yield HealthProblem(exit_text.reason, text)
     if role == "init container":
         yield HealthProblem("Initializing", f"{name} is running; the others start when it is done")
@@ -304,7 +332,7 @@ def _waiting_problems(
         restart_text = f"it was restarted {format_times(status.restartCount)} and will be again"
         yield HealthProblem(
             exit_text.reason,
-            f"{exit_text}; {restart_text if status.restartCount else 'it will be restarted'}",
+            f"{exit_text.cause}; {restart_text if status.restartCount else 'it will be restarted'}",
         )
     elif is_starting and waiting.message:
         yield HealthProblem("Starting", f"{name} has not started: {waiting.message}")

@@ -28,7 +28,12 @@ from holdfast.control.planning import candidates, pod_problems, snippets, worklo
 from holdfast.control.planning.diagnosis import pods as pod_diagnosis
 from holdfast.control.planning.diagnosis import table as table_of_kinds
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, Permits, permit_all
-from holdfast.control.planning.diagnosis.result import Diagnosis, HealthProblem
+from holdfast.control.planning.diagnosis.result import (
+    Diagnosis,
+    HealthProblem,
+    hint_of,
+    join_causes,
+)
 from holdfast.control.planning.rule_loader import preload_rules
 from holdfast.control.planning.steps import AddNode, DeletePods, FixStep
 from holdfast.control.planning.trials import PlacementTrials, copy_table
@@ -166,6 +171,8 @@ class WhyQuery:
                     if incident not in explained:
                         explained.add(incident)
                         diagnosis.include(part)
+            if diagnosis.unmeasured:
+                diagnosis.note("HealthUnknown", diagnosis.unmeasured)
             if entry is subject:
                 reply.summary = diagnosis.summary
             else:
@@ -331,10 +338,14 @@ class WhyQuery:
 
 
 def _fill(trouble: wire.Trouble, diagnosis: Diagnosis) -> None:
-    trouble.sentences.extend(diagnosis.problems)
+    trouble.sentences.extend(problem.cause for problem in diagnosis.problems)
     trouble.problems.extend(problem.to_message() for problem in diagnosis.problems)
-    for text, command in diagnosis.hints:
-        trouble.hints.add(text=text, lines=command.splitlines())
+    steps = {hint_of(step): step for problem in diagnosis.problems for step in problem.steps}
+    hints = dict.fromkeys((*diagnosis.hints, *steps))
+    for hint in sorted(hints, key=lambda hint: hint in steps and bool(steps[hint].erases)):
+        added = trouble.hints.add(text=hint.text, lines=hint.command.splitlines())
+        if step := steps.get(hint):
+            added.machine, added.erases = step.machine, step.erases
     for log in diagnosis.logs[:LOGS_MAX]:
         trouble.logs.add(**log._asdict())
     if job := diagnosis.failed_job:
@@ -344,7 +355,7 @@ def _fill(trouble: wire.Trouble, diagnosis: Diagnosis) -> None:
 
 def _signature(pod: core.Pod, diagnosis: Diagnosis) -> str:
     """Return a pod's problems without the addresses and counts in which equal pods differ."""
-    text = _ADDRESS.sub("", "\n".join(diagnosis.problems))
+    text = _ADDRESS.sub("", join_causes(diagnosis.problems))
     for status in (*pod.status.initContainerStatuses, *pod.status.containerStatuses):
         text = text.replace(f" {pod_problems.format_times(status.restartCount)}", "")
     return text

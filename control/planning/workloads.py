@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 from holdfast.api import kinds
 from holdfast.api.objects import completion, readiness
 from holdfast.api.objects.storage.claims import CLAIMS
-from holdfast.control.planning.diagnosis.result import HealthProblem
+from holdfast.control.planning.diagnosis.result import HealthProblem, join_causes
 from holdfast.control.planning.event_history import latest_warnings
 from holdfast.control.store.commands import Key
 
@@ -220,7 +220,7 @@ def explain_missing_member(view: ClusterView, namespace: str, name: str) -> str:
     spec = entry.message.spec
     if not 0 <= int(ordinal) - spec.ordinals.start < spec.replicas:
         return ""
-    reasons = "; ".join(describe(view, entry)) or "it comes next"
+    reasons = join_causes(describe(view, entry)) or "it comes next"
     return f"it has not been created yet; its StatefulSet {owner}: {reasons}"
 
 

@@ -30,6 +30,7 @@ from holdfast.control.registry.addresses.ranges import AddressRanges
 from holdfast.control.registry.addresses.services import ip_pool
 from holdfast.control.registry.admission import AdmissionChain
 from holdfast.control.registry.admission.conversion import WebhookConverter
+from holdfast.control.registry.admission.history import AdmissionHistory
 from holdfast.control.registry.admission.transport import WebhookTransport
 from holdfast.control.registry.commit_request import WriteBatch
 from holdfast.control.registry.database_quota import DatabaseQuota
@@ -88,7 +89,8 @@ class Registry:
         self.ranges = ranges or AddressRanges()
         self.quotas = QuotaEnforcer(engine, cache, clock)
         self.database_quota: DatabaseQuota | None = None
-        self.admission = AdmissionChain(cache, ids.uid, webhooks)
+        self.admission_history = AdmissionHistory(clock)
+        self.admission = AdmissionChain(cache, ids.uid, webhooks, self.admission_history)
         self.conversions = WebhookConverter(cache, ids.uid, webhooks)
         self.observers: list[CommitObserver] = []
         self._engine = engine
@@ -512,7 +514,9 @@ class Registry:
     def _stored_result(self, draft: Draft, revision: int) -> WriteResult:
         """Return the cached object, or the drafted one in a dry run or if the cache lacks it."""
         if not draft.data and draft.result is None:
-            return WriteResult(draft.base, revision)
+            # A replaced object gets no DELETED event. With revision 0, clients do not wait for one.
+            is_replaced = bool(draft.writes) and draft.writes[0].value is not None
+            return WriteResult(draft.base, 0 if is_replaced else revision)
         entry = self._cache.get(*draft.key)
         if revision and entry is not None and entry.revision >= revision:
             return WriteResult(entry, revision)

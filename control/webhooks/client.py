@@ -54,6 +54,17 @@ class WebhookClient:
             return response
         raise WebhookCallError(_status_message(status, response))
 
+    async def probe(self, client: Any, timeout_s: float) -> str:
+        """Connect as for a call, but send no request. Return why that failed, or ""."""
+        address = resolver.parse_address(client)
+        try:
+            async with asyncio.timeout(timeout_s):
+                backend = resolver.resolve(client, address, self._cache, self._rng)
+                await self._pool.probe(backend, BackendTls(client.caBundle))
+        except connections.FAILURES as error:
+            return connections.describe_error(error) or "the connection was closed"
+        return ""
+
     def close(self) -> None:
         """Close the idle connections."""
         self._pool.close()

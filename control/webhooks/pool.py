@@ -123,6 +123,10 @@ class ConnectionPool:
                     raise
         return await send(await self._open(endpoint, trust), message, release)
 
+    async def probe(self, endpoint: BackendEndpoint, trust: BackendTls) -> None:
+        """Open a new connection, and close it. Raises `connections.FAILURES`."""
+        (await self._open(endpoint, trust)).close()
+
     def close(self) -> None:
         """Close the idle connections."""
         while self._idle:

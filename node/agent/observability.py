@@ -16,7 +16,7 @@ from holdfast.api.side_work import log_failure
 from holdfast.node.agent import log_rotation
 from holdfast.node.dependencies import NodeDependencies
 from holdfast.node.logs import archive
-from holdfast.node.machine.instructions import RecordPodEvent
+from holdfast.node.machine.instructions import AnyPodEvent
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.metrics.exporter import NodeExporter
 from holdfast.node.stats import full_volumes
@@ -34,7 +34,7 @@ class AgentObservability:
         self,
         deps: NodeDependencies,
         machines: Mapping[str, PodMachine],
-        record: Callable[[PodMachine, RecordPodEvent], None],
+        record: Callable[[PodMachine, AnyPodEvent], None],
         relist_durations: BucketCounts,
         proxies: Path,
         history: UsageRecorder | None = None,

@@ -138,6 +138,17 @@ class RecordPodEvent(NamedTuple):
     container: str = ""
 
 
+class AnnotatedPodEvent(NamedTuple):
+    """Like `RecordPodEvent`, for an Event that programs read too."""
+
+    type: str
+    reason: str
+    message: str
+    annotations: tuple[tuple[str, str], ...]
+    container: str = ""
+
+
+AnyPodEvent: TypeAlias = RecordPodEvent | AnnotatedPodEvent
 Instruction: TypeAlias = (
     MountVolumes
     | RunSandbox

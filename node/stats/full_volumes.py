@@ -16,7 +16,7 @@ from pathlib import Path
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects import fault_events, requests
 from holdfast.api.objects.storage import claims
-from holdfast.node.machine.instructions import RecordPodEvent
+from holdfast.node.machine.instructions import AnnotatedPodEvent
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.machine.state import PodLifecycle
 from holdfast.node.volumemanager import mounter
@@ -35,7 +35,7 @@ ClaimObserver = Callable[[Mapping[ClaimName, os.statvfs_result]], Awaitable[None
 async def report(
     machines: Mapping[str, PodMachine],
     pod_directory: Callable[[str], Path],
-    record: Callable[[PodMachine, RecordPodEvent], None],
+    record: Callable[[PodMachine, AnnotatedPodEvent], None],
     observers: Sequence[ClaimObserver] = (),
 ) -> None:
     """Check the volumes of all running pods once. A mount that hangs makes this call hang."""
@@ -49,14 +49,14 @@ async def report(
     if not mounted:
         return
     loop, finished = asyncio.get_running_loop(), asyncio.Event()
-    messages: list[tuple[PodMachine, str]] = []
+    found: list[tuple[PodMachine, AnnotatedPodEvent]] = []
     measured: dict[ClaimName, os.statvfs_result] = {}
 
     def check_all() -> None:
         try:
             for machine, pod, directory in mounted:
                 with contextlib.suppress(OSError):  # The pod's volumes are being removed.
-                    messages.extend((machine, text) for text in check_pod(pod, directory))
+                    found.extend((machine, event) for event in _events_of(pod, directory))
                     for volume, stats in _measure(pod, directory):
                         if claims.is_claim(volume):
                             measured[pod.metadata.namespace, claims.name_of(pod, volume)] = stats
@@ -67,18 +67,26 @@ async def report(
     # Unlike the loop's executor, a daemon thread in a hung mount lets the agent exit.
     threading.Thread(target=check_all, name="full-volumes", daemon=True).start()
     await finished.wait()
-    for machine, message in messages:
-        record(machine, RecordPodEvent("Warning", fault_events.VOLUME_FULL, message))
+    for machine, event in found:
+        record(machine, event)
     for observe in observers if measured else ():
         await observe(measured)
 
 
 def check_pod(pod: core.Pod, directory: Path) -> Iterator[str]:
     """Yield a message for each full volume that a container of the pod may write to."""
+    return (event.message for event in _events_of(pod, directory))
+
+
+def _events_of(pod: core.Pod, directory: Path) -> Iterator[AnnotatedPodEvent]:
     for volume, stats in _measure(pod, directory):
         if state := describe(stats):
-            claim = f' (claim "{claims.name_of(pod, volume)}")' if claims.is_claim(volume) else ""
-            yield f'volume "{volume.name}"{claim} is full: {state}'
+            claim = claims.name_of(pod, volume) if claims.is_claim(volume) else ""
+            name = f'volume "{volume.name}"' + (claim and f' (claim "{claim}")')
+            annotations = ((fault_events.FULL_CLAIM, claim),) if claim else ()
+            yield AnnotatedPodEvent(
+                "Warning", fault_events.VOLUME_FULL, f"{name} is full: {state}", annotations
+            )
 
 
 def _measure(pod: core.Pod, directory: Path) -> Iterator[tuple[core.Volume, os.statvfs_result]]:

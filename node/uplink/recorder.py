@@ -15,7 +15,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.event_correlator import EventCorrelator, EventWrite, RecordedEvent
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import events
-from holdfast.node.machine.instructions import RecordPodEvent
+from holdfast.node.machine.instructions import AnnotatedPodEvent, AnyPodEvent
 
 COMPONENT = "kubelet"
 """The source of a node's Events, by which clients of Kubernetes select them."""
@@ -65,7 +65,7 @@ class NodeEventRecorder:
         """The number of Events that were dropped or rejected."""
         return self._rate_limited + self._correlator.dropped
 
-    def record(self, involved: core.ObjectReference, event: RecordPodEvent, now: float) -> bool:
+    def record(self, involved: core.ObjectReference, event: AnyPodEvent, now: float) -> bool:
         """Queue an Event, and return False if it was dropped.
 
         `involved` refers to the object that the Event is about. Leave its fieldPath empty, because
@@ -76,7 +76,7 @@ class NodeEventRecorder:
         self._queue(copy_of(involved), event, now)
         return True
 
-    def record_for_pod(self, pod: core.Pod, event: RecordPodEvent, now: float) -> bool:
+    def record_for_pod(self, pod: core.Pod, event: AnyPodEvent, now: float) -> bool:
         """Like `record`. The reference to the pod is built only if the Event is kept."""
         if not self._admit(event, now):
             return False
@@ -87,16 +87,19 @@ class NodeEventRecorder:
         self._queue(reference, event, now)
         return True
 
-    def _admit(self, event: RecordPodEvent, now: float) -> bool:
+    def _admit(self, event: AnyPodEvent, now: float) -> bool:
         is_admitted = event.type != "Normal" or self._has_room(event.reason, now)
         self._rate_limited += not is_admitted
         return is_admitted
 
-    def _queue(self, reference: core.ObjectReference, event: RecordPodEvent, now: float) -> None:
+    def _queue(self, reference: core.ObjectReference, event: AnyPodEvent, now: float) -> None:
         if event.container:
             reference.fieldPath = f"spec.containers{{{event.container}}}"
         info = events.EventInfo(_SEVERITIES[event.type], event.reason, event.message)
-        self._correlator.add(RecordedEvent(reference, info, self._source), now)
+        recorded = RecordedEvent(reference, info, self._source)
+        if isinstance(event, AnnotatedPodEvent):
+            recorded = recorded._replace(info=events.AnnotatedEventInfo(*info, event.annotations))
+        self._correlator.add(recorded, now)
 
     def take(self, now: float) -> list[EventWrite]:
         """Return the Events to send now. Call `record_result` for each before taking more."""

@@ -23,7 +23,7 @@ from holdfast.api.objects.pods import mirrors
 from holdfast.api.objects.readiness import pod_finished
 from holdfast.node.machine import status
 from holdfast.node.machine.backoff import RetryBackoff
-from holdfast.node.machine.instructions import RecordPodEvent
+from holdfast.node.machine.instructions import AnyPodEvent
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.machine.state import PodLifecycle
 from holdfast.node.timers import TimerHeap
@@ -113,13 +113,13 @@ class StatusWriter:
         self._deletes[machine.uid] = machine
         self._arm(self._timers.now())
 
-    def record(self, machine: PodMachine, event: RecordPodEvent) -> None:
+    def record(self, machine: PodMachine, event: AnyPodEvent) -> None:
         """Record an Event about a pod, subject to the rate limit."""
         now = self._timers.now()
         if self._recorder.record_for_pod(machine.pod, event, now) and len(self._recorder) == 1:
             self._arm(now + EVENTS_S)
 
-    def record_about(self, involved_object: core.ObjectReference, event: RecordPodEvent) -> None:
+    def record_about(self, involved_object: core.ObjectReference, event: AnyPodEvent) -> None:
         """Record an Event about any object."""
         now = self._timers.now()
         if self._recorder.record(involved_object, event, now) and len(self._recorder) == 1:

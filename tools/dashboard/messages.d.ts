@@ -191,6 +191,7 @@ interface HealthCount {
 }
 interface ProblemsReply {
   problems: ObjectProblem[];
+  unknown: ObjectHealth[];
   total: number;
   counts: HealthCount[];
 }

@@ -37,7 +37,9 @@ AGENT = "holdfast-node"
 CONTAINERD = f"{traits.DEFAULT.name}://"
 
 
-async def collect_cluster(scope: CheckScope) -> facts.ClusterFact | None:
+async def collect_cluster(
+    scope: CheckScope, timeout_s: float = STATUS_TIMEOUT_S
+) -> facts.ClusterFact | None:
     """Collect the state of all members and nodes.
 
     If there is no kubeconfig, this connects with the credentials of a node agent on this machine.
@@ -51,7 +53,7 @@ async def collect_cluster(scope: CheckScope) -> facts.ClusterFact | None:
             # The other collectors start now, and can keep this process busy past the deadline.
             with tolerating(Reason.TIMEOUT):
                 await client.status(STATUS_TIMEOUT_S)
-            status = await client.status(STATUS_TIMEOUT_S)
+            status = await client.status(timeout_s)
         except ApiError as error:
             rejected = error.reason in (Reason.UNAUTHORIZED, Reason.FORBIDDEN)
             return facts.ClusterFact(
@@ -71,7 +73,7 @@ async def collect_cluster(scope: CheckScope) -> facts.ClusterFact | None:
     node_facts = tuple(_node(node, problems.get(node.metadata.name, ())) for node in nodes)
     # `member.peer` is the address at which a member receives Raft messages.
     replicated = any(member.peer for member in status.members)
-    probes = (_member(scope, endpoint, member) for member in status.members)
+    probes = (_member(scope, endpoint, member, timeout_s) for member in status.members)
     members = tuple(sorted(await asyncio.gather(*probes), key=lambda member_fact: member_fact.name))
     return facts.ClusterFact(
         members, node_facts, "", replicated, local_version, nodes_error, health_unknown=health_error
@@ -86,18 +88,16 @@ def _node_endpoint(scope: CheckScope) -> Endpoint | None:
 
 
 async def _member(
-    scope: CheckScope, endpoint: Endpoint, member: cluster_pb2.Member
+    scope: CheckScope, endpoint: Endpoint, member: cluster_pb2.Member, timeout_s: float
 ) -> facts.MemberFact:
     """Collect a control node's state by contacting it at its advertised addresses."""
     matched = member.matched if member.HasField("matched") else None
     member_fact = facts.MemberFact(member.name, member.voter, member.leader, matched=matched)
     async with Client.connect(quorum.member_endpoint(member, endpoint)) as client:
         try:
-            await client.status(
-                STATUS_TIMEOUT_S
-            )  # Connect first, so that only the second call is timed.
+            await client.status(timeout_s)  # Connect first, so that only the second call is timed.
             sent_at = time.time()
-            reply = await client.status(STATUS_TIMEOUT_S)
+            reply = await client.status(timeout_s)
         except ApiError as error:
             return replace(member_fact, error=error.message)
         received_at, address = time.time(), client.address

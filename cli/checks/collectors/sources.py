@@ -5,12 +5,14 @@ Only the collectors that apply to this machine's roles are run.
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.collectors import cluster, files, local, machine
 from holdfast.cli.checks.collectors.runner import Collector, run_collectors
 from holdfast.cli.checks.collectors.scope import CheckScope
+from holdfast.cli.checks.objects import PATIENT_TIMEOUT_S
 from holdfast.cli.checks.results import UnknownFact
 from holdfast.cli.checks.table import check_registry
 
@@ -54,5 +56,21 @@ async def collect_all(scope: CheckScope) -> dict[type, Any]:
     if scope.access_error:
         # This user cannot inspect the local programs, so every fact about the machine is unknown.
         unknown = dict.fromkeys(MACHINE, UnknownFact(scope.access_error))
-        return unknown | await run_collectors(always, scope)
-    return await run_collectors(MACHINE | always if scope.roles else always, scope)
+        found = unknown | await run_collectors(always, scope)
+    else:
+        found = await run_collectors(MACHINE | always if scope.roles else always, scope)
+    if _lacks_an_answer(found.get(facts.ClusterFact)):
+        # The collectors themselves may have kept a busy machine from answering, so ask again alone.
+        patient = partial(cluster.collect_cluster, timeout_s=PATIENT_TIMEOUT_S)
+        again = await run_collectors({facts.ClusterFact: patient}, scope)
+        if isinstance(again.get(facts.ClusterFact), facts.ClusterFact):
+            found |= again
+    return found
+
+
+def _lacks_an_answer(fact: facts.ClusterFact | UnknownFact | None) -> bool:
+    if not isinstance(fact, facts.ClusterFact):
+        return fact is not None
+    has_leader = any(member.is_leader for member in fact.members)
+    is_silent = any(member.error or member.closed_ports for member in fact.members)
+    return not fact.rejected and (is_silent or not has_leader)

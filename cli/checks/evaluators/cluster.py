@@ -54,8 +54,9 @@ def _control_node_problems(fact: facts.ClusterFact) -> Iterator[CheckResult]:
                 f"{spare} more may be lost" if healthy >= needed else "nothing can be written"
             )
             fix = (
-                f"start it again; if its data is lost, `holdfast member remove {member.name}` and "
-                "let a new one join (`holdfast member add`)"
+                f"start it again, with `sudo holdfast repair` on {member.name}; if it is gone for "
+                f"good, `holdfast member remove {member.name}` and let a new one join "
+                "(`holdfast member add`)"
             )
             yield failure(f"{member.name} does not answer ({member.error}); {consequence}", fix)
         elif member.matched is not None and member.matched < CAUGHT_UP_SHARE:

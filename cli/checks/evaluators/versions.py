@@ -28,10 +28,6 @@ def parse_version(version: str) -> tuple[int, ...]:
     return tuple(map(int, match[0].split("."))) if match else ()
 
 
-_FIRST_RELEASE = parse_version(release.UNREPORTED.version)
-_RELEASE = parse_version(release.BASE_VERSION)
-
-
 def is_old_containerd(version: str) -> bool:
     """Return whether this version of the default runtime is too old for the node agent."""
     return () < parse_version(version) < CONTAINERD_MIN
@@ -68,8 +64,7 @@ def _version_problems(fact: facts.ClusterFact, newest: str) -> Iterator[CheckRes
         if _strip_v_prefix(version) == newest:
             continue
         message = f"{name} has {_strip_v_prefix(version)}, not {newest} as the newest control nodes"
-        is_supported = _FIRST_RELEASE <= parse_version(version) <= parse_version(newest) <= _RELEASE
-        if not is_supported and release.exceeds_skew(_strip_v_prefix(version), newest):
+        if not release.is_supported(_strip_v_prefix(version), newest):
             yield failure(f"{message}: too far apart", f"upgrade {name} one release at a time")
         else:
             yield warning(message, f"finish the upgrade: bring {name} to {newest}")

@@ -42,8 +42,6 @@ def register(checks: CheckRegistry) -> None:
         HealthCheck("placements", "stalled Placements", PlacementsFact, check_placements),
         collect_placements,
     )
-    checks.covered |= {federation.RESOURCE, peer_nodes.RESOURCE, placements.RESOURCE}
-    checks.covered |= {multicluster.EXPORTS, multicluster.IMPORTS}
 
 
 @dataclass(frozen=True, slots=True)

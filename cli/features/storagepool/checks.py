@@ -28,7 +28,6 @@ def register(checks: CheckRegistry) -> None:
     subject = "the copies, disks and free space of replicated volumes"
     check = HealthCheck("storage pool", subject, StoragePoolFact, _evaluate)
     checks.add(check, _collect, after="volume moves")
-    checks.covered.add(pools.RESOURCE)
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,7 +21,6 @@ def register(checks: CheckRegistry) -> None:
         "volume moves", "moves that cannot advance", VolumeMovesFact, check_volume_moves
     )
     checks.add(check, collect_volume_moves, after="federation")
-    checks.covered.add("MoveWaiting")
 
 
 @dataclass(frozen=True, slots=True)

@@ -50,6 +50,8 @@ MANAGER = "kubernetes.io/job-controller"
 """This controller's value of `spec.managedBy`. Jobs with another value are ignored."""
 CREATIONS_MAX = 100
 """The most indexed pods created in one decision. Each needs its own protobuf message."""
+RECORDING_S_MAX = 60.0
+"""How long a Job may outlast its TTL, so that its CronJob can record its success."""
 FINAL = {tracking.SUCCESS: "Complete", tracking.FAILURE: "Failed"}
 """The final condition that follows SuccessCriteriaMet or FailureTarget once the pods are gone."""
 
@@ -338,7 +340,18 @@ def _apply_ttl(
         return Decision(requeue_at=float(due))
     if final.type == "Complete" and is_awaited(view, job):
         return Decision(requeue_at=now + 1)
+    if now < due + RECORDING_S_MAX and _is_unrecorded(view, job):
+        return Decision(requeue_at=now + 1)
     return Decision([WriteAction(Intent.deletion_of(entry))])
+
+
+def _is_unrecorded(view: ClusterView, job: batch.Job) -> bool:
+    """Return whether a Job has succeeded, and the status of its CronJob does not say so yet."""
+    owner = owners.controller_of(job.metadata)
+    entry = view.get("cronjobs.batch", job.metadata.namespace, owner.name) if owner else None
+    if entry is None or not owners.is_controlled_by(job.metadata, entry.message.metadata.uid):
+        return False
+    return bool(entry.message.status.lastSuccessfulTime.seconds < job.status.completionTime.seconds)
 
 
 def _remove_tracking_finalizer(entry: CacheEntry) -> Intent:

@@ -30,6 +30,7 @@ INTERVAL_S_MAX = 60.0
 """In a large cluster, the interval grows up to this, to keep surveys at a tenth of the time."""
 STALE_S = 300.0
 TEXT_BYTES_MAX = 1000
+_MORE_STEPS = "# `holdfast why -A` shows all steps."
 
 log = structlog.get_logger()
 
@@ -144,5 +145,19 @@ def _spec_of(problem: LastingProblem) -> AlertSpec:
         reason=problem.reason,
         cause=phrases.truncate(printable(cause), TEXT_BYTES_MAX),
         step=phrases.truncate(printable(problem.step.text), TEXT_BYTES_MAX),
-        command=phrases.truncate(problem.step.command, TEXT_BYTES_MAX) or None,
+        command=_commands_of(problem) or None,
     )
+
+
+def _commands_of(problem: LastingProblem) -> str:
+    """Return the first step's commands, and the other steps as comments.
+
+    Someone who pastes the text thus runs neither a step that erases more, nor half a command.
+    """
+    others = ((f"# Or {step.sentence}:", *step.commands) for step in problem.steps[1:])
+    blocks = [problem.step.command, *("\n#   ".join(map(printable, lines)) for lines in others)]
+    text = "\n".join(blocks)
+    while len(text.encode()) > TEXT_BYTES_MAX:
+        blocks.pop()
+        text = "\n".join((*blocks, _MORE_STEPS))
+    return text

@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from holdfast.api.features.alerts import alerts
+from holdfast.api.recovery_steps import RecoveryStep
 from holdfast.control.planning.diagnosis.result import Diagnosis
 
 if TYPE_CHECKING:
@@ -31,7 +32,7 @@ def _diagnose_receiver(_context: DiagnosisContext, entry: CacheEntry, _pods: obj
             )
         command = f"holdfast alerts {verb} {key.name}" + (key.namespace and f" -n {key.namespace}")
         cause, since = f"it gets no {gets}: {failure.message}", failure.lastTransitionTime.seconds
-        diagnosis.report(failure.reason, cause, step, command, since=since)
+        diagnosis.report(failure.reason, cause, steps=[RecoveryStep(step, (command,))], since=since)
     return diagnosis
 
 

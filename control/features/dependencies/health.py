@@ -12,9 +12,8 @@ from typing import TYPE_CHECKING
 from holdfast.api.features.dependencies import dependency_states
 from holdfast.api.objects import dependencies, readiness
 from holdfast.api.objects.dependencies import PODS, SERVICES, Dependency, DependencyNode
-from holdfast.api.rollout import status as rollout_status
 from holdfast.control.features.dependencies.lookup import CachedNamespace
-from holdfast.control.planning import workloads
+from holdfast.control.planning import pod_problems, workloads
 from holdfast.control.planning.diagnosis import pod_states, revisions
 from holdfast.control.planning.diagnosis.result import ProblemState
 from holdfast.control.planning.diagnosis.rules import HealthRules
@@ -30,6 +29,8 @@ CHAIN_MAX = 8
 """The most dependencies that one sentence follows."""
 PODS_MAX = 50
 """The most pods of a dependency that are searched for a cause."""
+MISSING_S = 45.0
+"""How long a workload may wait for an object that does not exist."""
 _SYMPTOMS = ("ContainerExited", "ProbeNotPassed", "LivenessProbeFailed", "StartupProbeFailed")
 """The reasons with which a pod may fail because something that it needs is down."""
 
@@ -104,8 +105,9 @@ def _chain(context: DiagnosisContext, namespace: str, item: Dependency, steps: i
             return f"{item}, {subject} waits for {_chain(context, namespace, unmet[0], steps - 1)}"
     pods = () if is_service or item.resource == PODS else lookup.pods(target)
     for _, pod in zip(range(PODS_MAX), pods, strict=False):
-        if problem := rollout_status.pod_problem(pod):
-            return f"{item}, whose pod {pod.metadata.name} fails: {problem}"
+        if problem := pod_problems.status_problem(pod):
+            verb = "is not ready" if problem.reason == "ProbeNotPassed" else "fails"
+            return f"{item}, whose pod {pod.metadata.name} {verb}: {problem.cause}"
     return f"{item}, which {state.text}"
 
 
@@ -142,6 +144,22 @@ def _add_dependencies(context: DiagnosisContext, entry: CacheEntry, diagnosis: D
             origins=failed,
             topic="rollback" if failed[0].resource in workloads.ROLLING else "",
         )
+    else:
+        _check_endless_wait(context, entry, diagnosis)
+
+
+def _check_endless_wait(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
+    """Make a wait for a cycle or for a missing object, such as a removed Job, a lasting problem."""
+    status, namespace = dependencies.status_of(entry.message), entry.key.namespace
+    if status is None or not status.since or not context.has_lasted(status.since, MISSING_S):
+        return
+    if getattr(entry.message.spec, "suspend", False):
+        return
+    unmet = _unmet(entry.message, CachedNamespace(context, namespace))
+    reasons = ["DependencyCycle"]
+    if any(context.is_missing(item.resource, namespace, item.name) for item in unmet):
+        reasons.append("WaitingForDependency")
+    diagnosis.update(*reasons, state=ProblemState.LASTING, since=status.since, blocks=False)
 
 
 def _add_origins(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:

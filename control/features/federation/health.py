@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from holdfast.api.features.federation import federation, peer_nodes
 from holdfast.api.features.federation.peer_nodes import PeerRouting
 from holdfast.api.kinds.cells import duration
+from holdfast.api.recovery_steps import RecoveryStep, shell_line
 from holdfast.control.features.federation.multicluster import health as multicluster_health
 from holdfast.control.features.federation.placement import health as placement_health
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
@@ -32,6 +33,7 @@ def register(rules: HealthRules) -> None:
     """Add the feature's health rules."""
     rules.add(federation.RESOURCE, diagnose, rank=ProblemRank.NODE)
     rules.add(peer_nodes.RESOURCE, diagnose_peer_node, rank=ProblemRank.NODE, condition=None)
+    rules.cluster_rules.append(diagnose_succession)
     placement_health.register(rules)
     multicluster_health.register(rules)
 
@@ -72,8 +74,30 @@ def diagnose(
         diagnosis.suggest(hint, "holdfast federation takeover")
     else:
         hint = "if it is gone for good, remove it in the coordinator"
-        diagnosis.suggest(hint, f"holdfast federation remove {name}")
+        command, loss = f"holdfast federation remove {name}", f"the membership of {name}"
+        diagnosis.propose("Silent", RecoveryStep(hint, (command,), erases=loss))
     return diagnosis
+
+
+def diagnose_succession(context: DiagnosisContext) -> dict[str, Diagnosis]:
+    """Report a federation in which no member could take over from the coordinator."""
+    members = [entry.message for entry in context.list(federation.RESOURCE)]
+    candidates = [member for member in members if member.spec.mayCoordinate]
+    others = [member.metadata.name for member in members if not member.spec.mayCoordinate]
+    if len(candidates) != 1 or not others:
+        return {}
+    patch = ("--type=merge", "-p", '{"spec":{"mayCoordinate":true}}')
+    command = shell_line("holdfast", "patch", f"federationmember/{others[0]}", *patch)
+    text = f"if you trust {others[0]} with all placed Secrets, let it take over"
+    diagnosis, is_coordinator = Diagnosis(), federation.is_local(candidates[0])
+    diagnosis.report(
+        "NoSuccessor",
+        f"no member could take over if the coordinator {candidates[0].metadata.name} were lost",
+        "in the coordinator, set spec.mayCoordinate of another FederationMember",
+        steps=[RecoveryStep(text, (command,))] if is_coordinator else [],
+        is_quiet=not is_coordinator,  # Only the coordinator's administrators can change it.
+    )
+    return {"federation": diagnosis}
 
 
 def diagnose_peer_node(

@@ -13,8 +13,11 @@ from holdfast.api.features.machines import machines, windows
 from holdfast.api.features.machines.machines import MachineCondition, RebootPhase
 from holdfast.api.objects import readiness
 from holdfast.api.objects.conditions import condition
+from holdfast.api.recovery_steps import RecoveryStep, repair_step
+from holdfast.control.features.machines import member_health
+from holdfast.control.planning.diagnosis import generic
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
-from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState
+from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState, reason_code
 from holdfast.control.planning.diagnosis.rules import HealthRules, ProblemRank
 from holdfast.control.store.commands import Key
 
@@ -25,6 +28,10 @@ if TYPE_CHECKING:
 DAY_S = 86400.0
 BLOCKED_S = 3600.0
 """How long a reboot whose turn has come may wait for the cluster."""
+FILES_LOST_S = 10.0
+"""How long a file may be missing, as it is while a node gets new credentials."""
+_FAULTS = (*generic.BAD, "Deadlock", "Problem", "ReadonlyFilesystem", "Restart", "Unhealthy")
+"""The endings of the added conditions of a Node that raise an alert. Others may be good news."""
 _REMEDIES = {
     MachineCondition.CLOCK_SKEWED: (
         "clock",
@@ -44,12 +51,34 @@ def register(rules: HealthRules) -> None:
     """Add the feature's health rules."""
     rules.add(machines.RESOURCE, diagnose_machine, rank=ProblemRank.NODE, condition=None)
     rules.add(machines.WINDOWS, diagnose_window, rank=None, condition=None)
+    rules.extend(["nodes"], _list_added_conditions)
     rules.maintenance.append(_is_in_maintenance)
+    rules.cluster_rules += (
+        member_health.diagnose_members,
+        member_health.diagnose_elections,
+        member_health.diagnose_versions,
+    )
 
 
 def _is_in_maintenance(context: DiagnosisContext, name: str) -> bool:
     entry = context.cluster.get(machines.RESOURCE, "", name)
     return entry is not None and machines.in_maintenance(entry.message, context.now)
+
+
+def _list_added_conditions(
+    _context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis
+) -> None:
+    """List the conditions that other programs set on a Node, for which `check` fails too."""
+    notices = {item.reason for item in diagnosis.problems if item.state is ProblemState.NOTICE}
+    for added in entry.message.status.conditions if notices else ():
+        if (
+            added.status == "True"
+            and (reason := reason_code(added.type, "NodeCondition")) in notices
+        ):
+            is_fault = added.type.endswith(_FAULTS)
+            diagnosis.update(
+                reason, state=ProblemState.LASTING, topic=reason, is_quiet=not is_fault
+            )
 
 
 def diagnose_window(context: DiagnosisContext, entry: CacheEntry, _pods: object) -> Diagnosis:
@@ -91,6 +120,16 @@ def diagnose_machine(
                 blocks=False,
                 is_muted=_is_duplicate(context, machine, kind),
             )
+    if lost := condition(machine.status.conditions, MachineCondition.FILES_LOST):
+        diagnosis.report(
+            lost.type,
+            f"{lost.message}, and needs a repair before it restarts",
+            steps=[repair_step(entry.key.name, "restore the files")],
+            state=context.lasting_after(lost.lastTransitionTime.seconds, FILES_LOST_S),
+            since=lost.lastTransitionTime.seconds,
+            topic="files",
+            blocks=False,
+        )
     for text in machine.status.outdatedPrograms:
         diagnosis.note("ProgramOutdated", text, "run `holdfast check` on that machine")
     return diagnosis
@@ -125,8 +164,8 @@ def _check_readiness(
     diagnosis.report(
         "ControlNodeDown",
         ready.message,
-        "check that the machine is up, and that `holdfast control` runs and reaches the others;"
-        f" if it is gone for good, run `holdfast member remove {name}`",
+        "check that the machine is up, and that it reaches the other control nodes",
+        steps=member_health.member_steps(name),
         state=context.lasting_after(since),
         since=since,
         origins=origins,
@@ -151,8 +190,12 @@ def _check_progress(
     diagnosis.report(
         "RebootBlocked",
         f"its reboot does not advance, and no other machine reboots meanwhile: {cause}",
-        f"{first}, or cancel the reboot",
-        f"holdfast reboot --cancel {machine.metadata.name}",
+        steps=[
+            RecoveryStep(
+                f"{first}, or cancel the reboot",
+                (f"holdfast reboot --cancel {machine.metadata.name}",),
+            )
+        ],
         since=since,
         origins=origins,
         topic="reboot",
@@ -179,14 +222,23 @@ def _check_waiting_reboot(
         reason, since = "RebootPending", required_at if required else since
         cause = f"it needs a reboot, because {required.message}" if required else reboot.message
         due_at, hint = _reboot_due(context, machine, since)
-        command = command if machine.status.managed else ""
+        command = command if machine.status.managed and reboot.reason != "Queued" else ""
         is_duplicate = required and _is_duplicate(context, machine, required.type)
         if context.now < due_at or is_duplicate or reboot.reason == "Queued":
             state = ProblemState.NOTICE
     else:
         return
+    steps = [RecoveryStep(hint, (command,))] if command else []
     diagnosis.report(
-        reason, cause, hint, command, state=state, since=since, topic="reboot", blocks=False
+        reason,
+        cause,
+        hint,
+        command,
+        steps=steps,
+        state=state,
+        since=since,
+        topic="reboot",
+        blocks=False,
     )
 
 

@@ -17,6 +17,7 @@ from holdfast.api.rpc.v1.machine_reports_pb2 import MachineReport, MachineReport
 from holdfast.api.side_work import log_failure
 from holdfast.control.cluster.manager import ControlManager, LeaderTerm, RpcGuards
 from holdfast.control.features.machines.leader_link import MachineReportLink
+from holdfast.control.features.machines.member_history import MemberHistory
 from holdfast.control.features.machines.tracker import MachineTracker
 from holdfast.control.manager import Component
 from holdfast.control.rpc.interceptors import leader_only, unary
@@ -33,6 +34,31 @@ def register(manager: ControlManager) -> None:
     manager.hooks.services.append(service.handlers)
     manager.hooks.components.append(Component("machine-reporter", run=service.report_own_machine))
     manager.hooks.leader_components["machines"] = service.lead
+    _observe_members(manager)
+
+
+def _observe_members(manager: ControlManager) -> None:
+    """Count elections on every control node, and sample replication on the leader."""
+    history, group = MemberHistory(), manager.group
+
+    def record_leader(_view: object = None) -> None:
+        if group.view.leader:
+            history.record_leader(group.view.term, manager.clock())
+
+    def sample() -> MemberHistory:
+        history.sample(group.members(), manager.clock())
+        return history
+
+    async def sample_during(_term: LeaderTerm) -> None:
+        history.sample((), manager.clock())
+        while True:
+            sample()
+            await asyncio.sleep(reporter.INTERVAL_MIN_S)
+
+    record_leader()
+    group.watch(record_leader)
+    manager.planner.hooks.live_data.append(sample)
+    manager.hooks.leader_components["member-history"] = sample_during
 
 
 class MachinesService:
@@ -89,6 +115,7 @@ class MachinesService:
                 await wait_for_event(self._has_led, reporter.TIMEOUT_S)
                 return await self._receive(report, for_member(member))
             report.endpoints[:] = manager.config.endpoints
+            report.peer = manager.config.peer
             return await leader.send(report)
 
         try:
@@ -105,7 +132,9 @@ class MachinesService:
             own = next((each for each in members if for_member(each.id).name == caller.name), None)
             name, role = own.name if own else "", machines.CONTROL
             if own and report.endpoints:
-                await self._manager.member_list.set_endpoints(own, tuple(report.endpoints))
+                await self._manager.member_list.set_endpoints(
+                    own, tuple(report.endpoints), report.peer
+                )
         if not name:
             raise ApiError(Reason.FORBIDDEN, "only nodes and control nodes may report a machine")
         if self._tracker is None:

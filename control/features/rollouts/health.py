@@ -9,6 +9,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from holdfast.api.objects import rollouts
+from holdfast.api.recovery_steps import RecoveryStep
 from holdfast.control.features.rollouts.reports import CANARY_PAUSED
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import owners, revisions
@@ -35,10 +36,13 @@ def explain(entry: CacheEntry, diagnosis: Diagnosis) -> None:
         diagnosis.note(
             rollouts.ROLLED_BACK, f"its template is not in use, because it was {failure.message}"
         )
-        diagnosis.suggest(
-            "fix the template, or restore the old one", f"holdfast rollout undo {target}"
+        diagnosis.propose(
+            rollouts.ROLLED_BACK,
+            RecoveryStep(
+                "fix the template, or restore the old one", (f"holdfast rollout undo {target}",)
+            ),
+            RecoveryStep("try the same template again", (f"holdfast rollout retry {target}",)),
         )
-        diagnosis.suggest("try the same template again", f"holdfast rollout retry {target}")
     elif analysis := rollouts.true_condition(workload, rollouts.ANALYSIS):
         if analysis.reason != CANARY_PAUSED:
             diagnosis.summary += f"; {analysis.message}"
@@ -68,7 +72,7 @@ def _add_supervision(context: DiagnosisContext, entry: CacheEntry, diagnosis: Di
                 and problem.state is ProblemState.FAILED
                 and _rolls_back(context.cluster, entry)
             ):
-                detail = f"{problem.detail or problem}; waiting for its automatic rollback"
+                detail = f"{problem.detail or problem.cause}; waiting for its automatic rollback"
                 problems[index] = replace(problem, state=ProblemState.LASTING, detail=detail)
 
 

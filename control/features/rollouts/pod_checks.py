@@ -12,7 +12,7 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.objects import readiness, rollouts, terminations
-from holdfast.api.rollout.status import pod_problem, readiness_problem
+from holdfast.control.planning.pod_problems import status_problem
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -134,7 +134,7 @@ def examine(
         has_error = any(s.state.waiting.reason in START_ERRORS for s in _container_statuses(pod))
         if has_error or (uid in start_errors and pod.status.phase == "Pending"):
             first_seen[uid] = start_errors.get(uid, now)
-        problem = pod_problem(pod) or readiness_problem(pod).removeprefix("not ready: ")
+        problem = found.cause if (found := status_problem(pod)) else ""
         if has_error and not has_ready_pod:
             deadlines.append((first_seen[uid] + START_ERROR_S, f"pod {name}: {problem}"))
         text = f"pod {name} was not ready within {rollouts.format_duration(deadline_s)}"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from holdfast.api import times
 from holdfast.api.features.rotation.rotations import TITLES, RotatedKey, RotationPhase
+from holdfast.api.recovery_steps import RecoveryStep
 from holdfast.api.rpc.v1.rotation_pb2 import ListCredentialsReply
 from holdfast.api.tls import expiry
 from holdfast.control.access.ca import ADMIN
@@ -27,8 +28,17 @@ def diagnose(inventory: ListCredentialsReply, now: float) -> dict[str, Diagnosis
         when = f"{'expires' if now < end else 'expired'} at {times.time_text(end)}"
         if item.kind == RotatedKey.CA:
             cause = f"the cluster's CA {when}, and every certificate with it"
+            is_begun = any(
+                rotation.key == RotatedKey.CA and rotation.phase != RotationPhase.COMPLETED
+                for rotation in inventory.rotations
+            )
             found.setdefault("ca", Diagnosis()).report(
-                "CAExpiring", cause, "replace it", item.renewal, since=end - CA_WARNING_S
+                "CAExpiring",
+                cause,
+                "follow its rotation",
+                "holdfast cluster certificates",
+                steps=[] if is_begun else [RecoveryStep("replace it", (item.renewal,))],
+                since=end - CA_WARNING_S,
             )
         else:
             cause = f'the {item.kind} certificate "{item.name}" {when}'

@@ -176,8 +176,8 @@ class TraceRecord:
 
     def observe(self, workload: Workload, now: float) -> bool:
         """Note a new status of the workload, and return whether all of its pods now exist."""
-        if (message := dependencies.waiting_message(workload)).startswith("waiting for "):
-            self.waiting = message.removeprefix("waiting for ")[:TEXT_CHARACTERS_MAX]
+        if awaited := dependencies.awaited_text(workload):
+            self.waiting = awaited[:TEXT_CHARACTERS_MAX]
         generation = workload.metadata.generation
         if not isinstance(workload, Job) and workload.status.observedGeneration < generation:
             return False

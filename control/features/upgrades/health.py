@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from holdfast.api.features.machines import machines
 from holdfast.api.features.upgrades import upgrades
 from holdfast.api.features.upgrades.upgrades import UpgradePhase
+from holdfast.api.recovery_steps import RecoveryStep
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState
 from holdfast.control.planning.diagnosis.rules import HealthRules
@@ -50,8 +51,10 @@ def diagnose(context: DiagnosisContext, entry: CacheEntry, _pods: object) -> Dia
         diagnosis.report(
             "UpgradeFailed",
             f"it has stopped: {message}",
-            "fix the cause and run `holdfast upgrade resume`, or give the upgrade up",
-            "holdfast upgrade rollback",
+            steps=[
+                RecoveryStep("fix the cause, and continue", ("holdfast upgrade resume",)),
+                RecoveryStep("give the upgrade up", ("holdfast upgrade rollback",)),
+            ],
             state=ProblemState.FAILED,
             since=since,
         )
@@ -61,8 +64,13 @@ def diagnose(context: DiagnosisContext, entry: CacheEntry, _pods: object) -> Dia
             "UpgradeUnfinished",
             f"it is not finished, so the features of data format {upgrade.spec.dataFormat} are "
             "unavailable",
-            "if the release works for you, raise the format, which ends the chance to roll back",
-            "holdfast upgrade finish",
+            steps=[
+                RecoveryStep(
+                    "if the release works for you, raise the format",
+                    ("holdfast upgrade finish",),
+                    erases="the way back to the previous release",
+                )
+            ],
             state=ProblemState.LASTING if is_late else ProblemState.NOTICE,
             since=since,
             blocks=False,

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from holdfast.api.features.volumes import moves, snapshots
 from holdfast.api.objects import readiness
 from holdfast.api.objects.storage import claims, size_limits
+from holdfast.api.recovery_steps import RecoveryStep
 from holdfast.control.controllers.persistentvolume import data_sources
 from holdfast.control.features.volumes.snapshots import populator
 from holdfast.control.planning.diagnosis import storage
@@ -26,6 +27,8 @@ if TYPE_CHECKING:
 
 WAITING_S = 300.0
 """How long a move may last before the dashboard lists what it waits for."""
+COPY_S = 6 * 3600.0
+"""How long a snapshot or a copy may take if nothing reports an error."""
 FAILED_S = 3600.0
 """How long the dashboard lists a failed move."""
 
@@ -70,7 +73,8 @@ def diagnose_move(
         )
         if not moves.is_finished(move):
             command = f"holdfast volume cancel {entry.key.name} -n {entry.key.namespace}"
-            diagnosis.suggest("to leave the data where it is, cancel the move", command)
+            text = "to leave the data where it is, cancel the move"
+            diagnosis.propose("MoveWaiting", RecoveryStep(text, (command,)))
     return diagnosis
 
 
@@ -125,8 +129,12 @@ def diagnose_snapshot(
         )
     elif not snapshot.is_ready:
         driver = f'the driver "{content.driver}"' if content else "the snapshot controller"
+        since = snapshot.metadata.creationTimestamp.seconds
         diagnosis.report(
-            "SnapshotPending", f"it waits for {driver}", state=ProblemState.IN_PROGRESS
+            "SnapshotPending",
+            f"it waits for {driver}",
+            state=context.lasting_after(since, COPY_S),
+            since=since,
         )
     if content is not None and content.driver == claims.LOCAL:
         _check_node(context, content.handle, diagnosis)
@@ -165,7 +173,9 @@ def add_copy_progress(context: DiagnosisContext, entry: CacheEntry, diagnosis: D
             label="Not copied yet",
         )
     else:
-        diagnosis.report("Copying", text, state=ProblemState.IN_PROGRESS)
+        volume = context.cluster.get(claims.VOLUMES, "", claim.spec.volumeName)
+        since = (volume or entry).message.metadata.creationTimestamp.seconds
+        diagnosis.report("Copying", text, state=context.lasting_after(since, COPY_S), since=since)
 
 
 def _add_to_claim(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:

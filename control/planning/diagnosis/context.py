@@ -161,7 +161,8 @@ class DiagnosisContext:
 
     def has_lasted(self, since: float, duration_s: float = GRACE_S) -> bool:
         """Return whether this much of the wait has passed since a time, in Unix seconds."""
-        return min(self.waited_s, self.now - since) >= duration_s
+        has_waited = self.waited_s >= min(duration_s, event_history.RECENT_S)
+        return has_waited and self.now - since >= duration_s
 
     def is_leaving(self, pod: core.Pod) -> bool:
         """Return whether a pod is being deleted, and is not overdue."""

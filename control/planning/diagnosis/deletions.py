@@ -5,11 +5,13 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 from itertools import islice
 from typing import TYPE_CHECKING
 
 import holdfast.control.cache.served_kinds as served_kinds
+from holdfast.api.recovery_steps import RecoveryStep, shell_line
 from holdfast.control.planning.diagnosis import generic
 from holdfast.control.planning.diagnosis.context import NAMED_MAX, DiagnosisContext
 from holdfast.control.planning.diagnosis.result import Diagnosis, HealthProblem, ProblemState
@@ -26,6 +28,8 @@ STUCK_S = 60.0
 """How long a deletion may take, apart from the grace periods of the pods that it waits for."""
 _WAIT_FOR_PODS = frozenset(("foregroundDeletion", "kubernetes.io/pvc-protection"))
 """The finalizers that stay until some pods have ended."""
+_OWN_FINALIZER = re.compile(r"[^/]*$|external-attacher/|([^/]*\.)?(holdfast\.dev|kubernetes\.io)/")
+"""The finalizers of built-in controllers, whose removal could leave data in use or behind."""
 
 
 def is_stuck(context: DiagnosisContext, entry: CacheEntry) -> bool:
@@ -58,6 +62,12 @@ def add_deletion(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagno
     cause = generic.describe_deletion(context, entry)
     rest = [problem for problem in diagnosis.problems if problem.reason != TERMINATING]
     diagnosis.problems = [HealthProblem(TERMINATING, cause, state, since, origins=origins), *rest]
+    if (
+        state is ProblemState.LASTING
+        and meta.finalizers
+        and (step := _finalizer_step(context, entry))
+    ):
+        diagnosis.propose(TERMINATING, step)
 
 
 def diagnose_namespace(
@@ -77,9 +87,23 @@ def diagnose_namespace(
     for position, content in enumerate(islice(held, NAMED_MAX)):
         name, finalizers = context.object_name(content), content.message.metadata.finalizers
         problem = f"{name} waits for these finalizers: {', '.join(finalizers)}"
-        diagnosis.problems.insert(position, HealthProblem("FinalizersRemain", problem))
-        diagnosis.suggest(
-            f"if no controller is left to clean up after {name}, remove its finalizers",
-            f"holdfast edit {name} -n {namespace}",
-        )
+        own = Diagnosis([HealthProblem("FinalizersRemain", problem)])
+        if step := _finalizer_step(context, content):
+            own.propose("FinalizersRemain", step)
+        diagnosis.problems.insert(position, own.problems[0])
+        diagnosis.hints += own.hints
     return diagnosis
+
+
+def _finalizer_step(context: DiagnosisContext, entry: CacheEntry) -> RecoveryStep | None:
+    """Return the step that removes an object's finalizers, unless Holdfast handles one of them."""
+    if any(map(_OWN_FINALIZER.match, entry.message.metadata.finalizers)):
+        return None
+    name, namespace = context.object_name(entry), entry.key.namespace
+    target = (name, "-n", namespace) if namespace else (name,)
+    patch = ("--type=merge", "-p", '{"metadata":{"finalizers":null}}')
+    return RecoveryStep(
+        f"if no controller is left to clean up after {name}, remove its finalizers",
+        (shell_line("holdfast", "patch", *target, *patch),),
+        erases="it without that cleanup",
+    )

@@ -148,7 +148,7 @@ def add_warnings(
         return
     for reason, message in context.recent_warnings(entry).items():
         if reason not in explained and not any(
-            message in problem for problem in diagnosis.problems
+            message in problem.cause for problem in diagnosis.problems
         ):
             diagnosis.report(
                 reason_code(reason, "Warning"),

@@ -17,24 +17,28 @@ from holdfast.api.errors import ApiError
 from holdfast.api.kinds.cells import duration
 from holdfast.api.objects import readiness, terminations
 from holdfast.api.objects.rollouts import ROLLED_BACK
+from holdfast.api.recovery_steps import RecoveryStep
 from holdfast.control.cache.indexes import OWNER
-from holdfast.control.planning import event_history, workloads
-from holdfast.control.planning.diagnosis import pod_states, revisions
+from holdfast.control.planning import workloads
+from holdfast.control.planning.diagnosis import controllers, cron_runs, pod_states, revisions
 from holdfast.control.planning.diagnosis import pods as pod_rule
 from holdfast.control.planning.diagnosis.context import (
     GRACE_S,
     DiagnosisContext,
     format_count,
-    format_names,
 )
-from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState, first_of
+from holdfast.control.planning.diagnosis.result import (
+    Diagnosis,
+    ProblemState,
+    first_of,
+    join_causes,
+)
 
 if TYPE_CHECKING:
-    from holdfast.api.batch.v1.batch_pb2 import CronJob, CronJobSpec, Job
+    from holdfast.api.batch.v1.batch_pb2 import CronJob, Job
     from holdfast.control.cache import CacheEntry
 
-LATE_S = 2.0
-"""A run of a CronJob that has not started after this time counts as missed."""
+LATE_S = cron_runs.LATE_S
 PODS_MISSING = "PodsMissing"
 """The reason for a shortfall of ready pods that nothing else explains."""
 
@@ -60,7 +64,7 @@ def diagnose_replicated(
     context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheEntry]
 ) -> Diagnosis:
     """Examine a Deployment, ReplicaSet, ReplicationController, StatefulSet or DaemonSet."""
-    diagnosis, workload = Diagnosis(workloads.describe(context, entry)), entry.message
+    diagnosis, workload = _describe(context, entry), entry.message
     wanted, ready, _ = workloads.pod_counts(entry)
     diagnosis.summary = (
         f"{ready} of {format_count(wanted, 'pod')} {'is' if wanted == 1 else 'are'} ready"
@@ -94,7 +98,7 @@ def diagnose_job(
     context: DiagnosisContext, entry: CacheEntry[Job], pods: Sequence[CacheEntry]
 ) -> Diagnosis:
     """Examine a Job, which is ready once it is complete. Its backoff limit handles crashes."""
-    diagnosis, status = Diagnosis(workloads.describe(context, entry)), entry.message.status
+    diagnosis, status = _describe(context, entry), entry.message.status
     diagnosis.summary = f"it has {format_count(status.active, 'active pod')}"
     diagnosis.summary += f", and {status.succeeded} succeeded" if status.succeeded else ""
     if _has_condition(entry, "Failed"):
@@ -112,13 +116,17 @@ def diagnose_job(
         if all(pod.is_deleting for pod in pods):
             diagnosis.failed_job = entry
     elif not _has_condition(entry, "Complete"):
-        diagnosis.progress = "; ".join(diagnosis.problems) or "it has not completed yet"
+        diagnosis.progress = join_causes(diagnosis.problems) or "it has not completed yet"
         active = [pod for pod in context.suspects_of(entry) if readiness.pod_active(pod.message)]
         unready = [pod for pod in active if not readiness.pod_ready(pod.message)]
         _check_rejection(context, entry, entry, diagnosis, blocks=not (active or status.active))
         _inherit_failure(context, entry, diagnosis)
         _inherit_obstacle(context, unready, diagnosis, may_crash=True)
     return diagnosis
+
+
+def _describe(context: DiagnosisContext, entry: CacheEntry) -> Diagnosis:
+    return Diagnosis(workloads.describe(context, entry, controllers.creation_error(context, entry)))
 
 
 def fail_rollout(entry: CacheEntry, diagnosis: Diagnosis, reason: str) -> None:
@@ -142,7 +150,7 @@ def _check_deadline(entry: CacheEntry, diagnosis: Diagnosis) -> None:
     diagnosis.note(reason, f"its rollout made no progress for {spec.progressDeadlineSeconds} s")
     if status.updatedReplicas < status.replicas:
         command = f"holdfast rollout undo deployment/{name} -n {namespace}"
-        diagnosis.suggest("go back to the previous revision", command)
+        diagnosis.propose(reason, RecoveryStep("go back to the previous revision", (command,)))
     if revisions.has_failed(entry):
         fail_rollout(entry, diagnosis, reason)
 
@@ -250,6 +258,8 @@ def cron_job(
         _inherit_last_run(context, entry, jobs, diagnosis)
     if not diagnosis.inherited:
         _inherit_failure(context, entry, diagnosis)
+    if not spec.suspend:
+        cron_runs.check_runs(context, entry, diagnosis)
     if context.is_brief:
         return diagnosis
     finished = [
@@ -262,11 +272,6 @@ def cron_job(
         status.lastScheduleTime.seconds or entry.message.metadata.creationTimestamp.seconds
     )
     due = schedule.latest(last_run_at, context.now - LATE_S, zone)
-    if due and not spec.suspend:
-        diagnosis.note(
-            "RunMissed",
-            f"the run that was due {context.ago(due)} {_missed_reason(context, entry, due)}",
-        )
     upcoming = schedule.after((due or last_run_at) if schedule.every_s else context.now, zone)
     if upcoming is None:
         diagnosis.note("NoFutureRun", f'its schedule "{spec.schedule}" matches no future date')
@@ -299,18 +304,3 @@ def _inherit_last_run(
 
 def _has_condition(job: CacheEntry, condition: str) -> bool:
     return readiness.is_true(job.message.status.conditions, condition)
-
-
-def _missed_reason(context: DiagnosisContext, entry: CacheEntry, due: float) -> str:
-    """Return the end of a sentence that says why the CronJob's run at `due` has not started."""
-    spec: CronJobSpec = entry.message.spec
-    active = format_names(job.name for job in entry.message.status.active)
-    if spec.concurrencyPolicy == "Forbid" and active:
-        return f"has not started, because {active} still runs and its concurrencyPolicy is Forbid"
-    for event in context.events(entry):
-        if event.reason == "FailedCreate" and event_history.seen_at(event) >= int(due):
-            return f"has not started: {event_history.message_of(event)}"
-    deadline_s = spec.startingDeadlineSeconds
-    if spec.HasField("startingDeadlineSeconds") and due + deadline_s < context.now:
-        return f"was skipped: it could not start within {deadline_s} s (startingDeadlineSeconds)"
-    return "has not started"

@@ -29,7 +29,12 @@ from holdfast.control.planning.diagnosis import (
     storage,
 )
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
-from holdfast.control.planning.diagnosis.result import Diagnosis, LogSource, ProblemState
+from holdfast.control.planning.diagnosis.result import (
+    Diagnosis,
+    LogSource,
+    ProblemState,
+    join_causes,
+)
 from holdfast.control.scheduler import intents
 from holdfast.control.store.commands import Key
 
@@ -101,7 +106,7 @@ def diagnose(
             state=state,
             since=since or 0.0,
             label=pod_columns.status(pod),
-            detail="; ".join(problems),
+            detail=join_causes(problems),
             pod=entry,
             origins=(*problems[index].origins, *_origins(context, entry)),
             blocks=not is_ready,

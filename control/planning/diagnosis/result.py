@@ -6,10 +6,10 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import re
-from collections.abc import Hashable, Sequence
+from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
-from typing import TYPE_CHECKING, Any, NamedTuple, Self
+from typing import TYPE_CHECKING, Any, NamedTuple, Self, TypedDict, Unpack
 
 from holdfast.api.recovery_steps import RecoveryStep, safest_first
 from holdfast.api.rpc.v1 import planning_pb2 as wire
@@ -17,6 +17,11 @@ from holdfast.control.store.commands import Key
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry
+
+    _ReleasedBase = object
+else:
+    # Released callers use a problem as a string. The type checker keeps our own code from that.
+    _ReleasedBase = str
 
 
 _CODE = re.compile(r"[A-Z][A-Za-z0-9]{0,127}")
@@ -53,8 +58,34 @@ class LogSource(NamedTuple):
     """Whether to read the log of the previous container instance, as with `logs --previous`."""
 
 
+class ProblemFields(TypedDict, total=False):
+    """The fields of a `HealthProblem` that `Diagnosis.report` passes on."""
+
+    since: float
+    subject: Key | None
+    label: str
+    detail: str
+    headline: str
+    pod: CacheEntry | None
+    origins: tuple[Key, ...]
+    blocks: bool
+    is_muted: bool
+    is_quiet: bool
+    topic: str
+
+
+class ProblemChanges(ProblemFields, total=False):
+    """All fields of a `HealthProblem`."""
+
+    reason: str
+    cause: str
+    state: ProblemState
+    step: DiagnosisHint | None
+    steps: tuple[RecoveryStep, ...]
+
+
 @dataclass(frozen=True, eq=False)
-class HealthProblem(str):
+class HealthProblem(_ReleasedBase):
     """One thing that is wrong. As a string it is its cause, for display: decide by its fields."""
 
     reason: str
@@ -94,7 +125,19 @@ class HealthProblem(str):
 
     def __new__(cls, reason: str, cause: str, *_args: object, **_fields: object) -> Self:  # noqa: ARG004
         """Create the string. The data class sets the fields."""
-        return super().__new__(cls, cause)
+        return super().__new__(cls, cause)  # type: ignore[call-arg]
+
+    def __eq__(self, other: object) -> bool:
+        """Compare with another problem by reason, state and cause, or with a string by cause."""
+        if isinstance(other, HealthProblem):
+            return (self.reason, self.state, self.cause) == (other.reason, other.state, other.cause)
+        return self.cause == other
+
+    def __ne__(self, other: object) -> bool:
+        return not self == other
+
+    def __hash__(self) -> int:
+        return hash(self.cause)
 
     def __getnewargs__(self) -> Any:
         """Let `copy` and `pickle` call `__new__`."""
@@ -105,10 +148,10 @@ class HealthProblem(str):
         """Whether it belongs in a list of the cluster's problems."""
         return self.state in (ProblemState.LASTING, ProblemState.FAILED) and not self.is_muted
 
-    def about(self, name: str, **changes: Any) -> HealthProblem:
+    def about(self, name: str, **changes: Unpack[ProblemChanges]) -> HealthProblem:
         """Return the problem as another object reports it, after the name of its own."""
         detail = self.detail and f"{name}: {self.detail}"
-        return replace(self, cause=f"{name}: {self.cause}", detail=detail, **changes)
+        return replace(replace(self, cause=f"{name}: {self.cause}", detail=detail), **changes)
 
     def to_message(self) -> wire.ProblemDetail:
         """Return the problem for a gRPC reply."""
@@ -153,6 +196,8 @@ class Diagnosis:
     """The ordinary step that it has yet to finish, which is no problem."""
     is_stale: bool = False
     """Whether its status describes an earlier spec, so that its problems may be over."""
+    unmeasured: str = ""
+    """Why nobody can tell whether it works (I16). Lists show that, and its alert stays as it is."""
 
     def report(
         self,
@@ -163,11 +208,11 @@ class Diagnosis:
         *,
         state: ProblemState = ProblemState.LASTING,
         steps: Sequence[RecoveryStep] = (),
-        **fields: Any,
+        **fields: Unpack[ProblemFields],
     ) -> None:
         """Record a problem, and what to do about it. `fields` are those of `HealthProblem`."""
         ordered = safest_first(steps)
-        hints = [DiagnosisHint(step.sentence, "\n".join(step.commands)) for step in ordered]
+        hints = [hint_of(step) for step in ordered]
         hints += [DiagnosisHint(hint, command)] if hint else []
         first = hints[0] if hints else None
         self.problems.append(
@@ -180,7 +225,16 @@ class Diagnosis:
         """Record a notice, which does not affect the object's state."""
         self.report(reason, cause, hint, command, state=ProblemState.NOTICE)
 
-    def update(self, *reasons: str, **changes: Any) -> None:
+    def propose(self, reason: str, *steps: RecoveryStep) -> None:
+        """Add ways to end the latest problem with this reason, which must have been recorded."""
+        index = max(i for i, problem in enumerate(self.problems) if problem.reason == reason)
+        ordered = safest_first((*self.problems[index].steps, *steps))
+        first = hint_of(ordered[0])
+        self.problems[index] = replace(self.problems[index], step=first, steps=ordered)
+        for step in ordered:
+            self.suggest(*hint_of(step))
+
+    def update(self, *reasons: str, **changes: Unpack[ProblemChanges]) -> None:
         """Change fields of the problems with these reasons, or of all if none is given."""
         self.problems = [
             replace(problem, **changes) if not reasons or problem.reason in reasons else problem
@@ -229,7 +283,25 @@ def first_of(problems: Sequence[HealthProblem]) -> HealthProblem | None:
     label = problems[0].label or problems[0].reason
     alike = [problem for problem in problems if (problem.label or problem.reason) == label]
     details = dict.fromkeys(problem.detail or problem.cause for problem in alike)
-    return replace(problems[0], label=label, cause="; ".join(alike), detail="; ".join(details))
+    steps = safest_first(dict.fromkeys(step for problem in alike for step in problem.steps))
+    return replace(
+        problems[0],
+        label=label,
+        cause=join_causes(alike),
+        detail="; ".join(details),
+        step=hint_of(steps[0]) if steps else problems[0].step,
+        steps=steps,
+    )
+
+
+def join_causes(problems: Iterable[HealthProblem]) -> str:
+    """Return the causes of some problems as one sentence."""
+    return "; ".join(problem.cause for problem in problems)
+
+
+def hint_of(step: RecoveryStep) -> DiagnosisHint:
+    """Return a step as a reader shows it, with its machine and its loss."""
+    return DiagnosisHint(step.sentence, "\n".join(step.commands))
 
 
 def reason_code(text: str, default: str) -> str:

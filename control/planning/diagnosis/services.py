@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 from holdfast.api.objects import dns_service, intorstring, load_balancer_pool, readiness
 from holdfast.api.objects.references import SIMILAR_MIN, format_labels, selects, similarity
 from holdfast.api.objects.service_proxy import PROXY_NAME_LABEL
+from holdfast.api.recovery_steps import RecoveryStep
 from holdfast.control.cache.indexes import SERVICE
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import generic
@@ -225,14 +226,13 @@ def _no_pods(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis)
     """Look for the workload that should have created the pods, or for a mistake in the selector."""
     selector, namespace = dict(entry.message.spec.selector), entry.key.namespace
     diagnosis.note("SelectorMatchesNothing", describe_empty_selector(entry))
-    if context.is_brief:
+    if context.is_brief and (not context.is_survey or _has_workload(context, entry)):
         return
     for resource in (workloads.DEPLOYMENTS, workloads.STATEFUL_SETS, workloads.DAEMON_SETS):
-        for owner in context.list(resource, namespace)[:COMPARED_MAX]:
+        for owner in () if context.is_brief else context.list(resource, namespace)[:COMPARED_MAX]:
             if selects(selector, owner.message.spec.template.metadata.labels):
                 diagnosis.related.append(owner)
-    pods = [pod.message for pod in context.list("pods", namespace)[:COMPARED_MAX]]
-    pods = [pod for pod in pods if readiness.pod_active(pod)]
+    pods = context.once(_distinct_pods, namespace)
     closest = max(pods, key=lambda pod: similarity(selector, pod.metadata.labels), default=None)
     if (
         diagnosis.related
@@ -248,7 +248,17 @@ def _no_pods(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis)
     changes = {key: labels.get(key) for key, value in selector.items() if labels.get(key) != value}
     if any(key in labels for key in selector):
         command = _patch(entry, {"selector": changes})
-        diagnosis.suggest("if that is the intended pod, correct the selector", command)
+        step = RecoveryStep("if that is the intended pod, correct the selector", (command,))
+        diagnosis.propose("SelectorMatchesNothing", step)
+
+
+def _distinct_pods(context: DiagnosisContext, namespace: str) -> list[core.Pod]:
+    """Return one active pod for each set of labels among the first pods of a namespace."""
+    by_labels: dict[frozenset[tuple[str, str]], core.Pod] = {}
+    for pod in context.list("pods", namespace)[:COMPARED_MAX]:
+        if readiness.pod_active(pod.message):
+            by_labels.setdefault(frozenset(pod.labels.items()), pod.message)
+    return [*by_labels.values()]
 
 
 def check_target_port(
@@ -301,8 +311,9 @@ def check_target_port(
     is_port_unique = sum(candidate.port == port.port for candidate in entry.message.spec.ports) == 1
     if len(numbers) == 1 and is_port_unique:  # a patch finds a port by its number alone
         change = {"ports": [{"port": port.port, "targetPort": numbers.pop()}]}
-        diagnosis.suggest(
-            "send the traffic to the port that the pods declare", _patch(entry, change)
+        text = "send the traffic to the port that the pods declare"
+        diagnosis.propose(
+            diagnosis.problems[-1].reason, RecoveryStep(text, (_patch(entry, change),))
         )
 
 

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from holdfast.api.kinds.columns.storage import class_of, node_of
 from holdfast.api.objects import fault_events, readiness
 from holdfast.api.objects.storage import claims, matching, replicated
+from holdfast.api.recovery_steps import RecoveryStep
 from holdfast.control.cache.indexes import CLAIM
 from holdfast.control.controllers.persistentvolume import local_provisioner
 from holdfast.control.planning import event_history, pod_problems
@@ -307,8 +308,13 @@ def volume(context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEn
         diagnosis.report(
             "ReclaimFailed",
             f"it could not be reclaimed{detail_suffix(message.status.message)}",
-            "remove its data yourself, and then delete it",
-            f"holdfast delete pv/{entry.key.name}",
+            steps=[
+                RecoveryStep(
+                    "remove its data yourself, and then delete it",
+                    (f"holdfast delete pv/{entry.key.name}",),
+                    erases="the record of where its data is",
+                )
+            ],
             since=message.status.lastPhaseTransitionTime.seconds,
             blocks=False,
         )

@@ -15,7 +15,9 @@ from holdfast.api.objects.rules.apiservices import RESOURCE as API_SERVICES
 from holdfast.api.objects.storage import claims
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import (
+    admission,
     autoscalers,
+    controllers,
     database,
     deletions,
     generic,
@@ -74,9 +76,14 @@ def health_rules() -> HealthRules:
     unlisted("resourcequotas", policies.diagnose_quota)
     unlisted("certificatesigningrequests.certificates.k8s.io", policies.certificate_request)
     unlisted(CRD_RESOURCE, generic.diagnose_definition, condition="Established")
-    unlisted(API_SERVICES, generic.diagnose, condition="Available")
 
-    rules.cluster_rules.append(database.diagnose)
+    rules.add(API_SERVICES, admission.diagnose_api_service, condition="Available")
+    for resource in admission.CONFIGURATIONS:
+        add(resource, admission.diagnose_webhooks, rank=ProblemRank.NODE)
+    for resource in admission.BINDINGS:
+        add(resource, admission.diagnose_binding, rank=ProblemRank.NODE)
+
+    rules.cluster_rules += (database.diagnose, controllers.diagnose)
     rules.events[fault_events.VOLUME_FULL] = signals.read_full_volume
     register_features("control", "health", rules)
     rules.scalers.append(autoscalers.scalers_of)

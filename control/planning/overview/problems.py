@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from dataclasses import replace
+from itertools import islice
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.errors import ApiError
@@ -15,20 +16,22 @@ from holdfast.api.objects import readiness
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.control.cache.indexes import NODE
 from holdfast.control.planning import workloads
-from holdfast.control.planning.diagnosis import deletions
+from holdfast.control.planning.diagnosis import admission, deletions
 from holdfast.control.planning.diagnosis import pods as pod_diagnosis
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
-from holdfast.control.planning.diagnosis.result import Diagnosis, HealthProblem
+from holdfast.control.planning.diagnosis.result import Diagnosis, HealthProblem, join_causes
 from holdfast.control.planning.diagnosis.rules import CLUSTER, ProblemRank
 from holdfast.control.planning.overview import applications
 from holdfast.control.planning.overview.applications import SuspectPods
 from holdfast.control.planning.overview.root_causes import CauseGraph, ProblemKey, RootCause
 from holdfast.control.planning.overview.scope import (
+    LIMIT_MAX,
     TEXT_MAX,
     HealthState,
     OverviewScope,
     health_of,
     matches,
+    rule_failure,
     window,
 )
 from holdfast.control.store.commands import Key
@@ -82,21 +85,22 @@ class ProblemLister:
     ) -> wire.ProblemsReply:
         """Return the requested part of the list of problems."""
         reply = wire.ProblemsReply()
-        by_object: dict[Key, ListedProblem] = {}
-        for item in await find_problems(scope, await applications.examine_pods(scope), reply):
-            if matches(self._request, item.key.subject):
-                by_object.setdefault(item.key.subject, item)
-        reply.total = len(by_object)
-        shown, versions = window(self._request, [*by_object]), {}
-        for key in shown:
+        found = await find_problems(scope, await applications.examine_pods(scope), reply)
+        found = [item for item in found if matches(self._request, item.key.subject)]
+        reply.total = len(found)
+        shown, versions = window(self._request, found), {}
+        for item in shown:
             await scope.slices.pause()
-            reply.problems.append(row := _row(scope, by_object[key]))
-            if entry := scope.cache.get(*key):
-                versions[key] = entry.revision, row.cause
+            reply.problems.append(row := _row(scope, item))
+            if entry := scope.cache.get(*item.key.subject):
+                versions[entry.key] = entry.revision, row.cause
         await self._ask_why(versions, why)
-        for key, listed in zip(shown, reply.problems, strict=True):
-            if key in self._answers:
-                listed.why.CopyFrom(self._answers[key].reply)
+        for item, row in zip(shown, reply.problems, strict=True):
+            if answer := self._answers.get(item.key.subject):
+                row.why.CopyFrom(answer.reply)
+        unknown = (key for key in scope.unmeasured if matches(self._request, key))
+        for key in islice(unknown, LIMIT_MAX):
+            reply.unknown.append(scope.health(key, HealthState.UNKNOWN, scope.unmeasured[key]))
         return reply
 
     async def _ask_why(
@@ -146,7 +150,7 @@ def _row(scope: OverviewScope, listed: ListedProblem) -> wire.ObjectProblem:
         affected_count=count,
     )
     if listed.key.subject.resource == CLUSTER:  # There is no object to ask `why` about.
-        hints = [row.problem.step] if listed.problem.step else []
+        hints = [*row.problem.steps] or ([row.problem.step] if listed.problem.step else [])
         row.why.troubles.add(sentences=[row.cause], problems=[row.problem], hints=hints)
     return row
 
@@ -170,8 +174,13 @@ async def find_problems(
     """Return the root causes in the scope, the most serious first, and add counts to the reply."""
     unwell = dict(_examine_cluster(scope))
     async for entry, diagnosis in _examine_all(scope, groups, reply or wire.ProblemsReply()):
-        if diagnosis.shared or diagnosis.lasting():
+        if diagnosis.shared or diagnosis.unmeasured or diagnosis.lasting():
             unwell[entry.key] = diagnosis
+    for key, diagnosis in unwell.items():
+        await scope.slices.pause()
+        admission.add_origins(scope.caller, key, diagnosis)
+        if diagnosis.unmeasured and not diagnosis.lasting():
+            scope.unmeasured[key] = diagnosis.unmeasured
     if stand_in is not None:
         origins = {key for item in unwell.values() for p in item.lasting() for key in p.origins}
         for key in sorted(origins.difference(unwell)):
@@ -205,7 +214,11 @@ def _examine_cluster(scope: OverviewScope) -> Iterator[tuple[Key, Diagnosis]]:
     """Yield the health of the parts of the cluster that are no objects."""
     if not scope.namespace and scope.caller.may("list", "nodes"):
         for rule in scope.caller.rules.cluster_rules:
-            for name, diagnosis in rule(scope.caller).items():
+            try:
+                parts = rule(scope.caller)
+            except Exception as error:
+                parts = {"health": rule_failure(Key(CLUSTER, "", "health"), error)}
+            for name, diagnosis in parts.items():
                 diagnosis.update(subject=(key := Key(CLUSTER, "", name)))
                 yield key, diagnosis
 
@@ -220,8 +233,9 @@ async def _examine_all(
     degraded = [state for state in states if state.health is HealthState.DEGRADED]
     reply.counts.add(group="workloads", total=len(states), healthy=len(states) - len(degraded))
     await _count_pods(scope, sum(len(pods.unready) for pods in groups.values()), reply)
-    for state in degraded:
-        yield state.entry, state.diagnosis
+    for state in states:
+        if state.health is HealthState.DEGRADED or state.diagnosis.unmeasured:
+            yield state.entry, state.diagnosis
     listed = {state.entry.key for state in states}
     for key, pods in groups.items():
         await scope.slices.pause()
@@ -232,6 +246,12 @@ async def _examine_all(
         if resource not in ("nodes", *workloads.OWNERS):
             async for entry in scope.entries(resource):
                 yield entry, scope.examine(entry)
+    async for stuck in _examine_deletions(scope):
+        yield stuck
+
+
+async def _examine_deletions(scope: OverviewScope) -> AsyncIterator[tuple[CacheEntry, Diagnosis]]:
+    """Yield the objects of any kind whose deletion is stuck."""
     for key, entry in [*scope.tracker.deleting.items()]:
         await scope.slices.pause()
         if key.resource == deletions.NAMESPACES:
@@ -282,5 +302,5 @@ def cause_of(
     """Return the cause of a problem, followed by that of the failed pod that shows it."""
     pod, text = problem.pod, problem.headline or problem.cause
     if pod is not None and pod.key != problem.subject and readiness.pod_finished(pod.message):
-        text = "; ".join([problem, *scope.examine(pod).problems[:1]])
+        text = join_causes([problem, *scope.examine(pod).problems[:1]])
     return " ".join(redact(text).split())[:TEXT_MAX]

@@ -60,6 +60,8 @@ class OverviewScope:
         self.namespace = namespace
         caller.is_brief = True
         self.slices = Slices()
+        self.unmeasured: dict[Key, str] = {}
+        """What `find_problems` could not evaluate, and why."""
 
         self._workloads: dict[str, CacheEntry | None] = {}
 
@@ -82,11 +84,7 @@ class OverviewScope:
         try:
             return self.caller.rules.examine(self.caller, entry)
         except Exception as error:
-            log.debug("a health rule failed", key="/".join(entry.key), exc_info=True)
-            cause = f"Holdfast cannot examine it ({type(error).__name__})"
-            diagnosis = Diagnosis()
-            diagnosis.report("HealthUnknown", cause, "report this as a bug", subject=entry.key)
-            return diagnosis
+            return rule_failure(entry.key, error)
 
     def workload_of(self, entry: CacheEntry) -> CacheEntry | None:
         """Return the outermost workload that controls an object, readable or not, or None."""
@@ -122,12 +120,22 @@ class OverviewScope:
         )
 
 
+def rule_failure(key: Key, error: Exception) -> Diagnosis:
+    """Return the health of an object, or of a part of the cluster, whose rule has raised."""
+    log.debug("a health rule failed", key="/".join(key), exc_info=error)
+    diagnosis, cause = Diagnosis(), f"Holdfast cannot examine it ({type(error).__name__})"
+    diagnosis.report("HealthUnknown", cause, "report this as a bug", subject=key)
+    return diagnosis
+
+
 def health_of(diagnosis: Diagnosis) -> tuple[HealthState, HealthProblem | None]:
     """Return how a list shows an object, and the problem that decides it."""
     shared = [problem for part in diagnosis.shared.values() for problem in part.lasting()]
     if problem := first_of(diagnosis.lasting() or shared):
         return HealthState.DEGRADED, problem
     problem = diagnosis.obstacle()
+    if diagnosis.unmeasured and problem is None:
+        return HealthState.UNKNOWN, None
     return HealthState.PROGRESSING if problem else HealthState.HEALTHY, problem
 
 

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING
 
+from holdfast.api.recovery_steps import RecoveryStep
 from holdfast.api.redaction import Redactor
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import nodes
@@ -60,6 +61,8 @@ class LastingProblem:
     affected: tuple[str, ...] = ()
     """The first few other objects whose problems it explains."""
     affected_count: int = 0
+    steps: tuple[RecoveryStep, ...] = ()
+    """The ways to end it, the safest first. If there are any, `step` shows the first."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +111,7 @@ class ProblemSurveyor:
             roots = await problems.find_problems(scope, groups, stand_in=_stand_in)
         roots = [root for root in roots if not root.problem.is_quiet]
         effects = {key for root in roots for key in root.effects}
-        unsettled = effects | {root.key for root in roots}
+        unsettled = effects | {root.key for root in roots} | {*map(ProblemKey, scope.unmeasured)}
         for key, pods in groups.items():
             await scope.slices.pause()
             if _is_starting(key, pods):
@@ -188,6 +191,7 @@ def _describe(
         since=since,
         affected=affected,
         affected_count=count,
+        steps=root.problem.steps,
     )
 
 

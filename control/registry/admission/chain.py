@@ -29,6 +29,7 @@ from holdfast.control.registry.admission.bound_policies import (
     MUTATING_POLICIES,
     BoundPolicies,
 )
+from holdfast.control.registry.admission.history import AdmissionHistory
 from holdfast.control.registry.admission.mutation import MutatedIntent, MutationRun
 from holdfast.control.registry.admission.mutators import (
     Mutator,
@@ -59,14 +60,18 @@ class AdmissionChain:
     """
 
     def __init__(
-        self, cache: Cache, uid: Callable[[], str], caller: WebhookTransport | None
+        self,
+        cache: Cache,
+        uid: Callable[[], str],
+        caller: WebhookTransport | None,
+        history: AdmissionHistory | None = None,
     ) -> None:
         self._cache = cache
-        self._policies = ValidatingPolicies(cache, self._authorize)
+        self._policies = ValidatingPolicies(cache, self._authorize, history)
         self._mutating_policies = BoundPolicies(cache, MUTATING_POLICIES, MUTATING_BINDINGS)
         self._mutating = AdmissionWebhooks(cache, MUTATING)
         self._validating = AdmissionWebhooks(cache, VALIDATING)
-        self.dispatcher = WebhookDispatcher(self._authorize, uid, caller)
+        self.dispatcher = WebhookDispatcher(self._authorize, uid, caller, history)
 
     @property
     def has_webhooks(self) -> bool:

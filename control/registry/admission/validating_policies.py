@@ -25,6 +25,8 @@ from holdfast.control.registry.admission.bound_policies import (
     params_of,
 )
 from holdfast.control.registry.admission.costs import within_budget
+from holdfast.control.registry.admission.history import AdmissionHistory
+from holdfast.control.store.commands import Key
 
 ANNOTATION_CHARACTERS_MAX = 10 * 1024
 
@@ -34,7 +36,10 @@ log = structlog.get_logger()
 class ValidatingPolicies:
     """The bound validating policies. `access` is the authorizer that their expressions can call."""
 
-    def __init__(self, cache: Cache, access: Callable[..., Any]) -> None:
+    def __init__(
+        self, cache: Cache, access: Callable[..., Any], history: AdmissionHistory | None = None
+    ) -> None:
+        self._history = history or AdmissionHistory()
         self._cache = cache
         self._access = access
         self._bound = BoundPolicies(cache, VALIDATING_POLICIES, VALIDATING_BINDINGS)
@@ -64,8 +69,14 @@ class ValidatingPolicies:
                     spec.matchResources, request
                 ):
                     continue
-                for denial in await self._denials(bound_policy.policy, binding, versioned):
-                    warnings += _apply_actions(bound_policy.policy, binding, request, denial)
+                guard = Key(VALIDATING_BINDINGS, "", binding.metadata.name)
+                try:
+                    for denial in await self._denials(bound_policy.policy, binding, versioned):
+                        warnings += _apply_actions(bound_policy.policy, binding, request, denial)
+                except ApiError as error:
+                    self._history.record_decision(guard, request, error.message)
+                    raise
+                self._history.record_decision(guard, request)
         return tuple(warnings)
 
     async def _denials(

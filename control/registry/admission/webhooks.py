@@ -19,7 +19,9 @@ from holdfast.control.audit import recording
 from holdfast.control.cache import Cache
 from holdfast.control.registry.admission import bypass
 from holdfast.control.registry.admission.costs import within_budget
+from holdfast.control.registry.admission.history import AdmissionHistory, webhook_id
 from holdfast.control.registry.admission.transport import WebhookCallError, WebhookTransport
+from holdfast.control.store.commands import Key
 
 MUTATING = "mutatingwebhookconfigurations.admissionregistration.k8s.io"
 VALIDATING = "validatingwebhookconfigurations.admissionregistration.k8s.io"
@@ -36,6 +38,12 @@ class AdmissionWebhook(NamedTuple):
     id: str
     """Unique among all webhooks."""
     spec: Any
+
+    @property
+    def configuration(self) -> Key:
+        """The key of the configuration that has it."""
+        resource, name, _ = self.id.split("/", 2)
+        return Key(resource, "", name)
 
 
 class AdmissionWebhooks:
@@ -61,7 +69,7 @@ class AdmissionWebhooks:
         """All webhooks, in the order of their configurations' names."""
         if self._all is None:
             self._all = tuple(
-                AdmissionWebhook(f"{self._resource}/{entry.key.name}/{webhook.name}", webhook)
+                AdmissionWebhook(webhook_id(entry.key, webhook.name), webhook)
                 for entry in self._cache.list(self._resource)
                 for webhook in entry.message.Webhooks
             )
@@ -106,8 +114,13 @@ class WebhookDispatcher:
     """
 
     def __init__(
-        self, access: Callable[..., Any], uid: Callable[[], str], caller: WebhookTransport | None
+        self,
+        access: Callable[..., Any],
+        uid: Callable[[], str],
+        caller: WebhookTransport | None,
+        history: AdmissionHistory | None = None,
     ) -> None:
+        self._history = history or AdmissionHistory()
         self.caller = caller
         self._access = access
         self._uid = uid
@@ -163,13 +176,18 @@ class WebhookDispatcher:
             if ignorable or bypass.may_bypass(request, webhook.spec.clientConfig):
                 log.warning("ignoring failed webhook call", of=request.display_name, why=error_text)
                 return None
+            self._history.record_call(webhook.id, f"{summary}: {error}")
             raise ApiError(Reason.INTERNAL, f"Internal error occurred: {error_text}") from None
+        self._history.record_call(webhook.id, "")
         for key, value in response.audit_annotations.items():
             annotation_key, text = f"{name}/{key}", value[:ANNOTATION_CHARACTERS_MAX]
             recording.record_annotation(annotation_key, text)
             log.info("admission", note=annotation_key, value=text, of=request.display_name)
         if not response.allowed:
-            raise reviews.denial_error(name, response.status, request)
+            denial = reviews.denial_error(name, response.status, request)
+            self._history.record_decision(webhook.configuration, request, denial.message, name)
+            raise denial
+        self._history.record_decision(webhook.configuration, request, webhook=name)
         return response
 
     async def _call(

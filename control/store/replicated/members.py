@@ -91,6 +91,10 @@ class MemberStatus:
     """The Holdfast release that the member runs, or None if it has not connected yet."""
     replicating: bool = True
     """False if this node leads, and has lost contact with the member or is repairing its log."""
+    match_index: int = 0
+    """The index of the last entry that it is known to have, or 0 if this node is not the leader."""
+    receives_snapshot: bool = False
+    """Whether this node leads, and is sending it a snapshot."""
 
 
 def successor(statuses: Iterable[MemberStatus]) -> MemberStatus | None:
@@ -168,6 +172,8 @@ class RaftMembership:
                 self._match_fraction(member),
                 self._releases.get(member),
                 member not in progress or progress[member].state is ProgressState.REPLICATE,
+                progress[member].match if member in progress else 0,
+                member in progress and progress[member].state is ProgressState.SNAPSHOT,
             )
             for member in self.ids()
             if not (self._removed_by_peers and member == self._store.member)

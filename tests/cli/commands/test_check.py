@@ -5,14 +5,18 @@ A cluster's `refused` runs a command that must fail, and returns the error messa
 
 from __future__ import annotations
 
+import asyncio
 import json
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 import yaml
 
+from holdfast.cli.checks.collectors.cluster import STATUS_TIMEOUT_S
 from holdfast.cli.checks.collectors.machine import TOOLS
+from holdfast.cli.checks.table import check_registry
 from tests.cli.harness import Cluster, cluster
 
 ROOT = Path(__file__).parents[3]
@@ -148,3 +152,19 @@ def test_check_sees_what_the_impersonated_user_would(
         "ok",
         *["skipped"] * 2,
     ]
+
+
+def test_a_busy_machine_does_not_fail_a_working_control_node(
+    shared_cluster: Cluster, tmp_path: Path
+) -> None:
+    async def starve_the_others(_scope: object) -> None:
+        for _ in range(3):
+            time.sleep(STATUS_TIMEOUT_S + 0.1)  # noqa: ASYNC251
+            await asyncio.sleep(0.001)
+
+    check_registry().collectors[object] = starve_the_others
+    try:
+        result = shared_cluster.attempt("check", "--data-dir", str(tmp_path), "-o", "json")
+    finally:
+        del check_registry().collectors[object]
+    assert _results(result.out)["control nodes"] == "ok"

@@ -32,7 +32,7 @@ async def test_why_follows_the_chain_to_the_failing_pod() -> None:
     await world.change("pods", failing, crash, "status")
     chain = (
         "it waits for service/api, whose deployment/api waits for job/migrate, "
-        f'whose pod {failing} fails: container "main" ended: Error, exit code 3'
+        f"whose pod {failing} fails: container main ended with exit code 3"
     )
     assert chain in (await why_reply(world, "web", DEPLOYMENTS)).troubles[0].sentences
     reply = await why_reply(world, pods(world, "web")[0].metadata.name)

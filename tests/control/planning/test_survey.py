@@ -2,14 +2,21 @@
 
 from __future__ import annotations
 
+import re
+import shlex
 from collections.abc import Iterator
 
 import pytest
 
 from holdfast.api.core.v1.core_pb2 import Node
+from holdfast.api.recovery_steps import RecoveryStep, repair_step
+from holdfast.cli.checks.objects import ObjectsFact, check_objects
+from holdfast.cli.checks.table import check_registry
+from holdfast.cli.output.diagnosis import format_diagnosis
 from holdfast.cli.output.problems import format_problems
+from holdfast.control.features.alerts.evaluator import _spec_of
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, load_rules
-from holdfast.control.planning.diagnosis.result import Diagnosis
+from holdfast.control.planning.diagnosis.result import Diagnosis, HealthProblem
 from holdfast.control.planning.diagnosis.rules import HealthRules
 from holdfast.control.planning.overview.root_causes import CauseGraph, ProblemKey
 from holdfast.control.planning.overview.survey import AFTERMATH_S, ProblemSurvey, ProblemSurveyor
@@ -28,8 +35,9 @@ NO_IMAGE = container(state={"waiting": {"reason": "ErrImagePull"}})
 class SurveyLab:
     """A surveyor of a `World`, which has led for `age_s`."""
 
-    def __init__(self, world: World, age_s: float = 40) -> None:
+    def __init__(self, world: World, age_s: float = 40, live: object = None) -> None:
         planner = Planner(world.cache, dependencies(world))
+        planner.hooks.live_data.append(lambda: live)
         self._surveyor = ProblemSurveyor(world.cache, planner, lambda: world.now)
         self.last = ProblemSurvey([])
         world.now += age_s
@@ -134,6 +142,47 @@ async def test_a_problem_without_an_object_is_for_administrators(rules: HealthRu
     assert await lab.reasons("default") == {}
     reply = await OverviewLab(world).first("problems")
     assert [*format_problems(reply, "")] == ["cluster/room: it is hot", "  open a window"]
+
+
+async def test_what_was_not_measured_is_neither_healthy_nor_resolved(rules: HealthRules) -> None:
+    rules.cluster_rules.append(lambda _: {"room": Diagnosis(unmeasured="nobody is in it")})
+    lab = SurveyLab(world := await with_web(HEALTHY))
+    assert await lab.reasons() == {} and not lab.last.is_resolved("cluster//room")
+    reply = await OverviewLab(world).first("problems")
+    assert [*format_problems(reply, "")] == ["cluster/room: unknown: nobody is in it"]
+    assert check_objects((), ObjectsFact((), reply.unknown))[0].status == "skipped"
+    rules.cluster_rules.append(lambda _: {}["bug"])
+    assert await lab.reasons() == {"cluster//health": "HealthUnknown"}
+
+
+async def test_all_readers_show_every_problem_and_step(rules: HealthRules) -> None:
+    def rule(_context: DiagnosisContext) -> dict[str, Diagnosis]:
+        steps = [RecoveryStep("wipe it", ("wipe",), erases="the data"), repair_step("n1")]
+        diagnosis = Diagnosis()
+        for topic in "abcdefg":
+            diagnosis.report("Hot", "it is hot", steps=steps, topic=topic)
+        return {"room": diagnosis}
+
+    rules.cluster_rules.append(rule)
+    lab = SurveyLab(world := await with_web(HEALTHY))
+    reply = await OverviewLab(world).first("problems")
+    checked = check_objects(check_registry().covered, ObjectsFact(reply.problems))
+    assert len(await lab.reasons()) == reply.total == len(checked) == 7
+    alert = _spec_of(lab.last.problems[0])
+    for text in (
+        "\n".join([*format_problems(reply, "")][:3]),
+        "\n".join(format_diagnosis("room", reply.problems[0].why)),
+        checked[0].fix,
+        alert.step + alert.command,
+    ):
+        assert re.search("(?s)as root on n1.*holdfast repair.*erases the data.*wipe", text)
+    assert shlex.split(alert.command, comments=True) == ["holdfast", "repair"]
+
+
+def test_problems_with_the_same_sentence_can_differ() -> None:
+    first, second = HealthProblem("Hot", "it is odd"), HealthProblem("Cold", "it is odd")
+    assert first != second and len({first, second}) == 2
+    assert first == "it is odd" == second
 
 
 def roots_of(unwell: dict[Key, Diagnosis]) -> dict[ProblemKey, list[ProblemKey]]:

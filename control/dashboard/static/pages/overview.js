@@ -30,10 +30,11 @@ export function OverviewPage() {
   const request = { namespace: namespace.value, offset: (page - 1) * PAGE_SIZE, limit: PAGE_SIZE };
   /** @type {import("../client/hooks.js").Loaded<ProblemsReply>} */
   const problems = useCall("Overview/Problems", request, { identity: request.namespace });
-  const { total = 0, counts = [] } = problems.data ?? {};
+  const { total = 0, counts = [], unknown = [] } = problems.data ?? {};
+  const [tone, state] = unknown.length ? ["", "Partly unknown"] : ["good", "No problems"];
   const badge =
     problems.data &&
-    html`<span class="badge ${total ? "bad" : "good"}">${total ? plural(total, "problem") : "No problems"}</span>`;
+    html`<span class="badge ${total ? "bad" : tone}">${total ? plural(total, "problem") : state}</span>`;
   return html`
     <${PageHeader} title="Overview" badge=${badge} subtitle=${request.namespace ? `Namespace ${request.namespace}` : "All namespaces"} />
     <div class="with-aside">
@@ -41,9 +42,11 @@ export function OverviewPage() {
         ${whenLoaded(
           problems,
           (data) => html`
-          ${data.problems.map((problem, index) => html`<${Problem} key=${objectHref(problem.object)} problem=${problem} startsOpen=${index < OPEN_MAX} />`)}
+          ${data.problems.map((problem, index) => html`<${Problem} key=${keyOf(problem, data.problems)} problem=${problem} startsOpen=${index < OPEN_MAX} />`)}
+          ${unknown.length > 0 && html`<${Unknown} objects=${unknown} />`}
           ${
             !total &&
+            !unknown.length &&
             html`
             <${Card}>
               <${EmptyState} icon="healthy" tone="good" title="Everything is working">
@@ -63,6 +66,21 @@ export function OverviewPage() {
         <${RecentChanges} namespace=${request.namespace} />
       </div>
     </div>
+  `;
+}
+
+/** An object can have several problems. @param {ObjectProblem} problem @param {ObjectProblem[]} all */
+function keyOf(problem, all) {
+  const path = objectHref(problem.object);
+  return `${path} ${all.filter(({ object }) => objectHref(object) === path).indexOf(problem)}`;
+}
+
+/** What could not be measured. @param {{objects: ObjectHealth[]}} props */
+function Unknown({ objects }) {
+  return html`
+    <${Card} title="Unknown">
+      ${objects.map(({ kind, namespace, name, summary }) => html`<p><strong>${kind} ${namespace && `${namespace}/`}${name}:</strong> ${sentence(summary)}</p>`)}
+    <//>
   `;
 }
 

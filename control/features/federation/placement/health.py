@@ -15,7 +15,11 @@ from holdfast.api.features.federation import federation, placements
 from holdfast.api.objects import conditions, template_namespaces
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import revisions
-from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_count
+from holdfast.control.planning.diagnosis.context import (
+    DiagnosisContext,
+    format_count,
+    format_names,
+)
 from holdfast.control.planning.diagnosis.result import Diagnosis, HealthProblem, ProblemState
 from holdfast.control.planning.diagnosis.rules import HealthRules
 from holdfast.control.planning.workloads import ROLLING
@@ -34,11 +38,31 @@ NOT_SELECTED = "it is a template that no Placement selects, so no cluster gets i
 def register(rules: HealthRules) -> None:
     """Add the feature's health rules."""
     rules.add(placements.RESOURCE, diagnose, condition=placements.READY)
+    rules.cluster_rules.append(diagnose_orphans)
     rules.override(
         template_namespaces.KINDS,
         lambda context, entry: template_namespaces.is_template(context.cluster, *entry.key),
         diagnose_template,
     )
+
+
+def diagnose_orphans(context: DiagnosisContext) -> dict[str, Diagnosis]:
+    """Report the placed objects that run here although the coordinator has no template for them."""
+    states = (entry.message.report for entry in context.list(placements.REPORTS))
+    orphans = [state for state in states if state.phase == placements.PlacedPhase.ORPHANED]
+    if not orphans:
+        return {}
+    names = [f"{placements.object_text(o.resource, o.name)} in {o.namespace}" for o in orphans]
+    diagnosis, since = Diagnosis(), min(orphan.since.seconds for orphan in orphans)
+    # The cure that loses nothing needs the user's manifests, so deletion is no step of its own.
+    diagnosis.report(
+        "PlacedObjectsOrphaned",
+        f"the coordinator has no template for {format_names(names)}",
+        "apply the templates in the coordinator, or delete the objects here, which erases them",
+        state=context.lasting_after(since),
+        since=since,
+    )
+    return {"placements": diagnosis}
 
 
 def is_federated(context: DiagnosisContext) -> bool:
@@ -87,7 +111,8 @@ def diagnose(
         since = stalled.lastTransitionTime.seconds
         failure = HealthProblem(placements.STALLED, stalled.message, ProblemState.FAILED, since)
         # The condition usually repeats one of the other problems.
-        diagnosis.problems = [*dict.fromkeys([failure, *diagnosis.problems])]
+        others = (problem for problem in diagnosis.problems if problem.cause != failure.cause)
+        diagnosis.problems = [failure, *others]
     if conditions.is_true(status.conditions, placements.DEGRADED):
         degraded = conditions.condition(status.conditions, placements.DEGRADED)
         diagnosis.note(

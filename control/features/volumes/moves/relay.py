@@ -96,8 +96,6 @@ async def _read(stream: DialBackStream) -> wire.Frame:
     try:
         frame = await stream.read()
     except ApiError as error:
-        if f'node "{stream.node}"' in error.message:
-            raise
         raise ApiError(error.reason, f'node "{stream.node}": {error.message}') from None
     if frame is None:
         raise ApiError(Reason.UNAVAILABLE, f'node "{stream.node}" sent no result')

@@ -87,7 +87,7 @@ async def test_opting_in_together_with_an_image_that_cannot_be_pulled(resource: 
     await release.update("broken", AUTO)
     await release.report("broken", waiting="ImagePullBackOff")
     await release.world.wait(31)
-    assert "ImagePullBackOff" in release.failure
+    assert "cannot be pulled" in release.failure
     assert release.images == OLD
 
 
