@@ -124,6 +124,7 @@ class DetachedProcess:
 
     async def stop(self, *, kill: bool = False) -> None:
         """End the program if it runs. Raises TimeoutError if it is stuck in the kernel."""
+        self._was_stable = False
         for number in (signal.SIGKILL,) if kill else (signal.SIGTERM, signal.SIGKILL):
             deadline, pid = time.monotonic() + STOP_S, ""
             while self.is_running() and time.monotonic() < deadline:

@@ -29,6 +29,8 @@ if TYPE_CHECKING:
 
 TIMEOUT_S = 8
 DISK_TIMEOUT_S = 1
+REJECTED = (errno.EACCES, errno.EPERM)
+"""The codes with which Ceph rejects a key, or a request without permission."""
 _NOT_JSON = re.compile(rb'":-?(?:nan|inf)\b')
 """Numbers that Ceph prints, although JSON has none such."""
 
@@ -42,6 +44,7 @@ class CephUser:
         self.flags = ("--conf", str(path), "--id", name)
         """The arguments that make Ceph's programs act as this user."""
         self._connection: _Connection | None = None
+        self._changes = 0
 
     def configure(self, assignment: StorageAssignment, key: str) -> None:
         """Write the configuration file, if it has changed."""
@@ -50,6 +53,7 @@ class CephUser:
         if not self.path.exists() or self.path.read_bytes() != text:
             atomic_files.write(self.path, text, atomic_files.Durability.OLD_OR_NEW)
             self._connection = None
+            self._changes += 1
 
     def forget(self) -> None:
         """Delete the key, and close the connection."""
@@ -67,10 +71,11 @@ class CephUser:
         return await asyncio.to_thread((await self._connect()).send, command, b"", number)
 
     async def _connect(self) -> _Connection:
-        self._connection = self._connection or await asyncio.to_thread(
-            _Connection, self.name, self.path
-        )
-        return self._connection
+        changes = self._changes
+        connection = self._connection or await asyncio.to_thread(_Connection, self.name, self.path)
+        if changes == self._changes:  # Otherwise it may have an old key or old addresses.
+            self._connection = connection
+        return connection
 
     async def query(self, prefix: str, /, **arguments: object) -> Any:
         """Send a command, and return its decoded output."""

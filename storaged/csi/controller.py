@@ -6,6 +6,7 @@ and shuts the user's clients out, so it is safe while the node may still have th
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import time
 from typing import TYPE_CHECKING, Protocol
@@ -14,7 +15,7 @@ from holdfast.api.csi.v1 import csi_pb2 as csi
 from holdfast.api.features.storagepool import keys
 from holdfast.storaged.ceph import config
 from holdfast.storaged.commands import EngineError, ignoring
-from holdfast.storaged.csi import fencing, handles, requests
+from holdfast.storaged.csi import claim_records, fencing, handles, requests
 
 if TYPE_CHECKING:
     from holdfast.storaged.pool.member import PoolMember
@@ -47,6 +48,15 @@ class VolumeBackend(Protocol):
     async def shut_out(self, volume_id: str, user: str) -> bool:
         """Blocklist the clients of a user who has lost access. Return whether there were any."""
 
+    async def list_volumes(self) -> list[str]:
+        """Return the IDs of all volumes, including incomplete ones and deleted ones' remains."""
+
+    async def list_handles(self, volume_id: str) -> list[str]:
+        """Return the IDs of a volume's snapshots, and its own if it can be mounted."""
+
+    async def size_bytes(self, volume_id: str) -> int:
+        """Return a volume's capacity."""
+
 
 class ReplicatedController:
     """Each method serves the CSI call of the same name."""
@@ -66,6 +76,11 @@ class ReplicatedController:
         """Create an empty volume, or an independent copy."""
         wanted = requests.new_volume(request)
         volume_id = await self._backend(wanted.id).create(wanted)
+        parts = (f"csi.storage.k8s.io/pvc/{part}" for part in ("namespace", "name"))
+        claim = "/".join(request.parameters.get(part, "") for part in parts)
+        is_raw = any(each.HasField("block") for each in request.volume_capabilities)
+        with contextlib.suppress(EngineError):  # Attaching the volume records it too.
+            await claim_records.write(self._admin, volume_id, claim, is_raw=is_raw)
         source = request.volume_content_source if wanted.source else None
         return csi.CreateVolumeResponse(
             volume=csi.Volume(
@@ -76,6 +91,7 @@ class ReplicatedController:
     async def delete_volume(self, request: csi.DeleteVolumeRequest) -> None:
         """Delete a volume. The users that were shut out of it stay, because they may return."""
         await self._backend(request.volume_id).delete(request.volume_id)
+        await claim_records.remove(self._admin, request.volume_id)
 
     async def publish_volume(
         self, request: csi.ControllerPublishVolumeRequest
@@ -87,7 +103,20 @@ class ReplicatedController:
         entity, key = f"client.{user}", keys.derive(self._member.assignment.root_secret, user)
         # Unlike `auth import`, this cannot restore the permissions of a user who was shut out.
         caps = [word for pair in permissions.items() for word in pair]
-        await self._admin.send("auth add", config.keyring(entity, key), entity=entity, caps=caps)
+        try:
+            await self._admin.send(
+                "auth add", config.keyring(entity, key), entity=entity, caps=caps
+            )
+        except EngineError as error:
+            if error.code != errno.EINVAL:
+                raise
+            # If the user exists with another key or was shut out, the node reports its rejection,
+            # and the leader replaces the attachment.
+            await self._admin.send("auth get", entity=entity)
+        claim, capability = request.secrets.get(keys.CLAIM_FIELD, ""), request.volume_capability
+        await claim_records.write(
+            self._admin, request.volume_id, claim, is_raw=capability.HasField("block")
+        )
         return csi.ControllerPublishVolumeResponse(publish_context=context)
 
     async def unpublish_volume(self, request: csi.ControllerUnpublishVolumeRequest) -> None:
@@ -100,6 +129,15 @@ class ReplicatedController:
             await self._admin.send("auth rm", entity=f"client.{user}")
         else:
             await fencing.wait_for_disks(self._admin)
+
+    async def list_users(self) -> list[str]:
+        """Return the attachments' users that have not been shut out. This is no call of CSI."""
+        entries = (await self._admin.query("auth ls"))["auth_dump"]
+        active = (each["entity"] for each in entries if each["caps"].get("osd") not in _REVOKED)
+        names = (entity.removeprefix("client.") for entity in active)
+        return [
+            name for name in names if "." in name and handles.is_for_users(name.partition(".")[0])
+        ]
 
     async def expand_volume(
         self, request: csi.ControllerExpandVolumeRequest

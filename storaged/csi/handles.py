@@ -44,3 +44,10 @@ def split_snapshot(snapshot_id: str) -> tuple[str, str]:
 def is_shared(volume_id: str) -> bool:
     """Return whether a volume is a directory of the shared file system, rather than an image."""
     return volume_id.startswith(SHARED)
+
+
+def is_for_users(handle: str) -> bool:
+    """Return whether this is the ID of a volume, or of a snapshot that is not just for a copy."""
+    volume_id, _, name = handle.partition("@")
+    is_snapshot = _NAME.fullmatch(name) and not _VOLUME.fullmatch(name)
+    return bool(_VOLUME.fullmatch(volume_id) and (is_snapshot or not name))

@@ -24,6 +24,8 @@ BLANK, USED = "blank", "used"
 Their value is the volume's ID, because a clone inherits them. Neither is ever removed, so a late
 repetition of `create` cannot have a volume formatted again.
 """
+SUSPECT = "suspect"
+"""The metadata entry that has the next mount check the file system, which has stopped itself."""
 _INCOMPLETE = "incomplete"
 _DELETED = "deleted"
 """The name of a deleted volume's image, which stays, without any size, until its last snapshot."""
@@ -133,6 +135,23 @@ class BlockVolumes:
             addresses = (await fencing.metadata(self._admin, volume_id)).get(user, "").split()
         await fencing.blocklist(self._admin, addresses)
         return bool(addresses)
+
+    async def list_volumes(self) -> list[str]:
+        """See `VolumeBackend.list_volumes`."""
+        return [each["name"] for each in await self._admin.query_rbd("namespace", "ls", BLOCK_POOL)]
+
+    async def list_handles(self, volume_id: str) -> list[str]:
+        """See `VolumeBackend.list_handles`."""
+        images = await self._images(volume_id)
+        found = [volume_id] if IMAGE in images else []
+        for name in {IMAGE, _DELETED}.intersection(images):
+            snapshots = await self._list("snap", "ls", image_of(volume_id, name))
+            found += (f"{volume_id}@{snapshot['name']}" for snapshot in snapshots)
+        return found
+
+    async def size_bytes(self, volume_id: str) -> int:
+        """See `VolumeBackend.size_bytes`."""
+        return int((await self._admin.query_rbd("info", image_of(volume_id)))["size"])
 
     async def _images(self, volume_id: str) -> list[str]:
         return await self._list("ls", f"{BLOCK_POOL}/{volume_id}")

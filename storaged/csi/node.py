@@ -13,9 +13,11 @@ from typing import TYPE_CHECKING
 import structlog
 
 from holdfast.api.csi.v1 import csi_pb2 as csi
+from holdfast.api.rpc.v1.storage_reports_pb2 import MountResult
 from holdfast.storaged import commands
 from holdfast.storaged.commands import EngineError
 from holdfast.storaged.csi import handles
+from holdfast.storaged.csi.fsck import FileSystemDamageError
 from holdfast.storaged.csi.staging import RECORD, StagedVolume, StagingRecord
 from holdfast.storaged.processes import DetachedProcess
 
@@ -45,12 +47,21 @@ class ReplicatedMounter:
         self.volumes = {record.volume_id: StagedVolume(directory, record) for record in records}
         self._probing: set[StagedVolume] = set()
         self._broken: set[StagedVolume] = set()
+        self.results: dict[str, MountResult] = {}
+        """What the leader must know of each volume's last mount, until it is unstaged."""
 
     async def stage_volume(self, request: csi.NodeStageVolumeRequest) -> None:
         """Connect and mount a volume, in place of any earlier connection that no longer works."""
         assignment, key = await self._login(request.volume_id)
+        last = self.results.get(request.volume_id, MountResult())
+        repair = key.repair not in ("", last.repair) or bool(key.repair and key.user != last.user)
+        if key.repair and not repair:  # The leader has yet to record the outcome.
+            key.damage = last.message if last.outcome == MountResult.DAMAGED else ""
+        if key.damage and not repair:
+            raise FileSystemDamageError(key.damage)
         if old := self.volumes.get(request.volume_id):
-            if old.record.user == key.user and old.source() and not await old.is_broken():
+            is_current = old.record.user == key.user and not repair
+            if is_current and old.source() and not await old.is_broken():
                 return
             if old.pods():
                 raise EngineError(errno.EBUSY, "a pod with a broken mount of it has yet to stop")
@@ -62,18 +73,46 @@ class ReplicatedMounter:
         self.volumes[request.volume_id] = volume
         try:
             volume.user.configure(assignment, key.key)
-            await volume.connect(request)
+            await self._connect(volume, request, key.repair if repair else "")
         except (EngineError, OSError):
             await self._remove(volume)
             raise
 
+    async def _connect(
+        self, volume: StagedVolume, request: csi.NodeStageVolumeRequest, repair: str
+    ) -> None:
+        """Connect a volume, with the repair of this ID if there is one, and keep the result."""
+        result = MountResult(volume_id=request.volume_id, user=volume.record.user, repair=repair)
+        self.results.pop(request.volume_id, None)
+        try:
+            await volume.connect(request, repair=bool(repair))
+        except FileSystemDamageError as error:
+            result.outcome, result.message = MountResult.DAMAGED, str(error)
+            raise
+        except EngineError as error:
+            if await volume.is_rejected(request):
+                result.outcome, result.repair = MountResult.KEY_REJECTED, ""
+                text = (
+                    "the storage pool rejects the attachment's key, so the volume is attached anew"
+                )
+                raise EngineError(errno.EAGAIN, text) from error
+            raise
+        finally:
+            if volume.repair_outcome and not result.outcome:
+                result.outcome, result.message = MountResult.REPAIRED, volume.repair_outcome
+            if result.outcome:
+                self.results[request.volume_id] = result
+
     async def unstage_volume(self, request: csi.NodeUnstageVolumeRequest) -> None:
         """Flush, unmount and disconnect a volume."""
+        self.results.pop(request.volume_id, None)
         if volume := self.volumes.get(request.volume_id):
             await self._remove(volume)
 
     async def _remove(self, volume: StagedVolume) -> None:
-        await volume.remove(force=bool(volume.source()) and await volume.is_broken())
+        if is_broken := bool(volume.source()) and await volume.is_broken():
+            await volume.mark_if_suspect()
+        await volume.remove(force=is_broken)
         del self.volumes[volume.record.volume_id]
 
     async def publish_volume(self, request: csi.NodePublishVolumeRequest) -> None:
@@ -132,6 +171,16 @@ class ReplicatedMounter:
             else:
                 self._broken.discard(volume)
         self._probing.remove(volume)
+
+    async def abort_all(self) -> None:
+        """Fail the I/O of all volumes, whose connections can never work again."""
+        for volume in list(self.volumes.values()):
+            try:
+                async with asyncio.timeout(FLUSH_S):
+                    await volume.abort()
+            except (EngineError, OSError) as error:
+                log.warning("cannot disconnect", volume=volume.record.volume_id, why=str(error))
+            self._broken.add(volume)
 
     async def remove_all(self) -> None:
         """Unmount all volumes, by force if the pool does not take their last writes."""

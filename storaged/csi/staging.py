@@ -20,12 +20,12 @@ from holdfast.api import atomic_files
 from holdfast.api.features.machines.host import boot_id
 from holdfast.storaged import commands
 from holdfast.storaged.ceph import config
-from holdfast.storaged.ceph.user import CephUser
+from holdfast.storaged.ceph.user import REJECTED, CephUser
 from holdfast.storaged.clients.fuse import FuseClient
 from holdfast.storaged.clients.kernel import KernelClient
-from holdfast.storaged.commands import EngineError
-from holdfast.storaged.csi import fencing, file_systems, handles
-from holdfast.storaged.csi.images import BLANK, USED
+from holdfast.storaged.commands import EngineError, ignoring
+from holdfast.storaged.csi import fencing, file_systems, fsck, handles
+from holdfast.storaged.csi.images import BLANK, SUSPECT, USED
 
 if TYPE_CHECKING:
     from holdfast.api.csi.v1 import csi_pb2 as csi
@@ -64,6 +64,9 @@ class StagedVolume:
         self.user = CephUser(record.user, self.directory / "ceph.conf")
         self.path = Path(record.path)
         self._client = CLIENTS[record.client](self.user, self.directory)
+        self._aborted = self.directory / "aborted"
+        self.repair_outcome = ""
+        """What the repair in `connect` has done, if there was one."""
 
     def save(self) -> None:
         """Write the record."""
@@ -85,17 +88,48 @@ class StagedVolume:
 
     async def is_broken(self) -> bool:
         """Return whether I/O fails, as after fencing. This waits while the pool is unavailable."""
+        if self._aborted.exists():
+            return True
         try:
             if device := self._client.device():
-                read = (f"if={device}", "of=/dev/null", "iflag=direct", "bs=4096", "count=1")
-                await commands.run("dd", *read, timeout_s=None)
+                await fsck.read_first_block(device)
             if not self.record.is_raw:
                 await commands.run("stat", "--cached=never", self.path, timeout_s=None)
         except EngineError as error:
             return error.code > 0  # Otherwise a signal has ended the probe.
         return bool(device and not self.record.is_raw and file_systems.has_errors(device))
 
-    async def connect(self, request: csi.NodeStageVolumeRequest) -> None:
+    async def abort(self) -> None:
+        """Fail all I/O for good. The pods keep their mounts, so that they count as broken."""
+        if not self._aborted.exists():
+            self._aborted.touch()
+            await self._client.disconnect(force=True)
+            await commands.unmount(self.path, "--force", "--lazy")
+
+    async def mark_if_suspect(self) -> None:
+        """Have a broken volume's file system checked at its next mount, if its device works."""
+        if not (self.record.is_raw or self._aborted.exists()) and (device := self._client.device()):
+            with contextlib.suppress(EngineError):
+                await fsck.read_first_block(device)
+                image = fencing.image_of(self.record.volume_id)
+                await self.user.rbd("image-meta", "set", image, SUSPECT, "true")
+
+    async def is_rejected(self, request: csi.NodeStageVolumeRequest) -> bool:
+        """Return whether Ceph does not know the user's key, or has revoked its permissions."""
+        try:
+            await self.user.send("version")
+        except EngineError as error:
+            return error.code in REJECTED
+        try:
+            if handles.is_shared(request.volume_id):
+                await self._check_access(request.publish_context.get("namespace", ""))
+            else:
+                await self._check_access(request.volume_id, config.BLOCK_POOL)
+        except EngineError as error:
+            return f"/nothing: ({errno.EPERM})" in str(error)
+        return False
+
+    async def connect(self, request: csi.NodeStageVolumeRequest, *, repair: bool = False) -> None:
         """Connect and mount. After an error, call `remove`."""
         mount = request.volume_capability.mount
         self.path.mkdir(mode=0o750, exist_ok=True)
@@ -104,20 +138,22 @@ class StagedVolume:
             await self._client.mount(context["path"], self.path, mount.mount_flags)
             await self._check_access(context["namespace"])
         else:
-            await self._connect_image(mount)
+            await self._connect_image(mount, repair=repair)
         self.record.boot_id = boot_id()
         self.save()
 
-    async def _check_access(self, namespace: str) -> None:
+    async def _check_access(self, namespace: str, pool: str = config.FILES_POOL) -> None:
         """Log in again, which is step (3) of `fencing`. The file server lists its own clients."""
-        place = ("--pool", config.FILES_POOL, "--namespace", namespace)
+        place = ("--pool", pool, "--namespace", namespace)
         try:
             await commands.run("rados", *self.user.flags, *place, "stat", "nothing")
         except EngineError as error:
             if f"/nothing: ({errno.ENOENT})" not in str(error):  # Its exit code is always 1.
                 raise
 
-    async def _connect_image(self, mount: csi.VolumeCapability.MountVolume) -> None:
+    async def _connect_image(
+        self, mount: csi.VolumeCapability.MountVolume, *, repair: bool
+    ) -> None:
         volume_id = self.record.volume_id
         await fencing.shut_out_earlier_clients(self.user, volume_id)
         device = await self._client.map(volume_id)
@@ -127,7 +163,19 @@ class StagedVolume:
                 await file_systems.create(device, mount.fs_type, self.path)
             await self.user.rbd("image-meta", "set", fencing.image_of(volume_id), USED, volume_id)
         if not self.record.is_raw:
-            await file_systems.mount(device, self.path, mount.mount_flags)
+            if repair:
+                self.repair_outcome = await fsck.repair(device, self.path)
+            if SUSPECT in metadata:
+                await fsck.check(device, self.path)
+                with ignoring(errno.ENOENT):
+                    await self.user.rbd(
+                        "image-meta", "remove", fencing.image_of(volume_id), SUSPECT
+                    )
+            try:
+                await file_systems.mount(device, self.path, mount.mount_flags)
+            except EngineError:
+                await fsck.check(device, self.path)
+                raise
             try:  # A copy can be larger than its source.
                 await file_systems.grow(device, self.path)
             except EngineError as error:
@@ -144,6 +192,7 @@ class StagedVolume:
 
     async def remove(self, *, force: bool = False) -> None:
         """Flush, unmount and disconnect. With `force`, give up what has not been written."""
+        force = force or self._aborted.exists()
         self.record.boot_id = ""
         with contextlib.suppress(OSError):  # A full disk must not keep the volume here.
             self.save()

@@ -141,6 +141,26 @@ class SharedVolumes:
             raise EngineError(errno.EAGAIN, "the pool's file server has restarted")
         return bool(sessions)
 
+    async def list_volumes(self) -> list[str]:
+        """See `VolumeBackend.list_volumes`."""
+        entries = await self._admin.query("fs subvolume ls", vol_name=FILE_SYSTEM)
+        return [entry["name"] for entry in entries]
+
+    async def list_handles(self, volume_id: str) -> list[str]:
+        """See `VolumeBackend.list_handles`. An incomplete copy has no quota."""
+        found: list[str] = []
+        with ignoring(errno.ENOENT):
+            snapshots = json.loads(await self._send("snapshot ls", volume_id))
+            found += (f"{volume_id}@{snapshot['name']}" for snapshot in snapshots)
+        with ignoring(errno.ENOENT):
+            if isinstance((await self._info(volume_id))["bytes_quota"], int):
+                found.append(volume_id)
+        return found
+
+    async def size_bytes(self, volume_id: str) -> int:
+        """See `VolumeBackend.size_bytes`."""
+        return int((await self._info(volume_id))["bytes_quota"])
+
     async def _active_server(self) -> int:
         """Return the file server's instance. One that is still starting knows no clients."""
         for rank in (await self._admin.query("status"))["fsmap"]["by_rank"]:

@@ -127,6 +127,8 @@ class LocalDisk:
             self._link(found)
         if (number := assignment.osd_ids.get(self._uid)) is None:
             return PoolDiskState.DOWN, ""
+        if server.has_other_key(assignment.disk_keys.get(self._uid, "")):
+            await server.process.stop()
         self._write_key(number, assignment)
         if not server.has("formatted"):  # The machine was reinstalled, and has kept the device.
             flags = ("--dev", _BLOCK, "--path", "data", "--no-mon-config", "--conf=ceph.conf")

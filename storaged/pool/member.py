@@ -30,9 +30,10 @@ from holdfast.storaged import packages
 from holdfast.storaged.ceph import config
 from holdfast.storaged.ceph.user import CephUser
 from holdfast.storaged.commands import EngineError
-from holdfast.storaged.pool import operator, state, usage, versions
+from holdfast.storaged.pool import operator, rekeying, state, usage, versions
 from holdfast.storaged.pool.disks import LocalDisk
 from holdfast.storaged.pool.monitors import LocalMonitor
+from holdfast.storaged.pool.servers import CephServer
 from holdfast.storaged.processes import DetachedProcess
 
 SYNC_S = 1.0
@@ -66,6 +67,9 @@ class PoolMember:
         self._measurement_id = 0
         self._measurement: PoolMeasurement | None = None
         self._installed_version = self._running_version = ""
+        self._importer = rekeying.KeyImporter(self.admin)
+        self._has_newer_keys = False
+        self._unknown_monitor: PoolMonitor | None = None
         self._monitors: dict[str, LocalMonitor] = {}
         self._preparing = asyncio.Lock()
         self._installed_roles: dict[str, bool] = {}
@@ -92,6 +96,7 @@ class PoolMember:
         self._measurement_id, assignment.measurement_id = assignment.measurement_id, 0
         if self._measurement and self._measurement.id != self._measurement_id:
             self._measurement = None
+        self._has_newer_keys = rekeying.keep_newer_keys(assignment, self.assignment)
         named = {disk.uid for disk in assignment.disks}
         for uid, disk in self._own_disks().items():
             # A leader that was restored from an older backup does not know the newer disks.
@@ -111,15 +116,39 @@ class PoolMember:
         observed_at, observation = self._observation or (0.0, None)
         self._observation = None
         is_recent = time.monotonic() < observed_at + OBSERVATION_AGE_S_MAX
+        key_state = self.assignment.keys
         return StorageReport(
             cluster_id=self.assignment.cluster_id,
             problem=next(filter(None, self._problems.values()), ""),
             disks=filter(None, self._disks.values()),
             observation=observation if is_recent else None,
+            keys=key_state if self._has_newer_keys else keys.without_secrets(key_state),
+            keys_applied=self._has_applied_keys(),
+            unknown_monitor=self._unknown_monitor,
             installed_version=self._installed_version,
             running_version=self._running_version,
             measurement=self._measurement,
         )
+
+    def _has_applied_keys(self) -> bool:
+        assignment, monitor = self.assignment, self.monitor
+        if not any(keys.progress(assignment.keys)):
+            return True
+        with contextlib.suppress(OSError):
+            applied = [
+                CephServer("osd", self._disks_dir / uid).runs_with(
+                    assignment.disk_keys.get(uid, ""), config.SILENCE_S
+                )
+                for uid, disk in self._own_disks().items()
+                if disk.formatted
+            ]
+            if monitor:
+                applied.append(not self._importer.pending(assignment))
+                applied.append(
+                    self._local_monitor(monitor.name).has_applied_keys(monitor, assignment)
+                )
+            return all(applied)
+        return False
 
     def set_problem(self, subject: str, problem: str) -> None:
         """Record what is wrong with one part of the work, or "" if nothing is."""
@@ -147,6 +176,15 @@ class PoolMember:
         others = (*self._disks_dir.glob("*"), *self._monitors_dir.glob("*/m[dg][sr]"))
         for directories in (others, self._monitors_dir.glob("*/mon")):
             await asyncio.gather(*(DetachedProcess(path).stop() for path in directories))
+
+    async def restart_disks(self) -> None:
+        """Have the disks' servers start again, with the monitors' addresses of the assignment."""
+        for uid in self._own_disks():
+            server = CephServer("osd", self._disks_dir / uid)
+            with contextlib.suppress(OSError):
+                if server.process.is_running():
+                    server.configure(self.assignment)
+                    await server.process.stop(kill=True)
 
     async def erase(self) -> None:
         """Stop the servers, and delete their data."""
@@ -220,16 +258,22 @@ class PoolMember:
         """Run the assigned monitor, after erasing any other that Ceph has confirmed as removed."""
         assignment, wanted = self.assignment, self.monitor
         if wanted and self._installed_roles["has_monitor"]:
-            self.admin.configure(assignment, keys.derive(assignment.root_secret, config.ADMIN))
+            self.admin.configure(assignment, rekeying.admin_key(assignment))
         for path in list(self._monitors_dir.glob("*")):
             if wanted is None or path.name != wanted.name:
                 if not await self._local_monitor(path.name).retire(self.admin):
+                    self._unknown_monitor = self._local_monitor(path.name).describe()
                     return "the node has a monitor that the cluster does not know"
                 del self._monitors[path.name]
+        self._unknown_monitor = None
         if wanted is None:
             self.admin.forget()
         elif self._installed_roles["has_monitor"]:
-            return await self._local_monitor(wanted.name).sync(wanted, assignment, self.admin)
+            try:
+                return await self._local_monitor(wanted.name).sync(wanted, assignment, self.admin)
+            finally:
+                with contextlib.suppress(EngineError):  # It needs a quorum, and is repeated.
+                    await self._importer.sync(assignment)
         return ""
 
     def _local_monitor(self, name: str) -> LocalMonitor:

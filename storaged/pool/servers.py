@@ -56,6 +56,14 @@ class CephServer:
         """Return whether the directory has this file."""
         return (self.directory / name).exists()
 
+    def has_other_key(self, key: str) -> bool:
+        """Return whether the server has a keyring without this key."""
+        return self.has("keyring") and key.encode() not in (self.directory / "keyring").read_bytes()
+
+    def runs_with(self, key: str, duration_s: float) -> bool:
+        """Return whether it has run with this key for some time. Stop it before its key changes."""
+        return not self.has_other_key(key) and self.process.has_run_for(duration_s)
+
     def write(self, name: str, data: bytes) -> None:
         """Write a file that the server can read, if it has changed."""
         path = self.directory / name
@@ -65,15 +73,22 @@ class CephServer:
             shutil.chown(path, group=USER)
             path.chmod(0o640)
 
-    async def run_tool(self, *argv: str) -> None:
-        """Run a program as the server's user, in its directory. Raises EngineError."""
+    async def run_tool(self, *argv: str) -> str:
+        """Run a program as the server's user, in its directory, and return its output.
+
+        Raises EngineError.
+        """
         tool = (*_UNPRIVILEGED, "--pdeathsig", "KILL", *argv)
-        await commands.run(*tool, cwd=self.directory, timeout_s=FORMAT_S)
+        return await commands.run(*tool, cwd=self.directory, timeout_s=FORMAT_S)
+
+    async def run_offline(self, name: str, *flags: str) -> None:
+        """Run the stopped server's own program for one task. Raises EngineError."""
+        await self.run_tool(*self._argv(name), *flags)
 
     async def format(self, name: str, *flags: str) -> None:
         """Create the server's store, and then the file `formatted`. Raises EngineError."""
         await self.run_tool("find", "data", "-mindepth", "1", "-delete")
-        await self.run_tool(*self._argv(name), "--mkfs", *flags)
+        await self.run_offline(name, "--mkfs", *flags)
         await commands.run("sync", "--file-system", self.directory, timeout_s=FORMAT_S)
         self.write("formatted", b"")
 

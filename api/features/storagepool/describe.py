@@ -59,7 +59,26 @@ def state_fields(pool: StoragePool, now: float) -> Fields:
         ("Monitors", ", ".join(monitors) or cells.NONE),
         ("Ceph", versions_text(pool)),
         ("Disks", DescribeTable(header, [_row(item, now) for item in status.disks])),
+        *_recovery_fields(pool, now),
     ]
+
+
+def _recovery_fields(pool: StoragePool, now: float) -> Fields:
+    shown, fields = pool.status.keys, list[tuple[str, str | DescribeTable]]()
+    if shown.generation and not shown.message:
+        age = cells.age(shown.stepTime, now)
+        fields.append(("Keys", f"generation {shown.generation}, for {age}"))
+    rows = [
+        [
+            item.handle,
+            item.claim or cells.UNKNOWN,
+            size_text(item.sizeBytes) if item.sizeBytes else "-",
+        ]
+        for item in pool.status.unknownVolumes
+    ]
+    if rows:
+        fields.append(("Unknown volumes", DescribeTable(("Handle", "Former claim", "Size"), rows)))
+    return fields
 
 
 def _row(item: PoolDiskStatus, now: float) -> list[str]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from holdfast.api.features.storagepool.pools import COPIES, PoolDiskState, PoolPhase
+from holdfast.api.features.storagepool.pools import COPIES, DECLARED_LOST, PoolDiskState, PoolPhase
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Node
@@ -85,3 +85,19 @@ def freeing_command(pool: StoragePool, name: str) -> str:
     if needs_successor(pool, name):
         return f"holdfast storage replace {name} NODE=DISK"
     return f"holdfast storage remove {name}"
+
+
+def may_be_lost(pool: StoragePool) -> bool:
+    """Return whether some volumes do not work, so that the pool may be declared lost."""
+    status = pool.status
+    failed = {item.disk.node for item in status.disks if item.state in FAILED}
+    # Ceph learns of a failed disk from the others, so it can overlook that the last one has failed.
+    is_stalled = len(failed) >= COPIES - 1 or not status.data.sharedVolumesAvailable
+    return status.phase == PoolPhase.UNAVAILABLE or (
+        status.phase == PoolPhase.DEGRADED and is_stalled
+    )
+
+
+def is_declared_lost(pool: StoragePool) -> bool:
+    """Return whether the pool's volumes are to be given up when it is deleted."""
+    return pool.metadata.annotations.get(DECLARED_LOST) == pool.metadata.uid

@@ -14,6 +14,13 @@ SERVICE = "holdfast.api.rpc.v1.Storage"
 FINALIZER = "holdfast.dev/erase-disks"
 SECRET = "holdfast-storage-pool"  # noqa: S105
 """The Secret in kube-system from which all of the pool's keys are derived."""
+ROTATION_SECRET = f"{SECRET}-rotation"
+"""Exists from the first rotation on, and then takes precedence over `SECRET`."""
+DECLARED_LOST = "holdfast.dev/lost-storage-pool"
+"""An annotation with a pool's UID. The pool can then be deleted with its volumes, and a Node that
+was away at that time erases its part."""
+UNKNOWN_MAX = 50
+"""The most unknown volumes that the status lists."""
 NODE_ANNOTATION = "holdfast.dev/storage-pool"
 """The leader sets it on each Node that declares `NODE_FEATURE`, to the pool's cluster ID."""
 NODE_FEATURE = "ReplicatedVolumes"

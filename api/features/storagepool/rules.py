@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from holdfast.api.storagepools.v1.storagepools_pb2 import PoolDisk, StoragePool
 
 FILE_BYTES_MAX = 1 << 50
+KEY_GENERATION_MAX = 1 << 53
 _DEVICE = re.compile(r"/dev/[\w/.:+@=#-]{1,250}", re.ASCII)
 
 
@@ -51,6 +52,7 @@ def validate(pool: StoragePool, errors: FieldErrors) -> None:
     """Report the field errors of a StoragePool."""
     spec, limits = pool.spec, (pools.RESERVE_PERCENT_MIN, pools.RESERVE_PERCENT_MAX)
     errors.between("spec.reservePercent", spec.reservePercent, *limits)
+    errors.between("spec.keyGeneration", spec.keyGeneration, 0, KEY_GENERATION_MAX)
     if len(spec.disks) > pools.DISKS_MAX:
         errors.too_many("spec.disks", len(spec.disks), pools.DISKS_MAX)
         return

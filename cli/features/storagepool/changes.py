@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import math
+import sys
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING
 
 import click
+import orjson
 
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.escapes import printable
 from holdfast.api.features.storagepool import client as pool_client
 from holdfast.api.features.storagepool import describe, disks, disruption, pools, progress
 from holdfast.api.objects.storage import claims, replicated
+from holdfast.api.phrases import join_first
 from holdfast.api.storagepools.v1.storagepools_pb2 import PoolDisk, StoragePool
 from holdfast.cli import session
 
@@ -25,6 +28,16 @@ QUIET_S = 3.0
 RECHECK_S = 15.0
 """How long a node gets to look again at a disk that it had rejected before the command began."""
 SUBJECT = f"storagepool/{pools.NAME}"
+yes_option = click.option("-y", "--yes", is_flag=True, help="Do not ask for confirmation.")
+
+
+def confirm(consequence: str, *, yes: bool) -> None:
+    """Print what a command is about to do, and end it unless the user agrees."""
+    click.echo(consequence)
+    if not yes:
+        if not sys.stdin.isatty():
+            raise click.UsageError("nothing was changed: add --yes to go ahead")
+        click.confirm("Continue?", abort=True, err=True)
 
 
 class PoolChange:
@@ -52,7 +65,7 @@ class PoolChange:
             )
         await self._follow(old, new, wanted, removes=False)
         if self._waits and old.status.phase not in disruption.IN_SERVICE:
-            await self._wait(self._missing_class)
+            await self.wait(self._missing_class)
             click.echo(f"claims can now use `storageClassName: {replicated.CLASS}`")
 
     async def edit(
@@ -66,6 +79,38 @@ class PoolChange:
         old, new = await pool_client.edit_pool(self._client, edit)
         await self._follow(old, new, wanted, removes=removes)
 
+    async def declare_lost(self, pool: StoragePool, *, yes: bool) -> None:
+        """Let `disable` delete a pool that does not work, with all its volumes."""
+        if not (disruption.may_be_lost(pool) or pool.metadata.HasField("deletionTimestamp")):
+            message = f"the pool is not lost: {progress.data_state(pool)}. Leave out --lost"
+            raise ApiError(Reason.CONFLICT, message)
+        volumes = filter(
+            replicated.is_replicated, (await self._client.list(claims.VOLUMES)).objects
+        )
+        names = sorted(f"{v.spec.claimRef.namespace}/{v.spec.claimRef.name}" for v in volumes)
+        text = "This erases the pool's disks, with all replicated volumes and snapshots, for good."
+        if names:
+            text += f"\nThese claims lose their data and their pods: {join_first(names, 20)}"
+        confirm(text, yes=yes)
+        await self._annotate_as_lost(pool.metadata.uid)
+
+    async def prepare_deletion(self, pool: StoragePool) -> None:
+        """Withdraw an interrupted declaration of loss, and wait until the contents are known."""
+
+        async def pending() -> list[str]:
+            current = await pool_client.get_pool(self._client)
+            message = current.status.inventoryMessage
+            return [message] if message and not disruption.may_be_lost(current) else []
+
+        if not pool.metadata.HasField("deletionTimestamp"):
+            if disruption.is_declared_lost(pool):
+                await self._annotate_as_lost(None)
+            await self.wait(pending)
+
+    async def _annotate_as_lost(self, uid: str | None) -> None:
+        patch = orjson.dumps({"metadata": {"annotations": {pools.DECLARED_LOST: uid}}})
+        await self._client.patch(pools.RESOURCE, pools.NAME, "", "merge", patch)
+
     async def disable(self, uid: str) -> None:
         """Delete the pool."""
 
@@ -78,7 +123,7 @@ class PoolChange:
         await self._client.delete(pools.RESOURCE, pools.NAME, uid=uid)
         click.echo(f"{SUBJECT} deleted")
         if self._waits:
-            await self._wait(pending)
+            await self.wait(pending)
             click.echo("replicated volumes are off")
 
     async def _follow(
@@ -109,7 +154,7 @@ class PoolChange:
             waits = [*progress.of_creation(pool)] or [*progress.of_additions(pool, awaited)]
             return waits or ([*progress.of_removals(pool)] if removes else [])
 
-        await self._wait(pending)
+        await self.wait(pending)
         pool = await pool_client.get_pool(self._client)
         state = f"{progress.data_state(pool)}; {describe.space_text(pool)}"
         click.echo(f"the pool is {pool.status.phase.lower()}: {state}")
@@ -121,7 +166,8 @@ class PoolChange:
             return []
         return ["the storage class does not exist yet"]
 
-    async def _wait(self, pending: Callable[[], Awaitable[list[str]]]) -> None:
+    async def wait(self, pending: Callable[[], Awaitable[list[str]]]) -> None:
+        """Print what is pending until nothing is."""
         shown: list[str] = []
         shown_at = time.monotonic()
 

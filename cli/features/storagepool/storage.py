@@ -15,8 +15,8 @@ from holdfast.api.features.storagepool import describe, disks, pools, rules
 from holdfast.api.storagepools.v1.storagepools_pb2 import PoolDisk, StoragePool
 from holdfast.cli import session
 from holdfast.cli.checks.objects import read_problems
-from holdfast.cli.features.storagepool import usage
-from holdfast.cli.features.storagepool.changes import PoolChange
+from holdfast.cli.features.storagepool import recovery, usage
+from holdfast.cli.features.storagepool.changes import PoolChange, yes_option
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import duration_option
 
@@ -42,6 +42,8 @@ def command() -> None:
 
 
 command.add_command(usage.command)
+for _subcommand in recovery.COMMANDS:
+    command.add_command(_subcommand)
 
 
 @command.command()
@@ -180,11 +182,22 @@ async def reserve(client: Client, _target: ClusterTarget, percent: int) -> None:
 
 @command.command()
 @session.connected
+@click.option(
+    "--lost",
+    is_flag=True,
+    help="Give up a pool that will never work again, with all its volumes and snapshots. The claims"
+    " stay, for `storage restore`.",
+)
+@yes_option
 @_wait
 @_timeout
-async def disable(client: Client, _target: ClusterTarget, **waiting: Any) -> None:
+async def disable(
+    client: Client, _target: ClusterTarget, lost: bool = False, yes: bool = False, **waiting: Any
+) -> None:
     """Turn replicated volumes off and erase the disks. No volume or snapshot may be left."""
     if pool := await pool_client.find_pool(client):
-        await PoolChange(client, **waiting).disable(pool.metadata.uid)
+        change = PoolChange(client, **waiting)
+        await (change.declare_lost(pool, yes=yes) if lost else change.prepare_deletion(pool))
+        await change.disable(pool.metadata.uid)
     else:
         click.echo("replicated volumes are off")

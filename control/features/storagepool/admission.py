@@ -61,12 +61,28 @@ class StoragePoolStrategy(Strategy):
         return errors
 
     def check_delete(self, old: StoragePool, context: RequestContext) -> None:
-        if not old.metadata.HasField("deletionTimestamp") and (held := [*_contents(context)]):
-            message = (
-                f"the storage pool still holds {' and '.join(held)}: delete what you do not need, "
-                "and take the other volumes out with `holdfast volume move`"
-            )
+        is_deleted = old.metadata.HasField("deletionTimestamp")
+        if not is_deleted and (message := _deletion_obstacle(old, context)):
             raise ApiError(Reason.FORBIDDEN, message, pools.RESOURCE, pools.NAME)
+
+
+def _deletion_obstacle(pool: StoragePool, context: RequestContext) -> str:
+    if held := [*_contents(context)]:
+        message = (
+            f"the storage pool still holds {' and '.join(held)}: delete what you do not need, "
+            "and take the other volumes out with `holdfast volume move`"
+        )
+    elif pool.status.unknownVolumes:
+        message = (
+            "the storage pool holds data that the cluster does not know: `holdfast storage status` "
+            "lists it, and says how to adopt or discard it"
+        )
+    else:
+        message = pool.status.inventoryMessage and f"{pool.status.inventoryMessage}: try again"
+    if not (message and disruption.may_be_lost(pool)):
+        return message
+    way_out = "If the pool will never work again, `holdfast storage disable --lost` erases it all"
+    return "" if disruption.is_declared_lost(pool) else f"{message}. {way_out}"
 
 
 def _node_rule(name: str, context: RequestContext) -> str:
@@ -89,13 +105,18 @@ def _contents(context: RequestContext) -> Iterator[str]:
 
 
 def _protect_secret(old: Secret, context: RequestContext) -> None:
-    is_ours = old.metadata.name == pools.SECRET and old.metadata.namespace == "kube-system"
+    name = old.metadata.name
+    is_ours = (
+        name in (pools.SECRET, pools.ROTATION_SECRET) and old.metadata.namespace == "kube-system"
+    )
     if is_ours and not context.caller.is_controller and context.view.get(*pools.KEY):
         message = "this Secret holds the keys of the storage pool, and must stay as it is"
-        raise ApiError(Reason.FORBIDDEN, message, "secrets", pools.SECRET)
+        raise ApiError(Reason.FORBIDDEN, message, "secrets", name)
 
 
 def _validate_secret(new: Secret, old: Secret | None, context: RequestContext) -> None:
+    if old is None and new.metadata.name == pools.ROTATION_SECRET:
+        _protect_secret(new, context)
     # Through an owner, a user could have the garbage collector delete it.
     if old and (
         new.data != old.data or new.metadata.ownerReferences != old.metadata.ownerReferences

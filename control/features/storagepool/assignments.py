@@ -14,7 +14,7 @@ from holdfast.api.features.storagepool import disruption, keys, pools
 from holdfast.api.features.storagepool.pools import PoolDiskState, PoolPhase, PoolSpace
 from holdfast.api.features.volumes import snapshots
 from holdfast.api.objects.storage import claims, csi, replicated
-from holdfast.api.rpc.v1.storage_reports_pb2 import StorageAssignment
+from holdfast.api.rpc.v1.storage_reports_pb2 import PoolKeyState, StorageAssignment
 from holdfast.control.cache.indexes import CLAIM
 
 if TYPE_CHECKING:
@@ -24,12 +24,31 @@ if TYPE_CHECKING:
 
 SECRET_KEY = ("secrets", "kube-system", pools.SECRET)
 SECRET_FIELD = "root"  # noqa: S105
+STATE_KEY = ("secrets", "kube-system", pools.ROTATION_SECRET)
+STATE_FIELD = "state"
 
 
 def root_secret(view: ClusterView) -> bytes:
     """Return the pool's secret, or b"" if it is missing."""
-    entry = view.get(*SECRET_KEY)
-    return bytes(entry.message.data.get(SECRET_FIELD, b"")) if entry else b""
+    return key_state(view).root
+
+
+def key_state(view: ClusterView) -> PoolKeyState:
+    """Return the pool's secret, and how far its rotation is."""
+    rotated, first, pool = view.get(*STATE_KEY), view.get(*SECRET_KEY), view.get(*pools.KEY)
+    owners = rotated.message.metadata.ownerReferences if rotated else ()
+    if rotated and pool and any(owner.uid == pool.message.metadata.uid for owner in owners):
+        return PoolKeyState.FromString(rotated.message.data.get(STATE_FIELD, b""))
+    return PoolKeyState(root=first.message.data.get(SECRET_FIELD, b"") if first else b"")
+
+
+def add_key_state(assignment: StorageAssignment, node: str, state: PoolKeyState) -> None:
+    """Add a node's part in a rotation to its assignment."""
+    assignment.keys.CopyFrom(state if assignment.root_secret else keys.without_secrets(state))
+    if node in state.switched_nodes:
+        assignment.disk_keys.update(
+            {uid: keys.derive(state.next_root, uid) for uid in assignment.disk_keys}
+        )
 
 
 def address_of(node: core.Node) -> str:
@@ -47,6 +66,7 @@ def assignment_for(
         cluster_id=status.clusterID,
         initialized=status.initialized,
         erase=status.phase == PoolPhase.DELETING,
+        lost=pool.metadata.HasField("deletionTimestamp") and disruption.is_declared_lost(pool),
         address=address_of(node),
         root_secret=secret if has_monitor else b"",
         reserve_percent=pool.spec.reservePercent,

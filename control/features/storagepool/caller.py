@@ -14,6 +14,7 @@ from holdfast.api.concurrency import in_background
 from holdfast.api.features.storagepool import keys
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import readiness
+from holdfast.api.objects.storage import claims
 from holdfast.api.objects.storage.replicated import DRIVER
 from holdfast.control.features.storagepool.assignments import find_attachment
 from holdfast.control.sessions.drivers import CsiCaller, CsiDriverError
@@ -62,13 +63,16 @@ async def call_controller(
 
 
 def _for_attachment(view: ClusterView, request: Any) -> Any:
-    """Return the request with the attachment's user, and with whether its node has let go."""
+    """Return the request with the attachment's user and claim, and whether its node has let go."""
     attachment = find_attachment(view, request.volume_id, request.node_id)
     if attachment is None:
         raise CsiDriverError(UNAVAILABLE, "the VolumeAttachment does not exist")
     request = copy_of(request)
     user = keys.attachment_user(request.volume_id, attachment.metadata.uid)
     request.secrets[keys.USER_FIELD] = user
+    if volume := view.get(claims.VOLUMES, "", attachment.spec.source.persistentVolumeName):
+        claim = volume.message.spec.claimRef
+        request.secrets[keys.CLAIM_FIELD] = f"{claim.namespace}/{claim.name}"
     if hasattr(request, "reason") and _is_ready(view, request.node_id):
         request.reason = request.NODE_CLEANUP_SUCCEEDED
     return request

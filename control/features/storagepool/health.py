@@ -17,6 +17,7 @@ from holdfast.api.kinds.columns.storage import class_of
 from holdfast.api.objects import readiness
 from holdfast.api.objects.storage import claims, replicated
 from holdfast.api.recovery_steps import RecoveryStep, shell_line
+from holdfast.control.features.storagepool import recovery_health
 from holdfast.control.features.storagepool.diagnosis import (
     FILE_SERVER_DOWN,
     FULL,
@@ -51,6 +52,7 @@ _OUTAGES = {
 def register(rules: HealthRules) -> None:
     """Add the rules."""
     rules.add(pools.RESOURCE, diagnose, rank=ProblemRank.NODE, condition=None)
+    recovery_health.register(rules)
     rules.extend([claims.CLAIMS], _add_to_claim)
     rules.extend([snapshots.SNAPSHOTS], _add_to_snapshot)
     rules.extend(["pods"], _add_to_pod)

@@ -12,7 +12,7 @@ import structlog
 from holdfast.api import identity
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.storagepool import keys, pools
+from holdfast.api.features.storagepool import disruption, faults, keys, pools
 from holdfast.api.features.storagepool.pools import PoolPhase, PoolSpace
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import events, owners
@@ -22,14 +22,23 @@ from holdfast.api.rpc.v1.storage_reports_pb2 import (
     StorageReport,
     VolumeKey,
 )
+from holdfast.api.storagepools.v1.storagepools_pb2 import StoragePool, StoragePoolStatus
 from holdfast.control.controllers import updates
-from holdfast.control.features.storagepool import assignments, classes, status, usage
+from holdfast.control.features.storagepool import (
+    assignments,
+    classes,
+    loss,
+    mounts,
+    rotation,
+    status,
+    usage,
+)
+from holdfast.control.features.storagepool.inventory import InventoryTracker
 from holdfast.control.features.storagepool.reports import StorageReports
 from holdfast.control.features.storagepool.snapshot_limits import SnapshotGate
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
-    from holdfast.api.storagepools.v1.storagepools_pb2 import StoragePool
     from holdfast.control.cache import CacheEntry
     from holdfast.control.cluster.manager import ControlManager, LeaderTerm
 
@@ -58,6 +67,7 @@ class PoolKeeper:
         self.reports = StorageReports(self._monotonic())
         self.meter = usage.PoolUsageMeter(int(manager.clock() * 1e6))
         self.snapshot_gate = SnapshotGate()
+        self.inventory = InventoryTracker(int(manager.clock() * 1e6))
         self._uses_reserve = False
         self._last_errors: list[str] = []
 
@@ -84,6 +94,9 @@ class PoolKeeper:
                 osd_ids.pop(disk.uid, None)
         assignment = assignments.assignment_for(node.message, pool, self._secret(pool), osd_ids)
         assignment.interval_s = interval_s
+        assignments.add_key_state(assignment, name, assignments.key_state(self._cache))
+        if request := self.inventory.request_for(name, report.inventory):
+            assignment.inventory.CopyFrom(request)
         assignment.operates = name == min(self.reports.observed_at, default="")
         assignment.measurement_id = self.meter.receive(name, report.measurement, self._monotonic())
         if any(disk.growthBytes for disk in report.disks):
@@ -113,7 +126,12 @@ class PoolKeeper:
         if attachment is None or attachment.metadata.HasField("deletionTimestamp"):
             raise ApiError(Reason.FORBIDDEN, f'the volume is not attached to node "{name}"')
         user = keys.attachment_user(volume_id, attachment.metadata.uid)
-        return VolumeKey(user=user, key=keys.derive(self._secret(pool), user))
+        key = VolumeKey(user=user, key=keys.derive(self._secret(pool), user))
+        if claim := mounts.attached_claim(self._cache, attachment):
+            key.repair = mounts.due_repair(self._cache, claim.message, volume_id)
+            if faults.fault_of(claim.message) in faults.NEED_REPAIR:
+                key.damage = faults.message_of(claim.message)
+        return key
 
     def _secret(self, pool: StoragePool) -> bytes:
         secret = assignments.root_secret(self._cache)
@@ -132,6 +150,8 @@ class PoolKeeper:
                 self._cache, entry.message, has_it=self._uses_reserve
             )
             await self._commit(self._writes(entry))
+            for writes in list(loss.handovers(self._cache)):
+                await self._commit(writes, atomic=True)
             await asyncio.sleep(SYNC_S)
 
     def _writes(self, entry: CacheEntry[StoragePool]) -> Iterator[Intent]:
@@ -141,6 +161,11 @@ class PoolKeeper:
                 each.intent for each in updates.add_finalizer(entry, pools.FINALIZER).actions
             )
             return
+        if entry.is_deleting and disruption.is_declared_lost(pool):
+            writes, is_done = self._loss_writes(pool)
+            yield from writes
+            if not is_done:
+                return
         is_ours = self._is_ours(pool)
         if entry.is_deleting and not (is_ours and status.members(pool.status)):
             decision = updates.remove_finalizer(entry, pools.FINALIZER)
@@ -150,13 +175,40 @@ class PoolKeeper:
         else:
             yield from self._status_writes(entry, is_ours=is_ours)
             yield from self._evictions()
+            yield from self._volume_writes(pool)
+
+    def _loss_writes(self, pool: StoragePool) -> tuple[list[Intent], bool]:
+        """Return the writes for a pool that was declared lost, and whether it can be erased now."""
+        now, reporting = self._manager.clock(), self.reports.by_node
+        writes = list(itertools.islice(loss.abandonment(self._cache, now), _WRITES_MAX))
+        if writes or not self.reports.is_complete:
+            return writes, False
+        pods = {pod.key: pod for pod in loss.stranded_pods(self._cache, pool)}.values()
+        writes += (Intent.deletion_of(pod) for pod in pods if not pod.is_deleting)
+        if self._is_ours(pool):
+            writes += loss.absent_node_writes(self._cache, pool, reporting)
+        is_waiting = writes or any(pod.message.spec.nodeName in reporting for pod in pods)
+        is_overdue = now > pool.metadata.deletionTimestamp.seconds + loss.STOP_S
+        return writes, is_overdue or not is_waiting
+
+    def _volume_writes(self, pool: StoragePool) -> Iterator[Intent]:
+        if pool.status.ownerID == self._owner_id:
+            now = self._manager.clock()
+            yield from self.inventory.claim_writes(self._cache, now)
+            for name, report in self.reports.by_node.items():
+                for result in report.mounts:
+                    yield from mounts.writes(self._cache, name, result, now)
 
     def _is_ours(self, pool: StoragePool) -> bool:
         """Return false in a restored copy, which must not act on the original's machines (I14)."""
         reports = (self.reports.by_node.get(monitor.node) for monitor in pool.status.monitors)
         joined = sum(bool(each and each.cluster_id == pool.status.clusterID) for each in reports)
         is_owner = pool.status.ownerID == self._owner_id or not pool.status.monitors
-        return is_owner or 2 * joined > len(pool.status.monitors)
+        # A pool that is deleted before its inventory may hold volumes that the copy does not know.
+        may_take = disruption.is_declared_lost(pool) or not pool.metadata.HasField(
+            "deletionTimestamp"
+        )
+        return is_owner or (may_take and 2 * joined > len(pool.status.monitors))
 
     def _secret_write(self, pool: StoragePool) -> Intent | None:
         """Return the next step towards a new Secret, or None if the pool has one."""
@@ -171,19 +223,39 @@ class PoolKeeper:
 
     def _status_writes(self, entry: CacheEntry[StoragePool], *, is_ours: bool) -> Iterator[Intent]:
         pool = copy_of(entry.message)
+        is_lost = entry.is_deleting and disruption.is_declared_lost(pool)
         addresses = {
             name: assignments.address_of(node.message)
             for name in status.members(pool.status)
             if (node := self._cache.get("nodes", "", name))
+            if name in self.reports.by_node or not is_lost
         }
         new = status.next_status(pool, self.reports, addresses, self._manager.clock())
+        if pool.status.ownerID == self._owner_id and new.phase in disruption.IN_SERVICE:
+            self.inventory.sync(self._cache, self.reports, self._monotonic())
+            yield from self._rotation_writes(pool, new)
         if is_ours:
+            if pool.status.ownerID != self._owner_id and new.initialized:
+                self.inventory.distrust()
             new.ownerID = self._owner_id
+        self.inventory.describe(new)
         if new.phase not in (PoolPhase.CREATING, PoolPhase.DELETING):
             yield from classes.creations(self._cache, pool)
         if new != pool.status:
             pool.status.CopyFrom(new)
             yield Intent.update_of(entry, pool, "status")
+
+    def _rotation_writes(self, pool: StoragePool, new: StoragePoolStatus) -> Iterator[Intent]:
+        """Yield the writes of the keys' next step, and describe that in the new status."""
+
+        def draw() -> bytes:
+            return self._manager.random_bytes(keys.SECRET_BYTES)
+
+        if (state := assignments.key_state(self._cache)).root:
+            current = StoragePool(spec=pool.spec, status=new)
+            step = rotation.next_step(self._cache, current, self.reports, draw)
+            rotation.record(new.keys, state, step, self._manager.clock())
+            yield from rotation.secret_writes(self._cache, pool, step.state)
 
     def _evictions(self) -> Iterator[Intent]:
         """Delete the pods whose mounts are broken, if a controller will replace them."""
@@ -201,9 +273,11 @@ class PoolKeeper:
                         yield Intent.deletion_of(entry)
             del report.broken_pods[:]
 
-    async def _commit(self, writes: Iterable[Intent]) -> None:
+    async def _commit(self, writes: Iterable[Intent], *, atomic: bool = False) -> None:
         if intents := list(itertools.islice(writes, _WRITES_MAX)):
-            results = await self._manager.registry.commit(intents, IDENTITY, term=self._term.number)
+            results = await self._manager.registry.commit(
+                intents, IDENTITY, term=self._term.number, atomic=atomic
+            )
             failed = (each for each in results if isinstance(each, ApiError))
             errors = [each.message for each in failed if each.reason is not Reason.CONFLICT]
             if errors and errors != self._last_errors:

@@ -1,7 +1,8 @@
 """Decides which nodes run the pool's three monitors.
 
 A monitor is replaced when its node has no disk any more or a new address, and when it has been
-missing from the quorum for ten minutes. Without a quorum, nothing changes.
+missing from the quorum for ten minutes. If so many have new addresses that the others are no
+majority, they keep their stores, and each node writes the addresses into its monitor's map.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -9,7 +10,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from holdfast.api.features.storagepool.pools import COPIES, REBUILD_AFTER_S, PoolDiskState
@@ -44,6 +45,7 @@ def update(
     }
     if observation is not None:
         known = observation.monitors
+        _adopt_unknown(status, reports, known)
         remove_where(status.monitors, lambda each: each.removing and each.name not in known)
         has_spare = bool(able - {monitor.node for monitor in status.monitors})
         for monitor in status.monitors:
@@ -55,6 +57,7 @@ def update(
             elif monitor.inQuorum and len(status.monitors) <= COPIES:
                 monitor.removing = False  # Its node has a disk again, and it has no successor.
     elif status.initialized or status.monitors or len(able) < COPIES:
+        _relocate(status, reports, addresses)
         return
     missing = COPIES - sum(not monitor.removing for monitor in status.monitors)
     for name in sorted(able - {monitor.node for monitor in status.monitors})[: max(0, missing)]:
@@ -63,6 +66,35 @@ def update(
         label = "m" + hashlib.sha256(f"{name} {now}".encode()).hexdigest()[:8]
         added = status.monitors.add(name=label, node=name, address=addresses[name])
         added.stateTime.seconds = int(now)
+
+
+def _adopt_unknown(
+    status: StoragePoolStatus, reports: StorageReports, known: Sequence[str]
+) -> None:
+    """Follow a monitor that was replaced on its own node after a restored backup file was saved."""
+    for monitor in status.monitors:
+        if monitor.name not in known and (report := reports.by_node.get(monitor.node)):
+            found = report.unknown_monitor
+            if found.name in known and all(each.name != found.name for each in status.monitors):
+                monitor.name, monitor.address, monitor.removing = found.name, found.address, False
+
+
+def _relocate(
+    status: StoragePoolStatus, reports: StorageReports, addresses: Mapping[str, str]
+) -> None:
+    """Give the monitors their nodes' addresses, if only that can bring a majority together."""
+    present = [
+        each
+        for each in status.monitors
+        if (report := reports.by_node.get(each.node)) and report.HasField("keys")  # a new daemon
+        if (address := addresses.get(each.node)) and (":" in address) == (":" in each.address)
+    ]
+    wanted = {each.name: each.address for each in status.monitors}
+    wanted |= {each.name: addresses[each.node] for each in present}
+    unmoved = sum(each.address == wanted[each.name] for each in present)
+    if 2 * unmoved <= len(wanted) < 2 * len(present) and len({*wanted.values()}) == len(wanted):
+        for monitor in present:
+            monitor.address = wanted[monitor.name]
 
 
 def _update_quorum(status: StoragePoolStatus, reports: StorageReports, now: float) -> None:

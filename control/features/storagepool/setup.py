@@ -97,11 +97,21 @@ class StorageService:
         gate = self._keeper.snapshot_gate
         if method == "CreateSnapshot" and (excess := gate.admit(self._cache, request.name)):
             raise CsiDriverError(_FAILED_PRECONDITION, excess)
-        reports = self._keeper.reports
-        return await caller.call_controller(self._cache, reports, self._drivers, method, request)
+        reports, inventory = self._keeper.reports, self._keeper.inventory
+        reply = await caller.call_controller(self._cache, reports, self._drivers, method, request)
+        if method in ("DeleteVolume", "DeleteSnapshot"):
+            inventory.note_erased(getattr(request, "volume_id", "") or request.snapshot_id)
+        return reply
 
     async def _report(self, report: StorageReport, identity: Identity) -> StorageAssignment:
         name, entry = _node_of(identity), self._cache.get(*pools.KEY)
+        node, current = (
+            self._cache.get("nodes", "", name),
+            entry.message.metadata.uid if entry else "",
+        )
+        lost = node.message.metadata.annotations.get(pools.DECLARED_LOST, "") if node else ""
+        if lost not in ("", current) and report.cluster_id == lost and not report.erased:
+            return StorageAssignment(cluster_id=lost, erase=True, interval_s=NO_POOL_INTERVAL_S)
         if entry is None:
             return StorageAssignment(interval_s=NO_POOL_INTERVAL_S)
         return self._running().receive(name, report, entry.message)

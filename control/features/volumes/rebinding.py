@@ -1,4 +1,4 @@
-"""Gives a bound claim another volume, for a move to another class and for a standby.
+"""Gives a bound claim another volume, for a move to another class, a standby or a lost volume.
 
 The claim keeps its name and UID, so nothing that refers to it changes. The writes belong in one
 atomic commit, at a time when no pod uses the claim. The old volume becomes Released, and so only
@@ -25,6 +25,7 @@ FORMER_CLASSES = "holdfast.dev/former-storage-classes"
 """A claim annotation: the comma-separated classes from which it was moved."""
 MOVE_CONTROLLER = identity.for_controller("volume-move")
 STANDBY_CONTROLLER = identity.for_controller("standby")
+POOL_CONTROLLER = identity.for_controller("storage-pool")
 
 
 def rebound_claim(
@@ -61,7 +62,7 @@ def keep_binding(
     new: core.PersistentVolumeClaim, old: core.PersistentVolumeClaim, context: RequestContext
 ) -> None:
     """Keep users from rebinding a claim, and let their manifests go on naming a former class."""
-    if context.caller in (MOVE_CONTROLLER, STANDBY_CONTROLLER):
+    if context.caller in (MOVE_CONTROLLER, STANDBY_CONTROLLER, POOL_CONTROLLER):
         return
     for key in (claims.REBOUND_TO, FORMER_CLASSES):
         if (value := old.metadata.annotations.get(key)) is not None:

@@ -88,6 +88,7 @@ _BUILT_IN = (
 )
 _OF_POOL = (
     BulkKey("secrets", "kube-system", pools.SECRET),
+    BulkKey("secrets", "kube-system", pools.ROTATION_SECRET),
     BulkKey("csidrivers.storage.k8s.io", "", replicated.DRIVER),
 )
 _LOCAL_SECRET_TYPES = ("bootstrap.kubernetes.io/token", standbys.STASH_TYPE)
