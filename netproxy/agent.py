@@ -30,6 +30,8 @@ from holdfast.api.tls.credentials import proxies_socket
 from holdfast.netproxy import conntrack, measurement, snapshot
 from holdfast.netproxy.cluster_state import ProxyState
 from holdfast.netproxy.config import NetproxyConfig, of_family
+from holdfast.netproxy.dependencies.prober import DependencyProber
+from holdfast.netproxy.dns.host_resolvers import SYSTEMD_RESOLVED, loopback_resolvers
 from holdfast.netproxy.dns.server import DnsServer
 from holdfast.netproxy.dns.sockets import DnsSocketStore
 from holdfast.netproxy.dns.upstream import UpstreamResolver, upstreams
@@ -53,6 +55,7 @@ from holdfast.netproxy.policy.state import site_of
 from holdfast.netproxy.publisher import ReportPublisher
 from holdfast.netproxy.reporter import AgentReporter
 from holdfast.netproxy.routes import inventory, kernel, neighbours, sysctls
+from holdfast.netproxy.routes.desired import router_address
 from holdfast.netproxy.routes.paths import TUNNEL_PORT
 from holdfast.netproxy.routes.router import PodRouter
 
@@ -125,7 +128,9 @@ class ProxyAgent:
         # The load balancer addresses that this node answers ARP for. None forces a reread of the
         # kernel and new ARP announcements.
         self._held: frozenset[str] | None = None
-        self._router = PodRouter(config, self._report_restored)
+        self._router = PodRouter(config, self._report_restored, self.state.has_lost_address)
+        self._prober = DependencyProber(config, self.state, self._router, self._changed.set)
+        self._resolvers = set(SYSTEMD_RESOLVED)
         # What the next sync compares with the kernel. It sets the event when it has ended.
         self._suspects: set[KernelPart] = set()
         self._checked = asyncio.Event()
@@ -153,6 +158,7 @@ class ProxyAgent:
                     socket = self._config.credentials / MEASUREMENT_SOCKET
                     group.create_task(measurement.serve(socket, self._config.name, self._router))
                     group.create_task(self._check_pool_forever())
+                    group.create_task(self._prober.run(self.ready, self._publish_if_synced))
                 if self._config.dns_address:
                     group.create_task(self._serve_dns())
         finally:
@@ -300,7 +306,9 @@ class ProxyAgent:
                 health_check_ports,
                 peer_ranges,
                 self._router.mesh_plan.is_on,
+                self._resolvers,
             )
+            self._server.probe_source = router_address(site.pod_cidr)
         if previous is None:
             applied = await self._filter.apply(Forwarding(site, self.state.ports))
         else:
@@ -353,12 +361,21 @@ class ProxyAgent:
             previous = result
 
     def _publish(self) -> None:
-        self._publisher.set(replace(self._router.network_report(), pool_problem=self._pool_problem))
+        report = replace(
+            self._router.network_report(),
+            pool_problem=self._pool_problem,
+            failed=self._prober.failures(),
+            probe_obstacle=self._prober.obstacle,
+        )
+        self._publisher.set(report)
 
-    def _report_probes(self, problems: list[str]) -> None:
+    def _publish_if_synced(self) -> None:
         # A sync publishes when it ends. Before that, its stage is not in force.
         if self._versions[0] == self.state.nodes_version:
             self._publish()
+
+    def _report_probes(self, problems: list[str]) -> None:
+        self._publish_if_synced()
         self._report("peers", problems)
         self._report("federation", self._router.federation_problems())
 
@@ -459,6 +476,9 @@ class ProxyAgent:
         own_addresses = (self._config.dns_address,)
         servers = self._config.upstreams or await asyncio.to_thread(upstreams, own_addresses)
         await self._upstream.set_servers(servers)
+        if (resolvers := await asyncio.to_thread(loopback_resolvers)) != self._resolvers:
+            self._resolvers = resolvers
+            self._replan()
 
     async def _serve_dns(self) -> None:
         """Start the DNS server, retrying while its address or port is unavailable."""

@@ -21,6 +21,8 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
 from holdfast.api.objects import load_balancer_pool, topology, unreachable
 from holdfast.api.objects.address_holder import holder_rank
+from holdfast.api.objects.network_probes import NetworkProbeKind
+from holdfast.api.objects.node_network import report_of
 from holdfast.netproxy.dns.zone import DnsZone
 from holdfast.netproxy.extensions import PeerSource, proxy_hooks
 from holdfast.netproxy.filters import PortChanges
@@ -45,6 +47,7 @@ NODES = "nodes"
 
 Key = tuple[str, str]
 """The namespace and name of an object."""
+_PROBE_SERVICE = "", "probe"
 
 
 ServicePorts = Mapping[Key, tuple[ServicePort, ...]]
@@ -128,6 +131,30 @@ class ProxyState:
     def ports(self) -> tuple[ServicePort, ...]:
         """The forwarded ports of all Services."""
         return tuple(chain.from_iterable(self._ports.values()))
+
+    @property
+    def api_ports(self) -> tuple[ServicePort, ...]:
+        """The ports of the Service `kubernetes`."""
+        return self._ports.get(("default", "kubernetes"), ())
+
+    def local_policy_ports(self) -> Iterator[ServicePort]:
+        """Yield the ports of the load balancers with externalTrafficPolicy Local."""
+        for key in self._checks:
+            yield from self._ports[key]
+
+    def set_probe_port(self, port: ServicePort) -> bool:
+        """Forward a port that belongs to no Service, and return whether a sync is needed."""
+        if self._ports.get(_PROBE_SERVICE) == (port,):
+            return False
+        self._ports[_PROBE_SERVICE] = (port,)
+        self._unapplied.add(_PROBE_SERVICE)
+        return True
+
+    def has_lost_address(self, name: str) -> bool:
+        """Return whether a node reports that its machine no longer has its InternalIP."""
+        node = self.node(name)
+        failed = report_of(node.metadata.annotations).failed if node else ()
+        return any(probe.kind is NetworkProbeKind.ADDRESS for probe in failed)
 
     def unapplied(self) -> ServicePorts:
         """Return the Services whose ports changed since they were passed to `mark_applied`."""

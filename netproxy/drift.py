@@ -44,9 +44,9 @@ def affected_parts(deletion: RuleDeletion) -> set[KernelPart]:
     changed -= {table for table, name in deletion.sets if name == REVISION}
     if any(table in iptables.TABLES or table.startswith(TABLE_PREFIX) for table in changed):
         parts.add(KernelPart.SERVICE_RULES)
-    if not tables.isdisjoint(policy.TABLES):
+    if not changed.isdisjoint(policy.TABLES):
         parts.add(KernelPart.POLICY_RULES)
-    if wireguard.TABLE_NAME in tables:
+    if wireguard.TABLE_NAME in changed:
         parts.add(KernelPart.WIREGUARD_RULES)
     return parts
 

@@ -166,6 +166,8 @@ class ProxySite:
     peer_ranges: tuple[str, ...] = ()
     """The disjoint pod ranges of other federated clusters. Pods keep their address there too."""
     has_wireguard: bool = False
+    resolvers: tuple[str, ...] = ()
+    """The addresses of this host's DNS servers. A pod's host port 53 does not apply to them."""
 
     @property
     def family(self) -> str:

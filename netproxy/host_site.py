@@ -35,11 +35,13 @@ def build_site(
     health_check_ports: Collection[int] = (),
     peer_ranges: Collection[str] = (),
     has_wireguard: bool = False,
+    resolvers: Collection[str] = (),
 ) -> ProxySite:
     """Return this host's network settings, from which the packet rules are built."""
     node = next((node for node in nodes if node.metadata.name == config.name), None)
     # A host that is not a node is the gateway for the nodes in its network namespaces.
     guests = () if config.name else nodes
+    servers = sorted({*resolvers, config.dns_address} - {""})
     primary, *others = (
         replace(
             site,
@@ -48,6 +50,7 @@ def build_site(
             pooled=tuple(sorted(pooled)) if site.family == ip_families.IPV4 else (),
             tunnel_peers=tunnel_peers,
             has_wireguard=has_wireguard,
+            resolvers=tuple(ip for ip in servers if ip_families.family_of(ip) == site.family),
             health_check_ports=tuple(sorted(set(health_check_ports))),
             peer_ranges=tuple(
                 cidr for cidr in peer_ranges if ip_families.family_of(cidr) == site.family

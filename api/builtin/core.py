@@ -24,6 +24,7 @@ from holdfast.api.kinds.indexes import (
     BROKEN_PATHS,
     CLAIM,
     DATA_SOURCE,
+    FAILED_PROBES,
     FREE,
     INVOLVED,
     MISSING_FEATURE,
@@ -203,7 +204,11 @@ def _node_indexes() -> CacheIndexes:
         if node_network.REPORT not in node.metadata.annotations:
             return ()
         report = node_network.report_of(node.metadata.annotations)
-        faults = BROKEN_PATHS if report.broken else "", POOL_PROBLEM if report.pool_problem else ""
+        faults = (
+            BROKEN_PATHS if report.broken else "",
+            POOL_PROBLEM if report.pool_problem else "",
+            FAILED_PROBES if report.failed else "",
+        )
         return tuple(sorted({report.public_key, report.next_key, *faults} - {""}))
 
     return CacheIndexes({MISSING_FEATURE: missing_feature}, {NETWORK_REPORT: reported})

@@ -17,6 +17,7 @@ from enum import IntEnum
 from typing import NamedTuple
 
 from holdfast.api import ip_families
+from holdfast.api.objects.network_probes import FailedProbe, parse_failures
 
 WIREGUARD_PORT = 51871
 """The UDP port of WireGuard. The usual 51820 is left to a VPN on the same machine."""
@@ -31,6 +32,8 @@ KEY_ROTATION = "holdfast.dev/key-rotation"
 """Any text. A node replaces its key whenever the text changes."""
 NETPROXY_DOWN = "NetproxyDown"
 """The reason of the condition NetworkUnavailable while the node's netproxy does not run."""
+CLONES = "holdfast.dev/clones"
+"""The annotation with the addresses of other machines that claim to be the node, with commas."""
 NAT_ADDRESS = "holdfast.dev/nat-address"
 """The address that the node's connections come from, if the node does not have it itself."""
 REPORT = "holdfast.dev/network-report"
@@ -96,6 +99,10 @@ class NetworkReport:
     """Why the load balancer addresses that the node holds are unreachable from its network."""
     broken: tuple[BrokenPath, ...] = ()
     """The first few broken paths, at any stage."""
+    failed: tuple[FailedProbe, ...] = ()
+    """What pods or clients cannot reach on this node, or on the nodes that it observes."""
+    probe_obstacle: str = ""
+    """Why the node cannot probe itself."""
 
     def encode(self) -> str:
         """Return the annotation's value, or "" if there is nothing to report."""
@@ -125,6 +132,8 @@ class NetworkReport:
             tuple(filter(_is_text, names[:UNREACHABLE_MAX])) if isinstance(names, list) else (),
             texts.get("poolProblem", ""),
             _broken_paths(values.get("broken")),
+            parse_failures(values.get("failed")),
+            texts.get("probeObstacle", ""),
         )
 
 
@@ -138,6 +147,8 @@ _FIELDS = {
     "unreachable": "unreachable",
     "poolProblem": "pool_problem",
     "broken": "broken",
+    "failed": "failed",
+    "probeObstacle": "probe_obstacle",
 }
 
 

@@ -17,6 +17,7 @@ from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 from pathlib import Path
 
 from holdfast.api import ip_families
+from holdfast.api.objects import network_probes
 from holdfast.cli.cluster import network
 from holdfast.cli.cluster.plan import BRIDGE
 from holdfast.cli.cluster.settings import LocalClusterSettings
@@ -199,7 +200,7 @@ def _interface_using(
     ip_range: ip_families.IpRange, settings: LocalClusterSettings, host: HostState
 ) -> str:
     """Return the interface that has an address or a route in a range, or "" if there is none."""
-    own_links = {link.name for link in host.links if _is_ours(link.name)}
+    own_links = {link.name for link in host.links if _is_ours(link.name)} | {network_probes.DEVICE}
     if settings.node_cidr:  # What other clusters have set up stays, so it counts.
         own_links = {network.bridge_name(settings)}
     foreign = [link for link in host.links if link.name not in own_links]

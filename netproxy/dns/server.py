@@ -92,6 +92,8 @@ class DnsServer:
         self._zone = zone
         self._forwarder = DnsForwarder(zone, upstream, on_answer)
         self.counters = self._forwarder.counters
+        self.probe_source = ""
+        """The address of this node's probes, whose queries are not counted."""
         self._cache: dict[bytes, tuple[bytes, ...]] = {}
         self._cache_version = 0
         self._rotation_counters = [0] * ROTATION_COUNTERS
@@ -137,7 +139,7 @@ class DnsServer:
 
     def _on_datagram(self, listener: _UdpListener, data: bytes, peer: _Peer) -> None:
         """Answer one query from the cache, the zone or an upstream server."""
-        self.counters.udp_queries += 1
+        self.counters.udp_queries += peer[0] != self.probe_source
         if self._cache_version != self._zone.version:
             self._cache.clear()
             self._cache_version = self._zone.version

@@ -11,7 +11,8 @@ The nat table translates Service addresses to endpoints:
                           (KUBE-NODEPORTS)
     HOLDFAST-OUTSIDE      Traffic to an address outside the Service range. A load balancer IP or
                           external IP jumps to a SVC- or NEAR- chain, and a cluster IP from an
-                          additional ServiceCIDR to HOLDFAST-SERVICES.
+                          additional ServiceCIDR to HOLDFAST-SERVICES. It accepts the queries for
+                          this host's DNS servers before they reach the rules of host ports.
     HOLDFAST-SVC-…        One per Service port with endpoints. Picks a TO- chain. (KUBE-SVC-…)
     HOLDFAST-NEAR-…       One per such port with externalTrafficPolicy Local. Sends external
                           clients only to endpoints on this node. (KUBE-SVL-…)
@@ -180,7 +181,14 @@ def _dispatch(site: ProxySite, ports: list[ServicePort]) -> dict[str, Lines]:
         format_rule(IptablesRule(RuleAction.JUMP, _subrange_chain(subrange), destination=subrange))
         for subrange in sorted(rules_by_subrange)
     ]
-    outside = [entry for port in ports if port.targets for entry in _by_load_balancer_ip(port)]
+    outside = [
+        format_rule(
+            IptablesRule(RuleAction.ACCEPT, destination=server, protocol=name, port=DNS_PORT)
+        )
+        for server in map(host_route, site.resolvers)
+        for name in ("udp", "tcp")
+    ]
+    outside += [entry for port in ports if port.targets for entry in _by_load_balancer_ip(port)]
     outside += _lines(*_out_of_range_jumps(site, ports, SERVICES))
     # External IPs come last, so that they cannot take traffic from an address that was allocated.
     outside += [

@@ -20,6 +20,7 @@ from holdfast.netproxy.nftables.layout import (
     HAIRPIN,
     PEER_RANGES,
     POOLED,
+    RESOLVERS,
     RESTRICTED,
     TUNNEL_PEERS,
     TUNNEL_PORTS,
@@ -111,7 +112,12 @@ def sticky_key(
 def site_entries(site: ProxySite) -> TableEntries:
     """Return the elements for the host's settings that are not part of the layout."""
     family = family_of(site.cluster_cidr)
-    sets = {GATEWAY_FOR: site.gateway_for, POOLED: site.pooled, TUNNEL_PEERS: site.tunnel_peers}
+    sets = {
+        GATEWAY_FOR: site.gateway_for,
+        POOLED: site.pooled,
+        TUNNEL_PEERS: site.tunnel_peers,
+        RESOLVERS: site.resolvers,
+    }
     elements = [
         (name, address)
         for name, addresses in sets.items()

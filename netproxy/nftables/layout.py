@@ -63,6 +63,8 @@ TUNNEL_RANGES = "tunnel-ranges"
 """The pod ranges of all clusters. It is empty on a host without a tunnel, too."""
 PEER_RANGES = "peer-ranges"
 """The pod ranges of other federated clusters."""
+RESOLVERS = "resolvers"
+"""The addresses of this host's DNS servers."""
 REVISION = "revision"
 """A number that changes with every transaction, which shows that the table is the expected one."""
 
@@ -188,6 +190,7 @@ class TableLayout:
             ("set", REVISION, "type mark"),
             ("set", POD_CIDR, f"type {address}; flags interval"),
             ("set", GATEWAY_FOR, f"type {address}"),
+            ("set", RESOLVERS, f"type {address}"),
             ("set", POOLED, f"type {address}"),
             ("set", EXTRA_CLUSTER_IPS, f"type {address}"),
             ("set", TUNNEL_PEERS, f"type {address}"),
@@ -322,6 +325,11 @@ class TableLayout:
             # Masquerade clients that are not pods, so that replies return through this host.
             not_a_pod = f"{ip} saddr != {self.cluster_cidr} {_MARK}"
             rules += [
+                # Only a translation keeps later tables, which have the host ports, from making one.
+                *(
+                    f"{protocol} dport 53 {ip} daddr @{RESOLVERS} dnat {ip} to {ip} daddr"
+                    for protocol in (PortProtocol.UDP, PortProtocol.TCP)
+                ),
                 *self._except_dns(),
                 f"{ip} daddr {self.service_cidr} {not_a_pod}",
                 f"{ip} daddr @{EXTRA_CLUSTER_IPS} {not_a_pod}",

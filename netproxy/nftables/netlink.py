@@ -9,7 +9,7 @@ commands. The constants are those of linux/netfilter/nf_tables.h.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Generator
+from collections.abc import Generator, Iterable
 from contextlib import closing
 from typing import NamedTuple
 
@@ -28,7 +28,7 @@ from holdfast.netproxy.filters import FilterError
 ATTEMPTS_MAX = 5
 """The most attempts at a dump that other transactions interrupt. The last result is then used."""
 
-_FAMILIES = {"ip": 2, "ip6": 10}
+_FAMILIES = {"ip": 2, "ip6": 10, "inet": 1, "bridge": 7}
 _GETTABLE, _GETRULE, _GETSETELEM = 0xA01, 0xA07, 0xA0D
 _TABLE_NAME = _DATA_VALUE = _ELEMENT_KEY = 1
 _RULE_CHAIN = _ELEMENT_DATA = 2
@@ -75,6 +75,14 @@ def is_empty(table: str, name: str) -> bool:
     """Return whether a set or map has no elements, reading only the start of a large one."""
     with closing(_replies(_GETSETELEM, *table.split(), name)) as replies:
         return not any(reply.get(_LIST_ELEMENTS) for _, reply in replies)
+
+
+def is_any_empty(sets: Iterable[tuple[str, str]]) -> bool:
+    """Return whether any of some sets, given by table and name, is empty or cannot be read."""
+    try:
+        return any(is_empty(table, name) for table, name in sets)
+    except FilterError:
+        return True
 
 
 def _dump(request_type: int, family: str, *names: str) -> list[dict[int, bytes]]:

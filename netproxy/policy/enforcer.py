@@ -19,6 +19,7 @@ import structlog
 from holdfast.api.rpc.v1.policies_pb2 import PolicyUpdate
 from holdfast.netproxy.filters import FilterError
 from holdfast.netproxy.nftables.library import LibNftables
+from holdfast.netproxy.nftables.netlink import is_any_empty
 from holdfast.netproxy.policy import netlink, rules
 from holdfast.netproxy.policy.domains import AdmittedAddresses, matching_domains
 from holdfast.netproxy.policy.ruleset import TABLES, PolicyRuleset, delete_commands, other_table
@@ -120,7 +121,8 @@ class PolicyEnforcer:
         self._veths_are_stale = True
         if self._ruleset is not None:
             count = await asyncio.to_thread(netlink.count_rules, self._ruleset.table)
-            if count != self._ruleset.rule_count:
+            is_flushed = await asyncio.to_thread(is_any_empty, self._ruleset.filled_sets())
+            if is_flushed or count != self._ruleset.rule_count:
                 log.warning("policy rules were changed by another program, and are restored")
                 self._ruleset, self.has_lost_rules = None, True
             return

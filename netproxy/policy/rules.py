@@ -6,7 +6,7 @@ The table of the `inet` family allows or denies new connections. Its hooks come 
 before masquerading, so it sees a Service's client and endpoint, whichever backend forwards the
 Service and whichever device the packet arrived on. br_netfilter passes it the traffic within a
 bridge. The node's own traffic passes neither the input nor the forward hook on its way to a pod,
-and is therefore always allowed.
+and is therefore always allowed. So are the probes that it sends through its tun device.
 
     forward-egress, input   Base chains that lead to `egress`.
     egress                  Looks up the source in the map of this node's pods.
@@ -35,6 +35,7 @@ from dataclasses import dataclass
 from hashlib import sha256
 from typing import Any, NamedTuple
 
+from holdfast.api.objects import network_probes
 from holdfast.api.rpc.v1.policies_pb2 import NodePolicy, NodePolicyRule, PolicyPod, PolicyPort
 from holdfast.netproxy.policy.state import (
     PORT_MAX,
@@ -239,7 +240,11 @@ def _dispatch_chains(site: PolicySite) -> Iterator[PolicyChain]:
     yield PolicyChain(EGRESS, _lookup_rules(site, EGRESS, "saddr"))
     yield PolicyChain(
         INGRESS_CHAIN,
-        (_ESTABLISHED, *_lookup_rules(site, INGRESS, "daddr")),
+        (
+            _ESTABLISHED,
+            f'iifname "{network_probes.DEVICE}" accept',
+            *_lookup_rules(site, INGRESS, "daddr"),
+        ),
         "forward priority 11",
     )
 

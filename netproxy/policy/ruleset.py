@@ -62,6 +62,12 @@ class PolicyRuleset:
         self.rule_count = 0
         self._objects: dict[_Owner, frozenset[RuleObject]] = {}
         self._references: Counter[RuleObject] = Counter()
+        self._sizes: Counter[PolicySet] = Counter()
+
+    def filled_sets(self) -> list[tuple[str, str]]:
+        """Return the table and the name of each set that has elements which do not expire."""
+        filled = (container for container in +self._sizes if not container.domain)
+        return [(f"{item.table_family} {self.table}", item.name) for item in filled]
 
     def sync(
         self, state: PolicyState, domain_elements: Callable[[PolicySet], Sequence[str]]
@@ -84,6 +90,7 @@ class PolicyRuleset:
             *self._member_commands(state, changes, added),
             *self._commit(added, removed),
         ]
+        self._count_elements(added, removed, contents)
         if is_new:
             creation = [f"add table {family} {self.table}" for family in TABLE_FAMILIES]
             staging = [*delete_commands(self.table), *creation, *staging]
@@ -91,6 +98,16 @@ class PolicyRuleset:
         transactions = _split_transactions(staging)
         transactions[-1] += commit
         return ["\n".join(commands) for commands in transactions if commands]
+
+    def _count_elements(
+        self, added: _Objects, removed: _Objects, contents: dict[PolicySet, Sequence[str]]
+    ) -> None:
+        self._sizes.update({key: len(elements) for key, elements in added.elements.items()})
+        self._sizes.subtract({key: len(elements) for key, elements in removed.elements.items()})
+        for container in added.sets:
+            self._sizes[container] = len(contents[container])
+        for container in removed.sets:
+            del self._sizes[container]
 
     def _replace(
         self, rendered: Iterable[tuple[_Owner, frozenset[RuleObject]]]
@@ -139,6 +156,7 @@ class PolicyRuleset:
             for verb, subset in (("delete", changed - members), ("add", changed & members)):
                 for container, keys in rules.member_keys(group, subset).items():
                     if container in self._references and container not in added.sets:
+                        self._sizes[container] += len(keys) if verb == "add" else -len(keys)
                         yield from element_commands(verb, self.table, container, keys)
 
     def _commit(self, added: _Objects, removed: _Objects) -> Iterator[str]:

@@ -22,6 +22,8 @@ from holdfast.netproxy.routes.probes import bound_socket
 
 MTU_MIN = 576
 TIMEOUT_S = 1.0
+SERVICE_PROBE = b"holdfast service probe"
+"""The only request that may come from any port. It has no header."""
 _REQUEST, _REPLY = b"?", b"!"
 _ID_BYTES = 8
 _HEADER_BYTES = 1 + _ID_BYTES
@@ -47,10 +49,14 @@ class EchoReply(NamedTuple):
 class EchoSocket:
     """A socket that both asks and answers. It is closed until `listen` gets an address."""
 
-    def __init__(self, respond: Responder) -> None:
+    def __init__(
+        self, respond: Responder, is_peer: Callable[[str], bool] = lambda _: False
+    ) -> None:
+        """`is_peer` returns whether an address gets an answer to `SERVICE_PROBE`."""
         self.address = ""
         """Where it listens, or "" if it is closed."""
         self._respond = respond
+        self._is_peer = is_peer
         self._socket: socket.socket | None = None
         self._waiting: dict[tuple[str, bytes], asyncio.Future[bytes]] = {}
 
@@ -126,6 +132,8 @@ class EchoSocket:
                 data, (sender, port, *_) = udp_socket.recvfrom(_DATAGRAM_BYTES_MAX)
                 if port == ECHO_PORT:
                     self._handle(sender, data[:1], data[1:_HEADER_BYTES], data[_HEADER_BYTES:])
+                elif data == SERVICE_PROBE and self._is_peer(sender):
+                    udp_socket.sendto(_REPLY, (sender, port))
 
     def _handle(self, sender: str, kind: bytes, request_id: bytes, body: bytes) -> None:
         if kind == _REQUEST:

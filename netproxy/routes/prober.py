@@ -26,7 +26,7 @@ class PathProber:
     """Probes the paths of one node. `ceiling` returns the MTU of the device that a path uses."""
 
     def __init__(self, reachability: PodReachability, ceiling: Callable[[PeerPath], int]) -> None:
-        self.echo = echo.EchoSocket(self._respond)
+        self.echo = echo.EchoSocket(self._respond, lambda address: address in self._names)
         self.mtus: dict[str, int] = {}
         """The MTU of each peer's path, if it is lower than that of the device."""
         self._reachability = reachability

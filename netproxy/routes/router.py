@@ -80,14 +80,18 @@ class PodRouter:
     """The routes of one host. Start `probe_forever` as a task; no two other calls may overlap."""
 
     def __init__(
-        self, config: NetproxyConfig, on_restored: Callable[[str], None] = lambda _: None
+        self,
+        config: NetproxyConfig,
+        on_restored: Callable[[str], None] = lambda _: None,
+        has_lost_address: Callable[[str], bool] = lambda _: False,
     ) -> None:
-        """`on_restored` is passed to `WireGuardMesh`."""
+        """`on_restored` is passed to `WireGuardMesh`. `has_lost_address` takes a node's name."""
         self.tunnel_peers: tuple[str, ...] = ()
         """The sorted addresses of the nodes that the last `plan` reaches through the tunnel."""
         self.federation = FederationNetwork()
         """The other clusters in the last `plan`."""
         self._config = config
+        self._has_lost_address = has_lost_address
         may_tunnel = config.pod_routing is not PodRouting.DIRECT
         self._reachability = PodReachability(config.name, may_tunnel=may_tunnel)
         self.prober = PathProber(self._reachability, self._device_mtu)
@@ -343,6 +347,17 @@ class PodRouter:
         """Return whether a peer has missed its last probe."""
         return self._reachability.is_suspect(name)
 
+    def reaches_host(self, name: str) -> bool:
+        """Return whether a peer's path works, and leads straight to its InternalIP."""
+        if name not in self.paths or self.is_suspect(name):
+            return False
+        if self.paths[name].kind is not PodPath.WIREGUARD:
+            return True
+        link, peer = self.mesh.links.links.get(name), self.mesh_plan.peers.get(name)
+        if link is None or peer is None:
+            return False
+        return link.is_up and ip_families.host_of(link.endpoint) in peer.node.addresses
+
     def receives_from(self, name: str, since: float | None = None) -> bool:
         """Return whether packets still arrive from a peer that does not answer.
 
@@ -356,6 +371,8 @@ class PodRouter:
 
     def setup_problem(self, name: str) -> str:
         """Return why the path to a peer cannot work whatever the network does, or ""."""
+        for end in filter(self._has_lost_address, (self._config.name, name)):
+            return f"the machine {end} no longer has the address of its Node"
         peer = self.mesh_plan.peers.get(name)
         if peer is None or self.paths[name].kind is not PodPath.WIREGUARD:
             return ""

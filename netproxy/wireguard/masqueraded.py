@@ -2,7 +2,8 @@
 
 The kernel deletes such a connection's conntrack entry as soon as a packet leaves by another
 interface. An entry that was created over netlink is tied to no interface, so each is replaced by
-an equal one. The constants are those of linux/netfilter/nfnetlink_conntrack.h.
+an equal one. Probes use such entries to avoid NAT. The constants are those of
+linux/netfilter/nfnetlink_conntrack.h.
 """
 
 from __future__ import annotations
@@ -30,6 +31,7 @@ _TCP, _TCP_STATE, _TCP_FLAGS = 1, 1, (4, 5)
 _BE_LIBERAL = bytes([0x08, 0x08])
 """A flag and its mask. The new entry does not know the windows, so it must not check them."""
 _KEPT_STATUS, _SOURCE_NAT, _DESTINATION_NAT = 0xE, 0x10, 0x20
+_REPLIED_STATUS, _SYN_SENT, _EXEMPTION_S = 0xA, 1, 5
 
 _Attributes = Mapping[int, bytes]
 
@@ -62,6 +64,32 @@ def carry_over(destinations: Iterable[str]) -> int:
                 _replace(connection, payload[:_HEADER_BYTES], unpack(payload[_HEADER_BYTES:]))
                 count += 1
     return count
+
+
+def exempt_from_nat(source: tuple[str, int], target: tuple[str, int]) -> None:
+    """Create the entry of a TCP connection that is about to begin. Raises OSError.
+
+    The packet rules then take the connection for an established one, and do not translate it.
+    """
+    family, first = (socket.AF_INET6, 3) if ":" in source[0] else (socket.AF_INET, 1)
+    addresses = {first: ip_address(source[0]).packed, first + 1: ip_address(target[0]).packed}
+    ports = {
+        _PROTO_NUMBER: bytes([socket.IPPROTO_TCP]),
+        _SOURCE_PORT: source[1].to_bytes(2),
+        _DESTINATION_PORT: target[1].to_bytes(2),
+    }
+    flow = pack({_TUPLE_IP | _NESTED: pack(addresses), _TUPLE_PROTO | _NESTED: pack(ports)})
+    state = {_TCP_STATE: bytes([_SYN_SENT])} | dict.fromkeys(_TCP_FLAGS, _BE_LIBERAL)
+    entry = {
+        _ORIGINAL | _NESTED: flow,
+        _REPLY | _NESTED: _inverse(flow),
+        _STATUS: _REPLIED_STATUS.to_bytes(4),
+        _TIMEOUT: _EXEMPTION_S.to_bytes(4),
+        _PROTOINFO | _NESTED: pack({_TCP | _NESTED: pack(state)}),
+    }
+    body = bytes([family]).ljust(_HEADER_BYTES, b"\0") + pack(entry)
+    with netlink_messages.connect(netlink_messages.NETLINK_NETFILTER) as connection:
+        list(netlink_messages.request(connection, _NEW, _CREATE | NLM_F_ACK, body))
 
 
 def _replace(connection: socket.socket, header: bytes, entry: _Attributes) -> None:

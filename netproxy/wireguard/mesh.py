@@ -29,6 +29,7 @@ from holdfast.api.objects.node_network import (
 from holdfast.netproxy.config import NetproxyConfig
 from holdfast.netproxy.filters import FilterError
 from holdfast.netproxy.nftables.library import LibNftables
+from holdfast.netproxy.nftables.netlink import is_any_empty
 from holdfast.netproxy.policy.netlink import count_rules
 from holdfast.netproxy.routes import inventory, probes
 from holdfast.netproxy.routes.echo import EchoSocket
@@ -219,7 +220,8 @@ class WireGuardMesh:
                 self._saved = saved
 
     async def _verify_rules(self) -> None:
-        if await asyncio.to_thread(count_rules, rules.TABLE_NAME) < self._rule_count:
+        is_flushed = await asyncio.to_thread(is_any_empty, rules.filled_sets(self._table))
+        if is_flushed or await asyncio.to_thread(count_rules, rules.TABLE_NAME) < self._rule_count:
             self._table, self._carried_over, self._has_lost_rules = "", set(), True
 
     async def _sync_rules(self) -> None:

@@ -59,7 +59,7 @@ def encryption_from(annotations: Mapping[str, str], external: Iterable[str]) -> 
         ip_families.canonical_address(annotations.get(node_network.NAT_ADDRESS, "")),
         _usable(map(ip_families.canonical_address, external)),
         # A node's problems change often, and must not make every proxy plan again.
-        replace(report, unreachable=(), broken=(), pool_problem=""),
+        replace(report, unreachable=(), broken=(), pool_problem="", failed=(), probe_obstacle=""),
     )
     return UNENCRYPTED if replace(encryption, external_addresses=()) == UNENCRYPTED else encryption
 

@@ -99,6 +99,13 @@ def rule_count(commands: str) -> int:
     return commands.count("\nadd rule ")
 
 
+def filled_sets(commands: str) -> list[tuple[str, str]]:
+    """Return the table and the name of each set that has elements in a result of `build_table`."""
+    return [
+        (TABLE, line.split(" ", 5)[4]) for line in commands.split("\n") if " elements = " in line
+    ]
+
+
 def _sets(plan: MeshPlan, links: MeshLinks) -> dict[str, list[str]]:
     def ranges(stage: EncryptionStage) -> list[str]:
         # The whole range also covers nodes that were removed, or are not yet known.

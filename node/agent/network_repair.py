@@ -6,6 +6,8 @@ what they set up, so a repair needs neither the runtime nor the control plane.
 The rules of host ports are written back in one transaction, as an earlier check saw them. If none
 did, the portmap plugin is called again. That is slower, because it runs iptables for every rule.
 
+A deleted veth takes the pod's interface with it, so such a pod gets a new sandbox.
+
 A sandbox that is being stopped loses its rules on purpose. Each check therefore reads the cache
 first, then the kernel, and only then asks whether the sandbox is still in use.
 """
@@ -38,7 +40,9 @@ from holdfast.node.agent.attachments import (
     rules_of,
 )
 from holdfast.node.agent.cni import PodNetwork
+from holdfast.node.agent.proxy_monitor import has_live_sandbox, may_change_network
 from holdfast.node.dependencies import ContainerOwners
+from holdfast.node.machine import events
 from holdfast.node.machine.pod import PodMachine
 from holdfast.runtime.leftovers import networks
 
@@ -59,7 +63,7 @@ class PodNetworkRepairer:
     """Repairs the network of this node's sandboxes. Start `run` as a task.
 
     `network` is None if something else configures the pod network. `record_warning` takes the
-    reason and the message of an Event on the Node.
+    reason and the message of an Event on the Node. `deliver` passes an event to the pod with a UID.
     """
 
     def __init__(
@@ -68,7 +72,9 @@ class PodNetworkRepairer:
         owners: ContainerOwners,
         machines: Mapping[str, PodMachine],
         record_warning: Callable[[str, str], None],
+        deliver: Callable[[str, events.Event], None] = lambda _uid, _event: None,
     ) -> None:
+        self._deliver = deliver
         self._network = network
         self._owners = owners
         self._machines = machines
@@ -123,6 +129,10 @@ class PodNetworkRepairer:
 
     async def _check(self, network: PodNetwork) -> None:
         results = await asyncio.to_thread(_read_attachments, network.state) if self._plugins else {}
+        links = {name for _, name in await asyncio.to_thread(socket.if_nameindex)}
+        for attachment in [item for item in results if item.veth not in links]:
+            del results[attachment]
+            self._replace_sandbox(attachment)
         if not results:
             return
         restored = await self._repair_bridge(network.bridge, list(results))
@@ -131,6 +141,15 @@ class PodNetworkRepairer:
             summary = join_first(sorted(set(restored)), SHOWN_MAX)
             log.warning("network settings restored", what=summary)
             self.record_restored(summary)
+
+    def _replace_sandbox(self, attachment: CniAttachment) -> None:
+        owner = self._owners.get(attachment.sandbox_id)
+        machine = self._machines.get(owner.uid) if owner else None
+        if machine is None or machine.sandbox_id != attachment.sandbox_id:
+            return
+        if has_live_sandbox(machine) and not may_change_network(machine.pod):
+            log.warning("replacing a sandbox without its link", pod=machine.pod.metadata.name)
+            self._deliver(machine.uid, events.SandboxExited(attachment.sandbox_id))
 
     def _is_in_use(self, attachment: CniAttachment) -> bool:
         owner = self._owners.get(attachment.sandbox_id)
@@ -191,12 +210,11 @@ class PodNetworkRepairer:
 
 
 def _read_attachments(state: Path) -> dict[CniAttachment, dict[str, Any]]:
-    """Return the attachments with their cached results, except those from before a reboot."""
-    links, attachments = {name for _, name in socket.if_nameindex()}, {}
+    """Return the attachments with their cached results, including those from before a reboot."""
+    attachments = {}
     for cached in networks.own_results(state):
         with contextlib.suppress(KeyError, ValueError):
-            if (attachment := parse_attachment(cached)).veth in links:
-                attachments[attachment] = cached
+            attachments[parse_attachment(cached)] = cached
     return attachments
 
 

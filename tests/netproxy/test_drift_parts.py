@@ -20,6 +20,7 @@ SERVICES = "holdfast-services-3"
         ([], [(SERVICES, "services")], [KernelPart.SERVICE_RULES]),
         ([SERVICES], [(SERVICES, "services"), (SERVICES, "revision")], []),
         (["holdfast-policy-b"], [], [KernelPart.POLICY_RULES]),
+        ([], [("holdfast-policy-b", "veths")], [KernelPart.POLICY_RULES]),
         (["holdfast-wireguard"], [], [KernelPart.WIREGUARD_RULES]),
     ],
 )

@@ -10,7 +10,7 @@ from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.ingress import claims
 from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, is_default
 from holdfast.api.objects import load_balancer_pool
-from holdfast.api.objects.host_ports import HOST_PORTS_ANNOTATION
+from holdfast.api.objects.host_ports import HOST_PORTS_ANNOTATION, allowed
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -56,7 +56,15 @@ async def needs_built_in_class(client: Client) -> bool:
     return exists and not any(map(is_default, classes))
 
 
-def directions(ingress: Ingress) -> str:
+async def are_host_ports_allowed(client: Client) -> bool:
+    """Return whether Ingresses may use the nodes' ports 80 and 443, if the user may know."""
+    settings = None
+    with tolerating(Reason.FORBIDDEN):
+        settings = await client.get("namespaces", gateway.SETTINGS_NAMESPACE)
+    return allowed(settings) >= {HTTP_PORT, 443}
+
+
+def directions(ingress: Ingress, *, has_host_ports: bool = False) -> str:
     """Return how to reach the first path of an Ingress, or how to get it an address."""
     namespace, name = ingress.metadata.namespace, ingress.metadata.name
     entries = ingress.status.loadBalancer.ingress
@@ -73,6 +81,8 @@ def directions(ingress: Ingress) -> str:
     watch = f"holdfast get ingress {name} -n {namespace}"
     if ingress.spec.ingressClassName != gateway.CLASS_NAME:
         return f"{url} has no address yet. An ingress controller must provide one. See: {watch}"
+    if has_host_ports:
+        return f"{url} has no address yet. See: holdfast why ingress/{name} -n {namespace}"
     host_ports = f"{gateway.SETTINGS_NAMESPACE} {HOST_PORTS_ANNOTATION}=80,443"
     return (
         f"{url} has no address yet. An administrator can provide one in either way:\n"

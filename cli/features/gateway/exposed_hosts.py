@@ -123,4 +123,6 @@ async def _directions(client: Client, namespace: str, name: str) -> str:
         if ingress.status.loadBalancer.ingress:
             break
         await asyncio.sleep(POLL_S)
-    return exposure.directions(ingress)
+    return exposure.directions(
+        ingress, has_host_ports=await exposure.are_host_ports_allowed(client)
+    )

@@ -1,4 +1,4 @@
-"""Check this machine's firewall, and open the cluster's ports in ufw."""
+"""Check this machine's firewall, and open the cluster's ports in ufw or firewalld."""
 
 from __future__ import annotations
 
@@ -47,11 +47,47 @@ def _missing(rules: list[str]) -> list[str]:
     return [rule for rule in rules if f"ufw allow {rule}" not in added]
 
 
+def closed_ports(settings: MachineSettings) -> list[str]:
+    """Return the rules that an active ufw or firewalld lacks, whatever the settings ask for."""
+    rules = _needed(settings)
+    if _is_ufw_enabled():
+        return _missing(rules)
+    if not _output("firewall-cmd", "--state"):
+        return []
+    return [
+        rule
+        for rule in rules
+        if not all(_output("firewall-cmd", *flags) for flags in firewalld_flags("query", rule))
+    ]
+
+
+def allow(rules: list[str]) -> None:
+    """Add rules from `closed_ports` to the active firewall, permanently. Raises ApiError."""
+    for rule in rules:
+        if _is_ufw_enabled():
+            systemd.run("ufw", "allow", *rule.split())
+            continue
+        for flags in firewalld_flags("add", rule):
+            systemd.run("firewall-cmd", *flags)
+            systemd.run("firewall-cmd", "--permanent", *flags)
+
+
+def firewalld_flags(verb: str, rule: str) -> list[tuple[str, ...]]:
+    """Return the flags of each call of firewall-cmd that does "add" or "query" for a rule."""
+    if rule.startswith("from "):
+        return [("--zone=trusted", f"--{verb}-source={rule.removeprefix('from ')}")]
+    ranges, _, protocol = rule.replace(":", "-").partition("/")
+    return [(f"--{verb}-port={ports}/{protocol}",) for ports in ranges.split(",")]
+
+
+def _needed(settings: MachineSettings) -> list[str]:
+    has_pool = (layout.NODE_DIR / storage_files.MARKER).exists()
+    return openings(settings) + ([STORAGE_RULE] if has_pool else [])
+
+
 def check(settings: MachineSettings) -> CheckResult:
     """Report a firewall that would, or might, block the cluster. It needs root."""
-    rules = openings(settings)
-    if (layout.NODE_DIR / storage_files.MARKER).exists():
-        rules.append(STORAGE_RULE)
+    rules = _needed(settings)
     if _is_ufw_enabled():
         missing = _missing(rules)
         if not missing or settings.values["open_ports"]:

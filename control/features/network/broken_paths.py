@@ -9,7 +9,10 @@ from collections.abc import Collection, Iterable, Mapping
 
 from holdfast.api.features.network.paths import MeasurementObstacle, find_blockage
 from holdfast.api.kinds.indexes import BROKEN_PATHS, NETWORK_REPORT
+from holdfast.api.objects.network_probes import NetworkProbeKind
 from holdfast.api.objects.node_network import BrokenPath, report_of
+from holdfast.api.recovery_steps import repair_step
+from holdfast.control.features.network.failed_probes import failures_of, is_proxy_silent
 from holdfast.control.features.network.nodes import is_up, path_end
 from holdfast.control.planning.diagnosis.context import NAMED_MAX, DiagnosisContext
 from holdfast.control.planning.diagnosis.result import Diagnosis
@@ -38,6 +41,25 @@ def _graph(context: DiagnosisContext) -> _Graph:
 
 def _is_down(context: DiagnosisContext, name: str) -> bool:
     return path_end(context.cluster, name).obstacle == MeasurementObstacle.DOWN
+
+
+def culprit_of(context: DiagnosisContext, one: str, other: str) -> str:
+    """Return the end of a broken path that is at fault, or "" if both look alike."""
+    ranks = {name: context.once(_suspicion, name) for name in (one, other)}
+    if "/" in one + other or ranks[one] == ranks[other]:
+        return ""
+    return max(ranks, key=ranks.__getitem__)
+
+
+def _suspicion(context: DiagnosisContext, name: str) -> tuple[bool, bool, int]:
+    entry = context.cluster.get("nodes", "", name)
+    is_silent = entry is not None and is_proxy_silent(entry.message)
+    peers = sum("/" not in peer for peer in broken_peers(context)[name])
+    return _has_lost_address(context, name), is_silent, peers
+
+
+def _has_lost_address(context: DiagnosisContext, name: str) -> bool:
+    return NetworkProbeKind.ADDRESS in failures_of(context, name)
 
 
 def diagnose_paths(
@@ -76,15 +98,20 @@ def _report(
         if (path := graph[one][other])
     }
     behind_nat = [shown[name] for name in shown if path_end(context.cluster, name).behind_nat]
-    blockage = find_blockage(ends, behind_nat)
+    moved = [shown[name] for name in shown if _has_lost_address(context, name)]
+    blockage = None if moved else find_blockage(ends, behind_nat)
     cause = f"pod traffic does not pass between {node} and {peer_text}"
     cause += f": {blockage.cause}" if blockage else ""
+    cause += f": the address of {moved[0]} has changed" if moved else ""
+    culprit = culprit_of(context, node, peer)
+    suspects = [name for name in shown if shown[name] == name and culprit in ("", name)]
     if cause not in diagnosis.problems:
         diagnosis.report(
             REASON,
             cause,
             f"{blockage.fix}, and measure again" if blockage else "measure the path",
             f"holdfast check network {peer if '/' in node else node}",
-            origins=tuple(Key("nodes", "", name) for name in shown if shown[name] == name),
+            origins=tuple(Key("nodes", "", name) for name in suspects),
+            steps=[repair_step(name) for name in suspects if "/" not in name],
             blocks=False,
         )

@@ -14,13 +14,20 @@ from holdfast.api.features.network.cluster_network import (
     EncryptionMode,
 )
 from holdfast.api.objects.conditions import condition, is_true
-from holdfast.api.objects.node_network import WIREGUARD_PORT, EncryptionStage, stage_of
+from holdfast.api.objects.node_network import WIREGUARD_PORT, EncryptionStage, report_of, stage_of
+from holdfast.api.recovery_steps import RecoveryStep, repair_step
 from holdfast.control.features.network import nodes, pool, stages
-from holdfast.control.features.network.broken_paths import broken_peers, diagnose_paths
+from holdfast.control.features.network.broken_paths import broken_peers, culprit_of, diagnose_paths
+from holdfast.control.features.network.failed_probes import (
+    diagnose_coverage,
+    diagnose_probes,
+    is_proxy_silent,
+)
 from holdfast.control.planning.diagnosis import generic
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState
 from holdfast.control.planning.diagnosis.rules import HealthRules
+from holdfast.control.store.commands import Key
 
 if TYPE_CHECKING:
     from holdfast.api.clusternetworks.v1.clusternetworks_pb2 import ClusterNetwork
@@ -40,6 +47,7 @@ def register(rules: HealthRules) -> None:
     rules.add(RESOURCE, diagnose, condition=None)
     rules.extend(["nodes"], _add_to_node)
     rules.extend(["services"], _add_to_service)
+    rules.cluster_rules.append(diagnose_coverage)
 
 
 def diagnose(
@@ -70,8 +78,13 @@ def diagnose(
         diagnosis.report(
             "TrafficUnencrypted",
             f"pod traffic between nodes is not encrypted, although {status.exposure}",
-            f"allow UDP port {WIREGUARD_PORT} between the nodes, and turn the encryption on",
-            "holdfast network encryption wireguard",
+            steps=[
+                RecoveryStep(
+                    f"allow UDP port {WIREGUARD_PORT} between the nodes, and turn the "
+                    "encryption on",
+                    ("holdfast network encryption wireguard",),
+                )
+            ],
             blocks=False,
             is_quiet=True,
             topic="encryption",
@@ -91,6 +104,9 @@ def _has_plain_pair(context: DiagnosisContext) -> bool:
 
 def _add_to_node(context: DiagnosisContext, entry: CacheEntry[Node], diagnosis: Diagnosis) -> None:
     name, node = entry.key.name, entry.message
+    diagnosis.include(diagnose_probes(context, node))
+    if is_true(node.status.conditions, "NetworkUnavailable") and not is_proxy_silent(node):
+        _explain_condition(context, node, diagnosis)
     if name in broken_peers(context):
         paths = diagnose_paths(context, [name])
         if is_true(node.status.conditions, "NetworkUnavailable"):  # That is reported already.
@@ -108,6 +124,24 @@ def _add_to_node(context: DiagnosisContext, entry: CacheEntry[Node], diagnosis: 
             state=context.lasting_after(since, STUCK_S),
             blocks=False,
         )
+
+
+def _explain_condition(context: DiagnosisContext, node: Node, diagnosis: Diagnosis) -> None:
+    """Give NetworkUnavailable its step, or leave it to the peers that the node only observes."""
+    name = node.metadata.name
+    # A peer that is down stays in the report for a moment.
+    culprits = {
+        culprit_of(context, name, path.peer)
+        if path.peer in broken_peers(context).get(name, ())
+        else path.peer
+        for path in report_of(node.metadata.annotations).broken
+        if "/" not in path.peer
+    }
+    others = sorted(culprits) if culprits.isdisjoint(("", name)) else []
+    diagnosis.update("NetworkUnavailable", origins=tuple(Key("nodes", "", peer) for peer in others))
+    diagnosis.propose("NetworkUnavailable", repair_step(others[0] if others else name))
+    # A failed probe says more than the condition.
+    diagnosis.problems.sort(key=lambda problem: problem.reason == "NetworkUnavailable")
 
 
 def _add_to_service(

@@ -8,6 +8,7 @@ from functools import partial
 from pathlib import Path
 
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.objects import network_probes
 from holdfast.api.objects.node_network import MEASUREMENT_SOCKET, NODE_FEATURE
 from holdfast.api.rpc.v1.sessions_pb2 import Frame, Ticket
 from holdfast.node.extensions import AgentParts, NodeHooks
@@ -16,7 +17,7 @@ from holdfast.node.streams.dial import FRAME_BYTES_MAX, TicketStream
 
 def register(hooks: NodeHooks) -> None:
     """Declare the feature, and answer the leader's queries."""
-    hooks.declared_features.append(NODE_FEATURE)
+    hooks.declared_features += NODE_FEATURE, network_probes.FEATURE
     hooks.on_agent.append(_attach)
 
 

@@ -11,6 +11,7 @@ from holdfast.api.errors import ApiError
 from holdfast.api.features.network.cluster_network import KEY
 from holdfast.api.identity import Identity, for_controller, for_node
 from holdfast.api.objects import node_network
+from holdfast.api.objects.network_probes import FEATURE
 from holdfast.api.objects.node_network import NODE_FEATURE, REPORT, NetworkReport
 from holdfast.control.features.network.encryption import EncryptionController
 from holdfast.control.features.network.lockout import LockoutController
@@ -90,7 +91,7 @@ class NetworkWorld(World):
         node.status.conditions.add(type="Ready", status=ready)
         if not is_hollow:
             node.status.conditions.add(type="NetworkUnavailable", status="False")
-            node.status.declaredFeatures.extend([] if is_outdated else [NODE_FEATURE])
+            node.status.declaredFeatures.extend([] if is_outdated else [NODE_FEATURE, FEATURE])
         await self.send(
             Intent(IntentVerb.UPDATE, "nodes", "", name, node, "status"), for_node(name)
         )

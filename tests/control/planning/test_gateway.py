@@ -253,7 +253,7 @@ async def test_the_way_in_is_checked(shop: ExplainedWorld) -> None:
     await label_node(shop, "n1", "false")
     for text in (await shop.ask(), await shop.why(INGRESSES, "shop")):
         assert "no gateway accepts connections" in text.splitlines()[0]
-        assert "holdfast label node NAME" in text
+        assert "holdfast label --overwrite node n1" in text
     assert "holdfast-ingress" not in await shop.ask(permits=only_default)
 
 

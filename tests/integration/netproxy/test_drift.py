@@ -133,6 +133,8 @@ async def test_packet_rules_return(tmp_path: Path, mode: str, services: str) -> 
         await proxy.restores("iptables -F", FILTER)
         await proxy.restores("nft flush ruleset", FILTER, services, POLICY_RULES)
         await proxy.restores("iptables -F FORWARD", FILTER)
+        table = "$(nft list tables inet | grep -o 'holdfast-policy-.')"
+        await proxy.restores(f"nft flush map inet {table} ingress-ip", POLICY_RULES)
 
 
 async def test_rules_of_iptables_legacy_return(tmp_path: Path) -> None:
@@ -147,6 +149,7 @@ async def test_the_settings_of_wireguard_return(tmp_path: Path) -> None:
     name = device.name_for(tmp_path)
     async with watched(tmp_path, "nftables", EncryptionStage.PREPARING.text) as proxy:
         await proxy.restores("nft flush table inet holdfast-wireguard", WIREGUARD_RULES)
+        await proxy.restores("nft flush set inet holdfast-wireguard preparing-ip", WIREGUARD_RULES)
         await proxy.restores("ip rule del priority 72", "IPv4 routing rule 72")
         await proxy.restores("ip route flush table 72", "route to 0.0.0.0/0 in table 72")
         setting = f"sysctl net.ipv4.conf.{name}.rp_filter"

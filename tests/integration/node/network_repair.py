@@ -74,7 +74,15 @@ async def network_repair(world: ScenarioCluster) -> None:
     world.start_agent()
     await until(answers, "a new agent to restore rules that it has never seen")
     assert await has_only_kept_port()
-    for name in ("kept", "ended"):
+    await world.create(pod("cut", container()))
+    address = (await world.wait_for_pod("cut", ready, "ready")).status.podIP
+    await _shell(
+        f"ip link delete $(ip -o link show master {BRIDGE} | grep -o 'veth[^@]*' | tail -1)"
+    )
+    await world.wait_for_pod(
+        "cut", lambda it: ready(it) and it.status.podIP != address, "ready in a new sandbox"
+    )
+    for name in ("kept", "ended", "cut"):
         await world.client.delete("pods", name, "default")
         await world.wait_deleted(name)
     assert f"--dport {PORT}" not in await _shell("iptables-save -t nat")

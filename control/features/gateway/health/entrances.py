@@ -15,8 +15,9 @@ from cryptography import x509
 
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.ingress.claims import covering_wildcard
+from holdfast.api.features.gateway.ingress.problems import IngressReason
 from holdfast.api.kinds.cells import duration
-from holdfast.api.objects import host_ports, load_balancer_pool
+from holdfast.api.objects import load_balancer_pool
 from holdfast.api.objects.conditions import condition
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.control.cache.indexes import SERVICE
@@ -29,12 +30,12 @@ from holdfast.control.features.gateway.certificates.status import (
 from holdfast.control.features.gateway.controllers.endpoints import SERVED
 from holdfast.control.features.gateway.controllers.exposure import Exposure, ExposureRequest, expose
 from holdfast.control.features.gateway.controllers.gateway_api.gateways import service_name
+from holdfast.control.features.gateway.health import remedies
 from holdfast.control.planning.diagnosis import nodes, services
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
 from holdfast.control.planning.diagnosis.result import (
     Diagnosis,
     DiagnosisHint,
-    HealthProblem,
     ProblemState,
 )
 from holdfast.control.planning.diagnosis.rules import CLUSTER
@@ -59,7 +60,16 @@ _ISSUER_HINT = (
 _DNS01_HINT = "have an administrator check the issuer's field dns01, and its DNS provider's Secret"
 EMPTY_SECRET_HINT = "put a certificate and its key into that Secret"  # noqa: S105
 SECRET_HINTS = (_CERTIFICATE_HINT, EMPTY_SECRET_HINT)
-"""The hints that do not apply to an automatic certificate."""
+"""The hints of the problems with `_SECRET_REASONS`."""
+_SECRET_REASONS = (
+    IngressReason.INVALID_CERTIFICATE,
+    "InvalidCertificateRef",
+    "CertificateHostMismatch",
+    "CertificateExpired",
+    "CertificateNotYetValid",
+    "CertificateNotRenewed",
+)
+"""The problems that the user ends by filling a Secret, unless the certificate is automatic."""
 NOT_SERVED = "Not served"
 BAD_CERTIFICATE = "Invalid certificate"
 CERTIFICATE_TOPIC = "certificate"
@@ -67,6 +77,8 @@ EXPIRY_WARNING_S = 14 * 86400.0
 """How early a certificate that Holdfast does not renew is reported, unless it is short-lived."""
 GATEWAY_START_S = 60.0
 """How long no gateway may accept connections."""
+GATEWAY_FAILURE_S = 30.0
+"""The same, if the cause is known."""
 ISSUANCE_S = 120.0
 """How long a new Ingress or Gateway may wait for its certificates."""
 PROBLEMS_MAX = 20
@@ -120,36 +132,37 @@ def check_entrance(
     The cause can name nodes. A Gateway's status has it too, but an Ingress's does not.
     """
     exposure, (namespace, name) = entrance.exposure(context), entrance.service
-    problems, cause = [], exposure.problem
+    own, cause = Diagnosis(), exposure.problem
+    service = context.cluster.get("services", namespace, name)
+    served = condition(service.message.status.conditions, SERVED) if service else None
+    reason = served.reason if served is not None else ""
     if not exposure.serving_ports.issuperset(ports):
-        problems.append(
-            HealthProblem("NoGateway", "no gateway accepts connections", ProblemState.IN_PROGRESS)
-        )
-        service = context.cluster.get("services", namespace, name)
-        served = condition(service.message.status.conditions, SERVED) if service else None
         if not needs_address and not exposure.addresses:  # Leave out the advice on addresses.
             cause = served.message if served is not None else ""
-        if served is not None and served.reason == "NoGatewayNodes":
-            command = f"holdfast label node NAME {GATEWAY_NODE_LABEL}=true"
-            diagnosis.suggest("have an administrator choose a node for the gateway", command)
-        else:
-            hint = "if this lasts, have an administrator read the gateway's log on its nodes"
-            diagnosis.suggest(hint)
+        steps = remedies.label_steps(context) if reason == remedies.NO_NODES else []
+        hint = "" if steps else remedies.outage_hint(reason)
+        own.report(
+            "NoGateway",
+            "no gateway accepts connections",
+            hint,
+            state=ProblemState.IN_PROGRESS,
+            steps=steps,
+        )
     if needs_address and not exposure.addresses:
-        problems.append(HealthProblem("NoAddress", "the gateway has no address"))
-        diagnosis.suggest(
-            "have an administrator give the cluster a pool of addresses",
+        tcp_ports = {*ports, *exposure.node_ports}
+        can_serve = reason != remedies.ONLY_LOOPBACK  # Otherwise no address would help.
+        own.report(
+            "NoAddress",
+            "the gateway has no address",
+            "have an administrator give the cluster a pool of addresses" if can_serve else "",
             load_balancer_pool.SET_POOL_COMMAND,
+            state=ProblemState.NOTICE,
+            steps=remedies.host_port_steps(context, tcp_ports, exposure.udp_ports)
+            if can_serve
+            else (),
         )
-        numbers = ",".join(
-            host_ports.port_names({*ports, *exposure.node_ports}, exposure.udp_ports)
-        )
-        diagnosis.suggest(
-            "or allow the gateway these ports of its nodes, besides those that it has",
-            f"holdfast annotate namespace {gateway.SETTINGS_NAMESPACE} "
-            f"{host_ports.HOST_PORTS_ANNOTATION}={numbers}",
-        )
-    diagnosis.problems += problems
+    diagnosis.include(own)
+    problems = own.problems
     may_read = entrance.gateway is not None or context.may_read("services", namespace, name)
     if problems and cause and may_read:
         diagnosis.report(
@@ -165,7 +178,11 @@ def check_outage(
     """Report it if no gateway has served an entrance for a while, so that its sites are down."""
     service = context.cluster.get("services", *entrance.service)
     served = condition(service.message.status.conditions, SERVED) if service else None
-    if served is None or not context.has_lasted(served.lastTransitionTime.seconds, GATEWAY_START_S):
+    if served is None:
+        return
+    has_cause = served.reason in ("GatewayProblem", remedies.NO_NODES)
+    limit_s = GATEWAY_FAILURE_S if has_cause else GATEWAY_START_S
+    if not context.has_lasted(served.lastTransitionTime.seconds, limit_s):
         return
     absent = context.once(nodes.absent_nodes).items()
     lost = [key for key, node in absent if node.metadata.labels.get(GATEWAY_NODE_LABEL) == "true"]
@@ -174,6 +191,7 @@ def check_outage(
         f"no gateway accepts connections: {served.message}",
         f"check the nodes with the label {GATEWAY_NODE_LABEL}=true, and their gateway's log",
         since=served.lastTransitionTime.seconds,
+        steps=remedies.outage_steps(context, served.reason),
         label=NOT_SERVED,
         origins=(*lost[:1], *([Key(CLUSTER, "", "gateway")] if entrance.gateway else [])),
     )
@@ -307,13 +325,12 @@ def check_issuance(
         order, stored = status.order, status.certificate
         if order is None or status.state is CertificateState.VALID:
             continue
-        diagnosis.hints[:] = [hint for hint in diagnosis.hints if hint.text not in SECRET_HINTS]
-        manual = [p.reason for p in diagnosis.problems if p.step and p.step.text in SECRET_HINTS]
-        if manual:
-            uses_http = order.hosts.keys() - order.solvers.keys()
-            diagnosis.update(
-                *manual, step=DiagnosisHint(_ISSUER_HINT if uses_http else _DNS01_HINT)
-            )
+        manual = [item.step for item in diagnosis.problems if item.reason in _SECRET_REASONS]
+        diagnosis.hints[:] = [hint for hint in diagnosis.hints if hint not in manual]
+        uses_http = order.hosts.keys() - order.solvers.keys()
+        diagnosis.update(
+            *_SECRET_REASONS, step=DiagnosisHint(_ISSUER_HINT if uses_http else _DNS01_HINT)
+        )
         certified = stored.hosts if stored and stored.expires_at > context.now else frozenset()
         wanted = {*hosts, *map(covering_wildcard, hosts)}
         if status.state is CertificateState.DUE and wanted & set(order.hosts) - certified:

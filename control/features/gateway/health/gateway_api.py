@@ -21,7 +21,12 @@ from holdfast.control.features.gateway.controllers.gateway_api.objects import (
     parent_key,
     spec_of,
 )
-from holdfast.control.features.gateway.health import entrances, policies, port_routes
+from holdfast.control.features.gateway.health import (
+    entrances,
+    policies,
+    port_routes,
+    probed_gateways,
+)
 from holdfast.control.features.gateway.health.wording import object_name
 from holdfast.control.planning.diagnosis import generic
 from holdfast.control.planning.diagnosis.context import (
@@ -119,6 +124,7 @@ def diagnose_gateway(
         entrances.check_outage(context, entrance, diagnosis)
     if not diagnosis.problems and not context.is_brief:
         entrances.check_entrance(context, entrance, tcp_ports, diagnosis)
+        diagnosis.include(probed_gateways.diagnose(context, entrance, tcp_ports).failures)
     if not diagnosis.problems:
         _add_conditions(status, ("Programmed",), "it", diagnosis)
     check_certificates(context, entry, diagnosis)

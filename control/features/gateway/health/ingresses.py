@@ -13,9 +13,10 @@ from holdfast.api.features.gateway.ingress import claims
 from holdfast.api.features.gateway.ingress.annotations import SHARE_ANNOTATION, parse_options
 from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, INGRESSES, class_name
 from holdfast.api.features.gateway.ingress.problems import IngressProblem, IngressReason
+from holdfast.api.recovery_steps import RecoveryStep, shell_line
 from holdfast.control.features.gateway.controllers import certificates
 from holdfast.control.features.gateway.controllers.ingress import frontends, translation
-from holdfast.control.features.gateway.health import entrances, policies
+from holdfast.control.features.gateway.health import entrances, policies, probed_gateways
 from holdfast.control.features.gateway.ingress_claims import (
     stored_claimants,
     stored_classes,
@@ -85,6 +86,7 @@ def diagnose(context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheE
     diagnosis.progress = entrances.progress_of(context, entry, entrance)
     if context.is_brief:
         return diagnosis
+    diagnosis.include(probed_gateways.diagnose(context, entrance, frontends.PORTS).failures)
     policies.check_backends(context, backends_of(entry), diagnosis)
     diagnosis.summary = f"it is served at {format_names(entrance.exposure(context).addresses)}"
     outdated = () if diagnosis.problems else (frontends.NO_ADDRESS, frontends.NOT_SERVED)
@@ -128,18 +130,18 @@ def check_class(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnos
     else:
         cause = f'its class "{name}" is not one of the gateway\'s'
     cause = f"the built-in gateway does not serve it: {cause}"
+    patch = f'{{"spec":{{"ingressClassName":"{gateway.CLASS_NAME}"}}}}'
+    command = shell_line(
+        "holdfast", "patch", f"ingress/{entry.key.name}", "-n", entry.key.namespace, "-p", patch
+    )
+    step = RecoveryStep("to use the built-in gateway, change the class", (command,))
     diagnosis.report(
         "OtherClass",
         cause,
         state=ProblemState.IN_PROGRESS,
+        steps=[step] if gateway.CLASS_NAME in ours else [],
         detail=f"it has no address, and {cause}",
     )
-    if gateway.CLASS_NAME in ours:
-        diagnosis.suggest(
-            "to use the built-in gateway, change the class",
-            f"holdfast patch ingress/{entry.key.name} -n {entry.key.namespace} "
-            f"""-p '{{"spec":{{"ingressClassName":"{gateway.CLASS_NAME}"}}}}'""",
-        )
 
 
 def add_problems(

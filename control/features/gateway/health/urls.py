@@ -23,6 +23,7 @@ from holdfast.control.features.gateway.health import (
     ingresses,
     misses,
     policies,
+    probed_gateways,
     proxies,
     requests,
     wording,
@@ -234,6 +235,7 @@ class _RequestTrace:
         context, entrance, frontend = self._context, self._entrance, self._result.frontend.frontend
         if entrance.gateway is not None and not context.may_read(*entrance.gateway):
             self._skip("gateway", "the Gateway")
+            self._check_probes()
             return
         is_public = self._url.port == frontend.public_port
         addresses = entrance.exposure(context).addresses if is_public else ["its nodes"]
@@ -246,6 +248,7 @@ class _RequestTrace:
         if service and (problem := pool.address_problem(context.cluster, service.message)):
             diagnosis.report(pool.REASON, problem)
         self._report("gateway", diagnosis)
+        self._check_probes()
         if not diagnosis.problems and context.may("list", "nodes"):
             reports = [
                 HealthProblem(
@@ -255,6 +258,15 @@ class _RequestTrace:
                 if state.problem
             ]
             self._report("gateway", Diagnosis(reports[:1]), self._doubts)
+
+    def _check_probes(self) -> None:
+        ports = [self._result.frontend.frontend.public_port]
+        address = ip_families.canonical(self._url.server) if self._url.has_address else ""
+        probed = probed_gateways.diagnose(self._context, self._entrance, ports, address)
+        self._report(
+            "gateway", probed.failures, None if probed.is_total else self._partial_failures
+        )
+        self._report("gateway", probed.doubts, self._doubts)
 
     def _check_certificate(self, item: routing.RoutingItem | None) -> None:
         context, diagnosis, server = self._context, Diagnosis(), self._url.server
