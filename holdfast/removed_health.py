@@ -24,7 +24,12 @@ from holdfast.control.features.volumes.health import diagnose_move
 from holdfast.control.planning import pod_problems, workloads
 from holdfast.control.planning.diagnosis import generic, nodes, signals, table
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
-from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState, first_of
+from holdfast.control.planning.diagnosis.result import (
+    Diagnosis,
+    ProblemState,
+    first_of,
+    join_causes,
+)
 from holdfast.control.planning.overview.scope import HealthState, OverviewScope, health_of
 from holdfast.control.planning.readiness import targets
 from holdfast.control.store.commands import Key
@@ -142,7 +147,7 @@ def from_status(status: Any, generation: int, required: str = "") -> ObjectReadi
 
 def describe_pod(context: DiagnosisContext, entry: CacheEntry) -> str:
     """Return why a pod is not ready."""
-    return "; ".join(examine(context, entry, ()).problems) or "it has only just started"
+    return "; ".join(examine(context, entry, ()).causes) or "it has only just started"
 
 
 def dependency_state(context: DiagnosisContext, entry: CacheEntry) -> ObjectReadiness | None:
@@ -152,7 +157,8 @@ def dependency_state(context: DiagnosisContext, entry: CacheEntry) -> ObjectRead
 
 def fatal_probe(status: Any, container: Any, events: Sequence[Any], now: float) -> str:
     """Describe a probe failure that stops the container, or return ""."""
-    return pod_problems.find_fatal_probe(status, container, events, now) or ""
+    problem = pod_problems.find_fatal_probe(status, container, events, now)
+    return problem.cause if problem else ""
 
 
 def is_current(context: DiagnosisContext, entry: CacheEntry) -> bool:
@@ -179,12 +185,12 @@ def service_fault(
     """Return what is wrong with a Service itself, or ""."""
     context = copy.copy(context)
     context.suspects = {(entry.key.namespace, ""): [*unready]}
-    return next(iter(examine(context, entry, ()).lasting()), "")
+    return join_causes(examine(context, entry, ()).lasting()[:1])
 
 
 def claim_fault(scope: OverviewScope, entry: CacheEntry) -> str:
     """Return why a claim has no volume although it should have one by now, or ""."""
-    return "; ".join(scope.examine(entry).lasting())
+    return join_causes(scope.examine(entry).lasting())
 
 
 def move_fault(move: Any, now: float) -> str:

@@ -338,7 +338,7 @@ class WhyQuery:
 
 
 def _fill(trouble: wire.Trouble, diagnosis: Diagnosis) -> None:
-    trouble.sentences.extend(problem.cause for problem in diagnosis.problems)
+    trouble.sentences.extend(diagnosis.causes)
     trouble.problems.extend(problem.to_message() for problem in diagnosis.problems)
     steps = {hint_of(step): step for problem in diagnosis.problems for step in problem.steps}
     hints = dict.fromkeys((*diagnosis.hints, *steps))

@@ -78,7 +78,7 @@ def report(
             diagnosis = Diagnosis()
             add_waits(context, entry, diagnosis)
             node = DependencyNode(key.resource, key.name)
-            reply.remarks.extend(f"{node}: {problem}" for problem in diagnosis.problems)
+            reply.remarks.extend(f"{node}: {problem}" for problem in diagnosis.causes)
             reply.blocked += 1
     starting = {(e.resource, e.namespace, e.name) for e in reply.effects if e.made}
     keys, pairs = [*objects], [(key.resource, message) for key, message in objects.items()]

@@ -105,7 +105,7 @@ def _report(
     cause += f": the address of {moved[0]} has changed" if moved else ""
     culprit = culprit_of(context, node, peer)
     suspects = [name for name in shown if shown[name] == name and culprit in ("", name)]
-    if cause not in diagnosis.problems:
+    if cause not in diagnosis.causes:
         diagnosis.report(
             REASON,
             cause,

@@ -128,9 +128,9 @@ class HealthProblem(_ReleasedBase):
         return super().__new__(cls, cause)  # type: ignore[call-arg]
 
     def __eq__(self, other: object) -> bool:
-        """Compare with another problem by reason, state and cause, or with a string by cause."""
+        """Compare with another problem by reason and cause, or with a string by cause."""
         if isinstance(other, HealthProblem):
-            return (self.reason, self.state, self.cause) == (other.reason, other.state, other.cause)
+            return (self.reason, self.cause) == (other.reason, other.cause)
         return self.cause == other
 
     def __ne__(self, other: object) -> bool:
@@ -253,6 +253,11 @@ class Diagnosis:
     ) -> None:
         """Record that the status does not describe the present spec yet."""
         self.progress, self.is_stale = progress, True
+
+    @property
+    def causes(self) -> list[str]:
+        """The sentences of its own problems, to show them, and to avoid showing one twice."""
+        return [problem.cause for problem in self.problems]
 
     def lasting(self) -> list[HealthProblem]:
         """Return the own and inherited problems that need attention."""

@@ -42,7 +42,7 @@ async def find_mistakes(
         examination = table.examination_of(context, entry)
         if examination.configuration is not None:
             pods = await collect(examination.pods(context, entry), slices)
-            problems += examination.configuration(context, entry, pods).problems
+            problems += examination.configuration(context, entry, pods).causes
         if problems:
             mistakes.append(f"{context.object_name(entry)}: {'; '.join(problems)}")
     return [*dict.fromkeys(mistakes)]

@@ -108,7 +108,7 @@ def compare(
         if workload.resource in workloads.OWNERS and (entry := view.get(*workload)) is not None:
             failed_create = failed_creates.get(entry.message.metadata.uid, "")
             subject = f"{kinds.by_resource(workload.resource).singular}/{workload.name}"
-            texts: list[str] = [*workloads.describe(view, entry, failed_create)]
+            texts = [problem.cause for problem in workloads.describe(view, entry, failed_create)]
             for remarks in plan_hooks().workload_remarks:
                 texts += remarks(entry, replaces_pods=workload in replacing)
             reply.remarks.extend(f"{subject}: {text}" for text in texts)

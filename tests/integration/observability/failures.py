@@ -379,6 +379,7 @@ BYSTANDERS = (deployment("idle", 0), service("idle", "idle"), service("web", "we
 def listed_causes(lab: Cluster, *flags: str) -> dict[str, str]:
     """Return the cause of each problem that Overview.Problems lists, by path, in its order."""
     lines = lab.holdfast("why", "-A", *flags).splitlines()
+    lines = [line for line in lines if not line.startswith(" ")]  # Steps are indented.
     return {line.partition(": ")[0]: line.partition(": ")[2] for line in lines if ": " in line}
 
 

@@ -92,4 +92,4 @@ def _served(
     for host in hosts:
         check_certificates([certificate], host, viewer.clock(), diagnosis)
     leaf = x509.load_pem_x509_certificate(certificate.chain_pem)
-    return leaf.not_valid_after_utc.timestamp(), [str(item) for item in diagnosis.problems]
+    return leaf.not_valid_after_utc.timestamp(), diagnosis.causes

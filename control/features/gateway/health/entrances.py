@@ -341,7 +341,7 @@ def check_issuance(
     # They explain a certificate that is rejected or overdue, and are notices otherwise.
     explained = [item for item in diagnosis.lasting() if item.topic == CERTIFICATE_TOPIC]
     for problem in problems[:PROBLEMS_MAX]:
-        if problem not in diagnosis.problems:
+        if problem not in diagnosis.causes:
             diagnosis.report(
                 "CertificateNotIssued",
                 problem,

@@ -211,7 +211,7 @@ class FailingRequests:
         count = f"{failure.failed} of {format_count(failure.total, 'request')}"
         diagnosis.report(
             "RequestsFail",
-            ": ".join([f"{count} through {way} failed {when}", *cause.problems[:1]]),
+            ": ".join([f"{count} through {way} failed {when}", *cause.causes[:1]]),
             label="Requests fail",
             origins=cause.problems[0].origins if cause.problems else (),
             blocks=False,

@@ -338,7 +338,7 @@ def check_parent(
 def merge_diagnosis(source: Diagnosis, subject: str, target: Diagnosis) -> None:
     """Add another object's problems, each after that object's name, and its hints."""
     problems = (problem.about(subject) for problem in source.problems)
-    target.problems += [problem for problem in problems if problem not in target.problems]
+    target.problems += [problem for problem in problems if problem.cause not in target.causes]
     for hint in source.hints:
         target.suggest(*hint)
 
@@ -388,7 +388,7 @@ def _add_conditions(
         if name in types and condition["status"] == _BAD_STATUS[name]:
             message = detail_suffix(condition["message"][: generic.TEXT_MAX])
             problem = f"{subject} has {name}={condition['status']} ({reason}){message}"
-            if problem not in diagnosis.problems:
+            if problem not in diagnosis.causes:
                 diagnosis.note(reason_code(reason, name), problem, _HINTS.get(reason, ""))
 
 

@@ -109,7 +109,7 @@ def check_certificates(context: DiagnosisContext, entry: CacheEntry, diagnosis: 
                 if entrances.check_certificates([certificate], host, context.now, own):
                     entrances.check_renewal(secret, context.now, own)
                 own.update("CertificateExpired", "CertificateNotRenewed", origins=(secret.key,))
-                if not set(own.problems) <= set(diagnosis.problems):
+                if not set(own.causes) <= set(diagnosis.causes):
                     diagnosis.include(own)
 
 
@@ -159,7 +159,7 @@ def add_problems(
         if problem.reason in reasons and (host is None or problem.host in hosts)
     ]
     for problem in problems[:PROBLEMS_MAX]:
-        if (message := visible_message(context, problem)) not in diagnosis.problems:
+        if (message := visible_message(context, problem)) not in diagnosis.causes:
             diagnosis.note(problem.reason, message, _HINTS.get(problem.reason, ""))
 
 

@@ -81,7 +81,7 @@ async def explain_url(
         summary, diagnosis = await misses.explain_miss(
             context, table, url, reached, others, request.namespace
         )
-        return _reply(summary, [*diagnosis.problems, *_alternatives(answers)], diagnosis)
+        return _reply(summary, [*diagnosis.causes, *_alternatives(answers)], diagnosis)
     result, item = answers[0]
     trace = _RequestTrace(context, table, url, result, item)
     await trace.run(gateways)
@@ -89,7 +89,7 @@ async def explain_url(
     trace.check_requests(FailingRequests(context, series))
     trace.sentences += _alternatives(answers[1:])
     unserved = await misses.unserved_objects(context, url, is_routed=True)
-    trace.sentences += (f"note: {problem}" for problem in unserved.problems)
+    trace.sentences += (f"note: {problem}" for problem in unserved.causes)
     reply = _reply(trace.summary, trace.sentences, trace.advice)
     if owners.is_guess(result, item):
         entrance = _entrance_name(entrances.entrance_of(result.frontend.key))
@@ -224,8 +224,8 @@ class _RequestTrace:
         """Show a step's problems, and add the first to `results`, or else to the failures."""
         for hint in diagnosis.hints:
             self.advice.suggest(*hint)
-        self.sentences += (f"{step}: {problem}" for problem in diagnosis.problems)
-        (self._failures if results is None else results).extend(diagnosis.problems[:1])
+        self.sentences += (f"{step}: {problem}" for problem in diagnosis.causes)
+        (self._failures if results is None else results).extend(diagnosis.causes[:1])
 
     def _skip(self, step: str, what: str) -> None:
         self._is_incomplete = True

@@ -93,7 +93,7 @@ async def explain_connection(
 
     reply = wire.ConnectionReply(summary=_summary(pairs, destination, is_partial=bool(hidden)))
     reply.sentences.extend([*source.notes, *destination.notes])
-    reply.sentences.extend(f"the Service: {text}" for text in destination.diagnosis.problems)
+    reply.sentences.extend(f"the Service: {text}" for text in destination.diagnosis.causes)
     for direction in (EGRESS, INGRESS):
         reply.sentences.extend(_sentences(pairs, direction, hidden))
     _add_broken_paths(context, pairs, reply, has_failed=destination.fails)
@@ -133,11 +133,11 @@ def _add_broken_paths(
             node.key.name for node in nodes if network_policy.gateway_addresses(node.message)
         }
     diagnosis, is_total = broken_paths.diagnose_traffic(context, sources, targets)
-    reply.sentences.extend(f"the network: {text}" for text in diagnosis.problems)
+    reply.sentences.extend(f"the network: {text}" for text in diagnosis.causes)
     for text, command in diagnosis.hints:
         reply.hints.add(text=text, lines=[command])
     if diagnosis.problems and not has_failed:
-        reply.summary = f"fails{'' if is_total else ' for some pods'}: {diagnosis.problems[0]}"
+        reply.summary = f"fails{'' if is_total else ' for some pods'}: {diagnosis.causes[0]}"
 
 
 def _validate(request: wire.ConnectionRequest) -> None:

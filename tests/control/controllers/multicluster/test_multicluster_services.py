@@ -177,7 +177,7 @@ async def test_the_oldest_export_wins_a_conflict(
     entry, examination = east.cache.list(EXPORTS)[0], table.examination_for(EXPORTS)
     assert examination.configuration is not None
     context = DiagnosisContext(east.cache, east.now)
-    assert examination.configuration(context, entry, ()).problems == [problem]
+    assert examination.configuration(context, entry, ()).problems == [problem.cause]
 
 
 async def test_a_peer_can_name_only_its_own_pods(east: Member, west: Member) -> None:
