@@ -40,6 +40,13 @@ def repair_step(machine: str, text: str = "find and repair the damage") -> Recov
     return RecoveryStep(text, ("holdfast repair",), machine)
 
 
+def replacement_step(node: str, machine: str = "") -> RecoveryStep:
+    """Return the step with which a clone takes the place of its original."""
+    text = f"take the place of {node} if the original machine is gone for good"
+    erases = f"what {node} has written to its volumes since the disk was copied"
+    return RecoveryStep(text, ("holdfast repair --replace-original",), machine, erases)
+
+
 def safest_first(steps: Iterable[RecoveryStep]) -> tuple[RecoveryStep, ...]:
     """Return the steps that erase nothing, and then the others, each in the given order."""
     return tuple(sorted(steps, key=lambda step: bool(step.erases)))

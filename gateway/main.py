@@ -17,7 +17,7 @@ from typing import Protocol
 
 import structlog
 
-from holdfast.api import gateway_files, ready
+from holdfast.api import gateway_files, machine_identity, ready
 from holdfast.api.client import Client
 from holdfast.api.directory_lock import locked_by
 from holdfast.api.metrics import unix_socket
@@ -75,6 +75,11 @@ async def run(config: GatewayConfig) -> None:
 
     Raises ApiError or OSError.
     """
+    work, stop_haproxy = partial(_run_locked, config), partial(stop, config.data_plane)
+    await machine_identity.run_unless_clone(config.data_plane.parent, work, stop_haproxy)
+
+
+async def _run_locked(config: GatewayConfig) -> None:
     with locked_by("gateway", config.data_plane.parent):
         log.info("gateway started", node=config.name, haproxy=config.haproxy)
         ready.announce()

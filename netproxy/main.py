@@ -7,10 +7,11 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 
 import structlog
 
-from holdfast.api import heap, ready
+from holdfast.api import heap, machine_identity, ready
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.gc_scheduler import GcScheduler
 from holdfast.netproxy import modes
@@ -32,7 +33,11 @@ async def run(config: NetproxyConfig) -> None:
 
     Raises ApiError that names an invalid setting.
     """
-    config = validate(config)
+    work, stop = partial(_serve, validate(config)), partial(cleanup, config)
+    await machine_identity.run_unless_clone(config.directory, work, stop)
+
+
+async def _serve(config: NetproxyConfig) -> None:
     try:
         mode = await modes.choose_mode(config)
     except FilterError as error:

@@ -31,6 +31,7 @@ from holdfast.node.images.gc_policy import ImageGcPolicy
 from holdfast.node.logs.retention import ArchiveBudget
 from holdfast.node.machine.backoff import CRASH_FIRST_S, CRASH_MAX_S
 from holdfast.node.nodestatus import NodeTaint
+from holdfast.node.uplink.session import ClonedMachineError
 from holdfast.runtime import endpoints
 from holdfast.runtime.hollow import HollowTimings
 
@@ -297,8 +298,9 @@ def command(**flags: Any) -> None:
 def _run(config: NodeConfig, *, cleanup: bool) -> None:
     try:
         uvloop.run(main.cleanup(config) if cleanup else run_until_signal(main.run(config)))
-    except* AddressChangedError:
+    except* (AddressChangedError, ClonedMachineError):
         # Listeners, probes and every pod's status have the address. Pods survive a restart.
+        # A clone stops its pods when it starts again.
         os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])  # noqa: S606
 
 

@@ -21,16 +21,17 @@ from typing import Any
 
 import structlog
 
-from holdfast.api import build_info, heap, ip_families, quantity, ready
+from holdfast.api import build_info, heap, ip_families, machine_identity, quantity, ready
 from holdfast.api.client import Client, Endpoint, Event
 from holdfast.api.client.backoff import JitteredBackoff
 from holdfast.api.client.endpoint import token_listener
 from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.gc_scheduler import GcScheduler
+from holdfast.api.machine_identity import MachineMatch
 from holdfast.api.tls import bootstrap, credentials, tokens
 from holdfast.api.tls.assertion import Asserter
-from holdfast.node import host, teardown
+from holdfast.node import clones, host, teardown
 from holdfast.node.addresses import (
     ExternalIpDetector,
     detects_by_default,
@@ -54,6 +55,7 @@ from holdfast.node.renewal import CertificateRenewal
 from holdfast.node.specs import node_allocatable
 from holdfast.node.specs.builder import NodeContext
 from holdfast.node.timers import SteadyClock, TimerHeap
+from holdfast.node.uplink.session import ClonedMachineError
 from holdfast.runtime import traits
 from holdfast.runtime.cri import CriRuntime
 from holdfast.runtime.images import install
@@ -78,7 +80,7 @@ async def run(config: NodeConfig) -> None:
     """Run until cancelled. Containers keep running afterwards.
 
     Raises ApiError if joining is rejected or the credentials are damaged, and a group with
-    AddressChangedError if the agent must start again.
+    AddressChangedError or ClonedMachineError if the agent must start again.
     """
     if config.hollow:
         await _run_hollow(config)
@@ -90,6 +92,9 @@ async def _run_real(config: NodeConfig) -> None:
     await asyncio.to_thread(config.directory.mkdir, parents=True, exist_ok=True)
     if not (detects_by_default(config.directory) or config.has_external_flag):
         config = replace(config, external_ips=())
+    if config.join and not credentials.exist(config.credentials):
+        machine_identity.forget(config.directory)  # It joins as a node of its own.
+    await clones.wait_while_clone(config.directory, config.credentials, config.socket)
     # Static pods must start even if no cluster is reachable.
     endpoint = await _credentials(config) if config.manifests is None else None
     if endpoint is not None:
@@ -98,7 +103,12 @@ async def _run_real(config: NodeConfig) -> None:
     with relay.listen(node_ip.split(","), config.kubelet_port) as listeners:
         port = config.kubelet_port if listeners else 0
         agent = await build(replace(config, address=node_ip, kubelet_port=port))
-        await _run_until_shutdown(agent, config, _work(agent, config, node_ip, endpoint, listeners))
+        work = _work(agent, config, node_ip, endpoint, listeners)
+        try:
+            await _run_until_shutdown(agent, config, work)
+        except* ClonedMachineError:
+            clones.record_rejection(config.directory, node_ip.partition(",")[0])
+            raise
 
 
 async def _run_until_shutdown(
@@ -131,6 +141,8 @@ async def _work(
     """
     async with asyncio.TaskGroup() as group:
         group.create_task(agent.run())
+        primary_ip, admitted = node_ip.partition(",")[0], agent.milestones.admitted
+        group.create_task(clones.record_forever(config.directory, primary_ip, admitted))
         if config.manifests is None:
             agent.milestones.static_pods_loaded.set()
         else:
@@ -138,7 +150,7 @@ async def _work(
         if not config.address:
             group.create_task(watch_internal_ip(node_ip, config.directory, config.credentials))
         if config.external_ips is None:
-            detector = ExternalIpDetector(config.directory, node_ip.partition(",")[0])
+            detector = ExternalIpDetector(config.directory, primary_ip)
             agent.set_external_ips(await detector.detect())
             group.create_task(detector.run(agent.set_external_ips))
         else:
@@ -310,7 +322,10 @@ async def build(config: NodeConfig) -> NodeAgent:
         version(),
     )
     node_info = replace(
-        node_info, additional_ips=deps.node_context.additional_ips, kubelet_port=config.kubelet_port
+        node_info,
+        additional_ips=deps.node_context.additional_ips,
+        kubelet_port=config.kubelet_port,
+        is_same_machine=machine_identity.examine(config.directory) is MachineMatch.SAME,
     )
     plan = None
     if config.network:
@@ -382,10 +397,11 @@ async def _serve_until_renewal(
 
     async def serve() -> None:
         async with asyncio.TaskGroup() as group:
+            group.create_task(relay.serve(listeners, client))
+            group.create_task(agent.serve(client, endpoint.ca_pem, on_node))
+            await agent.milestones.admitted.wait()  # A clone must not speak for the node.
             for task in tasks:
                 group.create_task(task.run())
-            group.create_task(relay.serve(listeners, client))
-            await agent.serve(client, endpoint.ca_pem, on_node)
 
     client = Client.connect(endpoint, manager="holdfast-node")
     tasks = [new(client, endpoint.ca_pem, config.directory) for new in node_hooks().connected_tasks]

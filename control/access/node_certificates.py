@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import orjson
 
+import holdfast.control.access.revocations as revocations
 from holdfast.api.codec.encode import dump_json
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import for_node
-from holdfast.control.access import revocations
 from holdfast.control.store.commands import ABSENT, Commit, Key, StoreWrite
 from holdfast.control.store.engine import DiskFullError, Engine
 
@@ -105,6 +105,12 @@ def all_revoked_at(view: RowLookup, name: str) -> float | None:
     fields = orjson.loads(record.data) if record else {}
     has_later = fields.get("serials") and fields["latest_ms"] > revoked_at_ms
     return None if has_later else revoked_at_ms / 1000
+
+
+def has_joined_since(view: RowLookup, name: str, revision: int) -> bool:
+    """Return whether a node's certificate comes from a join after this revision of the store."""
+    row = view.get(RESOURCE, "", name)
+    return bool(row and row.revision > revision and len(orjson.loads(row.data)["serials"]) == 1)
 
 
 def _serial(certificate: Certificate) -> str:

@@ -7,7 +7,7 @@ evicts pods as `tainteviction` and `failover` decide.
 On an unreachable node it first takes only steps that can be undone. It marks pods as not Ready,
 unless other nodes still reach them, and asks ReplicaSets for replacements. When the node returns,
 it withdraws that request and removes the `lease-over` taint. The pods of a deleted Node are
-removed.
+removed. So is a deleted Node that was kept for an agent that did not return.
 
 The `lease-over` taint says that a lost node's fencing lease has expired, so that its self-fencing
 pods have stopped.
@@ -17,6 +17,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
@@ -40,6 +41,7 @@ from holdfast.control.controllers.reconcile import (
 from holdfast.control.controllers.registration import ControllerRegistration
 from holdfast.control.controllers.tainteviction import DefaultTolerations, UnreachableFate
 from holdfast.control.controllers.updates import event_about
+from holdfast.control.registry.deleted_nodes import DELETED_AT, live_until
 from holdfast.control.registry.intents import Intent
 
 if TYPE_CHECKING:
@@ -97,6 +99,9 @@ class NodeLifecycleController:
             self._seen_alive.discard(key.name)
             return _delete_orphaned_pods(pods, now)
         node: core.Node = entry.message
+        if (deleted_at := _deletion_due_at(node)) <= now:
+            deletion = Intent.deletion_of(entry)._replace(expect_revision=entry.revision)
+            return Decision([WriteAction(deletion)])
         pending_events = self._readiness_events(entry)
         if (taint_write := _update_taints(entry, now)) is not None:
             return Decision([taint_write], now, pending_events)
@@ -104,6 +109,7 @@ class NodeLifecycleController:
         if failing_over := {(action.intent.namespace, action.intent.name) for action in actions}:
             pods = [pod for pod in pods if (pod.key.namespace, pod.key.name) not in failing_over]
         requeue_times += _lingering_taints(node, now).values()
+        requeue_times += [deleted_at] if deleted_at < math.inf else []
         evicts = bool(tainteviction.no_execute_taints(node)) or taints.is_out_of_service(node)
         is_dead = tainteviction.is_dead(node)
         if not evicts:  # Otherwise a new leader would decode every pod.
@@ -219,10 +225,19 @@ def _node_changed(_view: ClusterView, update: CacheUpdate) -> Iterable[Reconcile
     old, new = update.old, update.new
     if old is not None and new is not None:
         inputs = (_ready, _evicts_as_not_ready, _pressure_taints, unreachable.is_reached_by_peers)
-        unchanged = all(read(old.message) == read(new.message) for read in inputs)
+        unchanged = all(
+            read(old.message) == read(new.message) for read in (*inputs, _deletion_due_at)
+        )
         if unchanged and old.message.spec == new.message.spec:
             return ()
     return (ReconcileKey("", update.entry.key.name),)
+
+
+def _deletion_due_at(node: core.Node) -> float:
+    """Return when to finish the deletion of a Node whose agent has not shown up, or infinity."""
+    is_pending = DELETED_AT in node.metadata.annotations
+    is_due = is_pending and not node.metadata.HasField("deletionTimestamp")
+    return live_until(node) if is_due else math.inf
 
 
 def _attachment_changed(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:

@@ -12,6 +12,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 import holdfast.control.registry.metadata as metadata
@@ -46,6 +47,8 @@ def delete(target: WriteTarget, intent: Intent, kind: Kind, context: RequestCont
     strategy.check_delete(target.old, context)
     for plugin in plugins.for_resource(kind.resource):
         plugin.check_delete(target.old, context)
+    if draft := strategy.replace_deleted(target.old, target.entry.revision, context):
+        return replace(draft, base=target.entry, pinned=target.pinned)
     budget_writes: list[StoreWrite] = []
     if intent.uses_disruption_budget:
         budget_writes = strategy.charge_budgets(target.old, context)

@@ -265,7 +265,8 @@ class ObjectHandler:
         declaration = declaration_of(target.kind.resource)
         if still_exists or (declaration is not None and declaration.returns_deleted_object):
             return await self._object_response(request, target, reply)
-        return RestResponse(orjson.dumps(statuses.success(target, meta.uid)))
+        body = orjson.dumps(statuses.success(target, meta.uid))
+        return RestResponse(body, warnings=tuple(reply.warnings))
 
     async def _delete_collection(self, resource_request: ResourceRequest) -> RestResponse:
         request, target = resource_request.request, resource_request.target

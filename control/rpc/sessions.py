@@ -15,11 +15,12 @@ from typing import cast
 import grpc
 
 from holdfast.api import ip_families
+from holdfast.api.errors import ApiError, Reason
 from holdfast.api.grpc_status import status_bytes
 from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import resources_pb2
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
-from holdfast.control.rpc.interceptors import Authenticate, Context, bidirectional_handler
+from holdfast.control.rpc.interceptors import Authenticate, Context, bidirectional_handler, unary
 from holdfast.control.sessions.session import PolicyChecker, never_wait
 from holdfast.control.sessions.sessions import NodeSessions
 from holdfast.control.sessions.streams import CancellableStream, StreamBroker
@@ -64,8 +65,24 @@ class SessionsService:
                 "Sessions/Open", authenticate, wire.NodeMessage, self._open
             ),
             "Dial": bidirectional_handler("Sessions/Dial", authenticate, wire.Frame, self._dial),
+            "ReportClone": unary(
+                "Sessions/ReportClone", self._caller, wire.CloneReport, self._report_clone
+            ),
         }
         return grpc.method_handlers_generic_handler(NAME, handlers)
+
+    async def _caller(self, context: Context) -> tuple[Identity, str]:
+        return await self._authenticate(context), _source_address(context)
+
+    async def _report_clone(
+        self, report: wire.CloneReport, caller: tuple[Identity, str]
+    ) -> wire.CloneReportReply:
+        identity, source = caller
+        if not identity.node:
+            raise ApiError(Reason.FORBIDDEN, f'"{identity.name}" is not a node')
+        await self._require()
+        self._sessions.report_clone(identity.node, report.address, source)
+        return wire.CloneReportReply()
 
     async def _dial(self, identity: Identity, context: Context) -> None:
         await self._streams.serve_dial(identity, cast(CancellableStream, context))
@@ -83,5 +100,9 @@ class SessionsService:
             return reply
 
         await self._require()
-        source = ip_families.host_of(context.peer().partition(":")[2])
+        source = _source_address(context)
         await self._sessions.serve(identity, context, commit, self._check_policies, source)
+
+
+def _source_address(context: Context) -> str:
+    return ip_families.host_of(context.peer().partition(":")[2])

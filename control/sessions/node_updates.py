@@ -100,13 +100,18 @@ def desired_nat_address(node: core.Node, translated: str) -> core.Node | None:
     """
     own = [entry.address for entry in node.status.addresses]
     wanted = "" if translated in own else translated
-    if not own or wanted == node.metadata.annotations.get(NAT_ADDRESS, ""):
+    return with_annotation(node, NAT_ADDRESS, wanted) if own else None
+
+
+def with_annotation(node: core.Node, key: str, wanted: str) -> core.Node | None:
+    """Return the Node with this annotation, or without it for "", or None if it is correct."""
+    if wanted == node.metadata.annotations.get(key, ""):
         return None
     updated = copy_of(node)
     if wanted:
-        updated.metadata.annotations[NAT_ADDRESS] = wanted
+        updated.metadata.annotations[key] = wanted
     else:
-        del updated.metadata.annotations[NAT_ADDRESS]
+        del updated.metadata.annotations[key]
     return updated
 
 

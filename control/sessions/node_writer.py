@@ -6,6 +6,8 @@ another write makes the object disagree with it. When a lost node returns, this 
 it to Ready: the node must report that itself. `overdue_reports` names the nodes that have not done
 so in time, whose sessions should be restarted.
 
+It also lists a node's clones, and ends the deletion of a Node whose agent is alive.
+
 An `Intent` is a write request to the registry, which validates and commits it.
 """
 
@@ -19,8 +21,11 @@ import structlog
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import for_controller
+from holdfast.api.objects.node_network import CLONES
+from holdfast.control.registry.deleted_nodes import DELETED_AT
 from holdfast.control.registry.intents import Intent
 from holdfast.control.sessions import node_updates
+from holdfast.control.sessions.clones import CloneTracker
 from holdfast.control.store.engine import StoreError
 
 if TYPE_CHECKING:
@@ -71,6 +76,21 @@ class NodeStateWriter:
         self._awaiting_status: dict[str, float] = {}
         # A node that is missing here keeps what an earlier leader has written.
         self._nat_addresses: dict[str, str] = {}
+        self.clones = CloneTracker(self.enqueue)
+        # For each Node with DELETED_AT, whether a heartbeat has arrived since its deletion.
+        self._deleted: dict[str, bool] = {}
+
+    def resume(self, node: core.Node, now: float) -> None:
+        """Continue from what an earlier leader has written. `now` is on the loop's clock."""
+        self.clones.resume(node, now)
+        if DELETED_AT in node.metadata.annotations:
+            self._deleted[node.metadata.name] = False
+
+    def record_heartbeat(self, node: str) -> None:
+        """Note that a node is alive, so that its Node stays if it was deleted."""
+        if node in self._deleted:
+            self._deleted[node] = True
+            self.enqueue(node)
 
     def set_nat_address(self, node: str, address: str) -> None:
         """Record the address that NAT has given a node's connection, or "" if it has its own."""
@@ -85,6 +105,10 @@ class NodeStateWriter:
     def nodes_changed(self, updates: Sequence[CacheUpdate]) -> None:
         """Queue the updated Nodes that contradict their liveness."""
         for update in updates:
+            if update.new is not None and DELETED_AT in update.new.message.metadata.annotations:
+                self._deleted.setdefault(update.new.key.name, False)
+            else:
+                self._deleted.pop(update.entry.key.name, None)
             if update.new is not None and self._contradicts(update.new):
                 self.enqueue(update.new.key.name)
 
@@ -122,11 +146,14 @@ class NodeStateWriter:
         )
 
     def _desired_object(self, node: core.Node, state: NodeLiveness, now: float) -> core.Node | None:
-        reached = self._reached(node.metadata.name)
-        tainted = node_updates.desired_taints(node, state, now, reached=reached)
-        if (address := self._nat_addresses.get(node.metadata.name)) is None:
-            return tainted
-        return node_updates.desired_nat_address(tainted or node, address) or tainted
+        name = node.metadata.name
+        new = node_updates.desired_taints(node, state, now, reached=self._reached(name))
+        if (address := self._nat_addresses.get(name)) is not None:
+            new = node_updates.desired_nat_address(new or node, address) or new
+        if self._deleted.get(name):
+            new = node_updates.with_annotation(new or node, DELETED_AT, "") or new
+        clones = self.clones.annotation(name)
+        return node_updates.with_annotation(new or node, CLONES, clones) or new
 
     def _awaits_status(self, entry: CacheEntry | None) -> bool:
         return entry is not None and node_updates.awaits_status(

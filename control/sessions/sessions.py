@@ -30,7 +30,7 @@ from holdfast.api.objects import network_policy, readiness
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.api.rpc.v1.usage_pb2 import Followed
 from holdfast.control.cache.entries import CacheEventType, CacheUpdate
-from holdfast.control.sessions import liveness
+from holdfast.control.sessions import clones, liveness
 from holdfast.control.sessions.endpoint_draining import EndpointDrainTracker
 from holdfast.control.sessions.leases import FencingLeases
 from holdfast.control.sessions.metric_subscriptions import MetricSubscription, MetricSubscriptions
@@ -205,7 +205,8 @@ class NodeSessions:
         - Forbidden if the caller is not the node that it claims to be.
         - BadRequest or Timeout if there is no Hello.
         - Conflict if another session of the node takes over, or already has.
-        - Unavailable if the node was declared lost, or did not report its status.
+        - AlreadyExists if the node is alive on another machine.
+        - Unavailable if that may be so, the node was declared lost, or did not report its status.
         - NotLeader if another control node leads.
         """
         hello_message = await read_hello(stream)
@@ -215,6 +216,7 @@ class NodeSessions:
                 Reason.FORBIDDEN, f'"{identity.name}" cannot open the session of node "{node}"'
             )
         await self._wait_for_term()
+        await self._exclude_clone(hello_message, source_address)
         session = self._begin(hello_message, stream)
         # A connection through WireGuard comes from a pod range, and says nothing about NAT.
         is_tunnelled = self._registry.ranges.block_of(source_address)
@@ -231,6 +233,26 @@ class NodeSessions:
             )
         finally:
             self._finish(session)
+
+    def report_clone(self, node: str, own_address: str, source_address: str) -> None:
+        """List a machine that has a copy of a node's credentials, by the address that it names."""
+        address = own_address if ip_families.is_routable(own_address) else source_address
+        self._node_writer.clones.record(node, address, asyncio.get_running_loop().time())
+
+    async def _exclude_clone(self, hello: wire.Hello, source_address: str) -> None:
+        """Raise ApiError if the node is, or may be, alive on another machine than the caller's."""
+        node = hello.node_name
+        holder = self._open.get(node)
+        if holder is not None and clones.is_from_elsewhere(hello, holder.greeting):
+            if await clones.answers(holder):
+                self.report_clone(node, hello.local_address, source_address)
+                message = f'node "{node}" is running on another machine, of which this is a clone'
+                raise ApiError(Reason.ALREADY_EXISTS, message)
+            await self._wait_for_term()
+        entry, state = self._cache.get("nodes", "", node), self._liveness.state_of(node)
+        has_reconnected = self._open.get(node) not in (None, holder)
+        if has_reconnected or (entry and clones.must_wait(hello, entry.message, state)):
+            raise ApiError(Reason.UNAVAILABLE, f'node "{node}" may still run on another machine')
 
     def gateway_applied(self, node: str, revision: int) -> None:
         """Record the EndpointSlice revision that a node's gateway serves, or 0 if it has left.
@@ -262,6 +284,7 @@ class NodeSessions:
         nodes = self._cache.list("nodes")
         for entry in nodes:
             self._liveness.expect(entry.key.name, now, len(nodes))
+            self._node_writer.resume(entry.message, now)
         self._slices_changed(
             [
                 CacheUpdate(CacheEventType.ADDED, None, slice_entry, slice_entry.revision)
@@ -429,6 +452,7 @@ class NodeSessions:
         if self._liveness.record_heartbeat(session.node, interval_s, now):
             _log.info("node_back", node=session.node)
         self._reachability.forget(session.node)
+        self._node_writer.record_heartbeat(session.node)
         if previous_state is not liveness.NodeLiveness.PRESENT:
             self._node_writer.enqueue(session.node)
         return self._interval_s
@@ -479,6 +503,7 @@ class NodeSessions:
                     else "failure_detection_resumed"
                 )
             self._apply_changes(changes)
+            self._node_writer.clones.expire(loop.time())
             for node in self._node_writer.overdue_reports():
                 self._restart_session(node, "did not report its status")
             deadline = self._liveness.deadline()

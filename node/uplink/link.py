@@ -51,13 +51,19 @@ log = structlog.get_logger()
 class StartupMilestones:
     """Events that mark the steps of a node's startup.
 
+    - `admitted`: the leader has accepted a session, so this machine is not a clone.
     - `registered`: the uplink has created the Node object.
     - `inventory_taken`: the agent has listed the existing containers. No pod is delivered before
       that.
     - `static_pods_loaded`: the static pods, if there are any, have been read.
+
+    `is_cordoned` says whether the Node was last seen cordoned. If it is deleted then, it stays
+    deleted until the agent restarts, as on Kubernetes.
     """
 
     def __init__(self) -> None:
+        self.is_cordoned = False
+        self.admitted = asyncio.Event()
         self.registered = asyncio.Event()
         self.static_pods_loaded = asyncio.Event()
         self.inventory_taken = asyncio.Event()
@@ -100,7 +106,9 @@ class Uplink:
         # The latest unsent report of each type. `_send_usage` takes them.
         self._unsent_usage: dict[str, sessions_pb2.NodeMessage] = {}
         self._usage_changed = asyncio.Event()
-        identity = SessionIdentity(node_info.name, node_info.boot_id, node_info.agent_version)
+        identity = SessionIdentity(
+            node_info.name, node_info.boot_id, node_info.agent_version, node_info.is_same_machine
+        )
         self._serve_ticket = handlers.ticket
         self.session = UplinkSession(
             client, identity, self._on_session_opened, self._on_ticket, handlers.session
@@ -159,6 +167,12 @@ class Uplink:
             self.node_info = node_info
             self._status_changed.set()
 
+    def observe_node(self, event: Event) -> None:
+        """Handle an event of this node's Node, which is created again if it is deleted."""
+        self._milestones.is_cordoned = event.object.spec.unschedulable
+        if event.type is EventType.DELETED:
+            self._status_changed.set()
+
     def report(self, usage: NodeUsage) -> None:
         """Report the node's usage now, and again to every new leader."""
         self._usage = usage
@@ -194,6 +208,7 @@ class Uplink:
 
     def _on_session_opened(self) -> None:
         """Resend the node's status, its usage and pod statuses when a session opens."""
+        self._milestones.admitted.set()
         if self._usage is not None:
             self.report(self._usage)
         if self._is_status_written and (delay_s := self.session.status_delay_s):
@@ -257,7 +272,7 @@ class Uplink:
         backoff = JitteredBackoff()
         while True:
             try:
-                await self._write_node(create=True)
+                await self._write_node(create=not self._milestones.is_cordoned)
             except ApiError as error:
                 log.warning("cannot register", node=self.node_info.name, why=error.message)
                 await asyncio.sleep(backoff.next_s(random.random()))  # noqa: S311
@@ -298,7 +313,7 @@ class Uplink:
         if written.error is None:
             self._is_status_written = True
             return
-        if written.error.reason is Reason.NOT_FOUND and not create:
-            await self._write_node(create=True)
-        else:
+        if create or written.error.reason is not Reason.NOT_FOUND:
             raise written.error
+        if not self._milestones.is_cordoned:
+            await self._write_node(create=True)

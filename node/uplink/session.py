@@ -86,6 +86,10 @@ def reconnect_within_s(interval_s: float) -> float:
     return 2 * interval_s - 1.0
 
 
+class ClonedMachineError(Exception):
+    """The leader has found this node alive on another machine."""
+
+
 @dataclass(frozen=True, slots=True)
 class SessionIdentity:
     """The identity that a node sends in its Hello."""
@@ -93,6 +97,7 @@ class SessionIdentity:
     node_name: str
     boot_id: str
     agent_version: str
+    is_same_machine: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,7 +169,7 @@ class UplinkSession:
         self._pending_checks: dict[int, asyncio.Future[sessions_pb2.PolicyCheckResult | None]] = {}
 
     async def run(self) -> None:
-        """Open the session, send heartbeats and reconnect, forever."""
+        """Open the session, send heartbeats and reconnect, forever. Raises ClonedMachineError."""
         backoff = JitteredBackoff(RETRY_FIRST_S, RETRY_MAX_S)
         redirects = 0
         while True:
@@ -180,6 +185,8 @@ class UplinkSession:
             except grpc.aio.AioRpcError as error:
                 rejection = self._client.refusal(error, address)
                 log.info("session ended", node=self._identity.node_name, why=rejection.message)
+                if rejection.reason is Reason.ALREADY_EXISTS:
+                    raise ClonedMachineError(rejection.message) from None
                 if has_status(error) and rejection.reason is not Reason.NOT_LEADER:
                     self._is_needed.set()  # The leader is alive, and may count this node as lost.
             except TimeoutError:
@@ -416,6 +423,7 @@ class UplinkSession:
                 refreshes_credentials=self._hooks.refresh is not None,
                 is_hollow=not self._hooks.searches_logs,
                 local_address=local_address,
+                is_same_machine=identity.is_same_machine,
             )
             self._sent_at = loop.time()
             await stream.write(sessions_pb2.NodeMessage(hello=hello))

@@ -14,6 +14,7 @@ sections:
       certificate-issuer: Ingress, Gateway | The issuer of its [certificates](../guides/certificates.md).
       colocate-with: Claim | The claims whose volumes must be [on the same node](../guides/compose.md).
       cordoned-for: Node | `reboot` while a [reboot](../guides/machines.md#reboots) has cordoned it. Remove it to keep the cordon afterwards.
+      skip-probes: Node | The [probes](../guides/networking.md#find-out-what-pods-and-clients-cannot-reach) that its firewall blocks on purpose, such as `gateway,host-ports`.
       cost: Node | Its [price](../guides/usage.md#prices-and-cost), such as `0.12$/h`.
       delete-data: Backup | `true` allows deleting a completed [backup](../guides/backup.md) with its data.
       depends-on: Workload | The [objects that its pods wait for](../guides/dependencies.md), such as `service/db, job/migrate`.
@@ -118,6 +119,7 @@ sections:
       copied-from: A Placement's record | The version from which it was copied.
       copy-of: ConfigMap, Secret | The source and the workload of a copy.
       denied-client denied-server denied-protocol denied-port denied-direction denied-by: Event | The ends, protocol, port, direction and policies of a [denied connection](../guides/network-policy.md#denied-connections).
+      full-claim: Event | The claim whose volume is full.
       dependency-status: Pod | What it waits for.
       directory size-limit grows-on-node: PersistentVolume | The state of its directory, size limit and expansion.
       rebound-to: Claim | The volume by which a move or a standby has replaced its own.
@@ -134,8 +136,10 @@ sections:
       backend-weight: EndpointSlice | The position and weight of its backend in a UDPRoute, such as `0=70`.
       encryption-stage: Node | Its [stage of encryption](../guides/wireguard.md#switching-a-running-cluster).
       key-rotation: Node | It replaces its WireGuard key when this changes.
+      clones: Node | The addresses of its [clones](../guides/node-failure.md#a-cloned-machine).
+      deleted-at: Node | It was [deleted](../guides/node-failure.md#a-deleted-node), and stays only if its agent answers.
       nat-address: Node | The address that its connections come from, if it is [behind NAT](../guides/install.md#machines-behind-nat).
-      network-report: Node | The stage, public keys and broken paths that its netproxy publishes.
+      network-report: Node | The stage, public keys, broken paths and failed probes that its netproxy publishes.
       reached-by-peers: Node | It is unreachable, but other nodes reach its pods.
       restored-from: Any object | The backup that it came from.
       restores-claim: A restore's helper | The claim that it works for.

@@ -6,20 +6,23 @@ it go, because that takes the machine's credentials.
 
 from __future__ import annotations
 
+import contextlib
 import os
 from typing import Any
 
 import click
 
-from holdfast.api import kubeconfig, storage_files
+from holdfast.api import kubeconfig, machine_identity, storage_files
 from holdfast.api.client import Client, Endpoint
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.enrollment import removal
+from holdfast.api.machine_identity import MachineMatch
 from holdfast.api.objects import conditions
 from holdfast.api.rpc.v1.enrollment_pb2 import LeaveReply, LeaveRequest
 from holdfast.api.tls import credentials
 from holdfast.cli import members, quorum, session, waits
 from holdfast.cli.features.machines import (
+    cloned_state,
     cluster_calls,
     host,
     layout,
@@ -108,7 +111,10 @@ def _leave(request: LeaveRequest, *, is_local: bool, delete_cluster: bool) -> No
         message = "the cluster of `holdfast up` is partly adopted: run `holdfast init` again first"
         raise ApiError(Reason.CONFLICT, message)
     if marker is None or marker.command is not HostCommand.LEAVE:
-        if is_local or not _notify_cluster(request, delete_cluster=delete_cluster):
+        if _is_clone(may_ask=not is_local):
+            _check_local_data(may_delete=request.delete_data, has_store=host.has_control_data())
+            report("this machine is a clone, so its original stays in the cluster")
+        elif is_local or not _notify_cluster(request, delete_cluster=delete_cluster):
             _check_local_data(may_delete=request.delete_data, has_store=host.has_control_data())
             report("if the cluster still lists this machine, remove it with `leave --dead NAME`")
         host.begin(HostCommand.LEAVE)
@@ -119,6 +125,15 @@ def _leave(request: LeaveRequest, *, is_local: bool, delete_cluster: bool) -> No
     purge.remove_programs(purge.installed_units(), purge.CLEANED if was_node else ())
     purge.remove_files()
     click.echo("this machine has left the cluster")
+
+
+def _is_clone(*, may_ask: bool) -> bool:
+    """Return whether the machine's credentials would remove another machine from the cluster."""
+    match = machine_identity.examine(layout.NODE_DIR)
+    if match is MachineMatch.UNKNOWN and may_ask:
+        with contextlib.suppress(ApiError):  # Damaged settings must not keep a node from leaving.
+            return cloned_state.runs_elsewhere(reconfiguration.current_settings().name)
+    return match is MachineMatch.CLONE
 
 
 def _notify_cluster(request: LeaveRequest, *, delete_cluster: bool) -> bool:

@@ -10,11 +10,12 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
+from holdfast.api import ip_families
 from holdfast.api.objects import readiness, requests, taints, unreachable
-from holdfast.api.objects.node_network import NETPROXY_DOWN
+from holdfast.api.objects.node_network import CLONES, NETPROXY_DOWN
 from holdfast.api.objects.storage import claims
 from holdfast.api.phrases import join_first
-from holdfast.api.recovery_steps import RecoveryStep, repair_step, shell_line
+from holdfast.api.recovery_steps import RecoveryStep, repair_step, replacement_step, shell_line
 from holdfast.control.cache.indexes import NODE
 from holdfast.control.planning.candidates import SYSTEM_TAINT_PREFIXES
 from holdfast.control.planning.diagnosis import generic
@@ -77,6 +78,7 @@ def node(context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEntr
     """Check a node's conditions, its taints and how full it is."""
     message: core.Node = entry.message
     diagnosis, name = check_conditions(context, message), entry.key.name
+    _check_clones(message, diagnosis)
     if message.spec.unschedulable:
         hint = "uncordon it when its maintenance is over"
         diagnosis.note(
@@ -157,6 +159,22 @@ def _check_readiness(context: DiagnosisContext, node: core.Node, diagnosis: Diag
         diagnosis.update(since=ready.lastTransitionTime.seconds, detail=detail)
     if diagnosis.problems and context.now < created_at + JOINING_S:
         diagnosis.update("NotReady", state=ProblemState.IN_PROGRESS, label="Joining")
+
+
+def _check_clones(node: core.Node, diagnosis: Diagnosis) -> None:
+    listed = node.metadata.annotations.get(CLONES, "")
+    if not (listed and (addresses := [*filter(ip_families.canonical_address, listed.split(","))])):
+        return
+    token = ("holdfast token create --uses=1 --print-join-command",)
+    steps = [
+        RecoveryStep(f"to make {addresses[0]} a new node, run the output of this there", token),
+        RecoveryStep("run the printed command, or turn the clone off", (), addresses[0]),
+    ]
+    ready = readiness.condition(node.status.conditions, "Ready")
+    if ready is not None and ready.status == "Unknown":
+        steps.append(replacement_step(node.metadata.name, addresses[0]))
+    cause = f"a clone of its machine at {' and at '.join(addresses)} is kept from running anything"
+    diagnosis.report("NodeCloned", cause, steps=steps, topic="clone", blocks=False)
 
 
 def _removal_step(context: DiagnosisContext, name: str) -> RecoveryStep:

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from typing import Any
 
+import holdfast.control.registry.deleted_nodes as deleted_nodes
 from holdfast.api.errors import Cause, CauseReason, invalid
 from holdfast.api.ip_families import IpRange, family_of
 from holdfast.control.registry.addresses.pools import AllocationPool
@@ -56,17 +57,21 @@ def allocate(new: Any, old: Any, context: RequestContext) -> list[StoreWrite]:
     requested = [spec.podCIDR, *spec.podCIDRs[1:]] if spec.podCIDR else []
     for block in requested:
         _check_requested(new, block, context, owner)
-    by_family = {family_of(block): block for block in reversed(requested)}
+    earlier = deleted_nodes.restore(new, context) if old is None else []
+    free = (b for b in earlier if ranges.holds_block(b) and not context.view.get(POD_CIDRS, "", b))
+    by_family = {family_of(block): block for block in (*free, *reversed(requested))}
     blocks = []
     for pods in ranges.pod_ranges:
-        chosen = by_family.get(family_of(pods)) or block_pool(ranges, pods).choose(context)
+        pool = block_pool(ranges, pods)
+        chosen = by_family.get(family_of(pods)) or pool.choose(context, deleted_nodes.TOMBSTONES)
         if chosen is None:
             spec.ClearField("podCIDR")
             spec.ClearField("podCIDRs")
             return []
         blocks.append(chosen)
     spec.podCIDR, spec.podCIDRs[:] = blocks[0], blocks
-    return [block_pool(context.ranges).take(context, block, owner) for block in blocks]
+    writes = [block_pool(context.ranges).take(context, block, owner) for block in blocks]
+    return writes + deleted_nodes.forget((*earlier, *blocks), context)
 
 
 def release(old: Any, context: RequestContext) -> list[StoreWrite]:

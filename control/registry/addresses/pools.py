@@ -76,14 +76,20 @@ class AllocationPool:
             return []
         return [StoreWrite(self.key(address), None, ANY)]
 
-    def choose(self, context: RequestContext) -> str | None:
-        """Return a free address that no other draft has reserved, or None if the pool is full."""
+    def choose(self, context: RequestContext, spared: str = "") -> str | None:
+        """Return a free address that no other draft has reserved, or None if the pool is full.
+
+        An address that has a row in the internal resource `spared` is chosen last.
+        """
+        fallback = None
         for number in self._candidates(context):
             address = self.name(number)
             is_taken = context.view.get(self.resource, "", address) is not None
             if not is_taken and self.key(address) not in context.reserved:
-                return address
-        return None
+                if not (spared and context.view.get(spared, "", address)):
+                    return address
+                fallback = fallback or address
+        return fallback
 
     def _candidates(self, context: RequestContext) -> Iterator[int]:
         if self.ordered:

@@ -13,7 +13,7 @@ from functools import cache
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api.errors import Cause
-from holdfast.control.registry.drafts import RequestContext
+from holdfast.control.registry.drafts import Draft, RequestContext
 from holdfast.control.registry.intents import Intent
 from holdfast.control.store.commands import StoreWrite
 
@@ -100,6 +100,10 @@ class Strategy:
 
     def check_delete(self, old: Any, _context: RequestContext) -> None:
         """Raise ApiError if the object must not be deleted."""
+
+    def replace_deleted(self, _old: Any, _revision: int, _context: RequestContext) -> Draft | None:
+        """Return the draft that puts a new object in the place of a deleted one, if any is due."""
+        return None
 
     def grace_s(self, _intent: Intent, _old: Any) -> int:
         """Return the grace period of a delete. 0 means immediate removal."""

@@ -8,13 +8,14 @@ from __future__ import annotations
 from difflib import get_close_matches
 from typing import TYPE_CHECKING, Any
 
+import holdfast.control.registry.deleted_nodes as deleted_nodes
 from holdfast.api import quantity
 from holdfast.api.errors import ApiError, Cause, CauseReason, Reason, invalid
 from holdfast.api.objects import cost, readiness, taints
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.pods.resources import is_extended
 from holdfast.control.registry.addresses import nodes
-from holdfast.control.registry.drafts import RequestContext
+from holdfast.control.registry.drafts import Draft, RequestContext
 from holdfast.control.registry.strategies.generic import Strategy
 from holdfast.control.store import formats
 from holdfast.control.store.commands import StoreWrite
@@ -84,7 +85,10 @@ class NodeStrategy(Strategy):
         return nodes.allocate(new, old, context)
 
     def release(self, old: Any, context: RequestContext) -> list[StoreWrite]:
-        return nodes.release(old, context)
+        return nodes.release(old, context) + deleted_nodes.tombstones(old, context)
+
+    def replace_deleted(self, old: Any, revision: int, context: RequestContext) -> Draft | None:
+        return deleted_nodes.replacement(old, revision, context)
 
     def keep_external_status(self, new: Any, old: Any) -> None:
         """Keep other writers' resources and conditions, which the node agent's update omits."""
