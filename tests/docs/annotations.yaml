@@ -9,7 +9,7 @@ sections:
       former-storage-classes: Claim | The classes from which it was [moved](../guides/storage.md#changing-the-class). An update that names one of them keeps the present class.
       adopted-by: NodePool | The ID of a restored cluster that takes over its [machines](../guides/node-pools.md#failures-and-restores).
       auto-rollback: Workload | `true` undoes a [rollout](../guides/rollouts.md) that fails.
-      backup: Claim | `false` leaves its data out of [backups](../guides/backup.md).
+      backup: Claim, Namespace `kube-system` | `false` leaves a claim's data out of [backups](../guides/backup.md), or declares that the cluster needs none.
       canary-steps: Workload | A [canary's](../guides/rollouts.md) shares of the requests and their durations, such as `5%:30s, 25%:manual`.
       certificate-issuer: Ingress, Gateway | The issuer of its [certificates](../guides/certificates.md).
       colocate-with: Claim | The claims whose volumes must be [on the same node](../guides/compose.md).
@@ -131,6 +131,8 @@ sections:
       last-backup: Namespace `kube-system` | The time of the last `backup save`.
       leaving-since: Pod | When rebalancing began to move it.
       local-cluster: Imported Service | The cluster whose endpoints are preferred.
+      lost-resources: Namespace `kube-system` | The shipped CRDs that were [deleted with their objects](../guides/extending.md#deleted-built-in-objects).
+      met-before-restore: Workload | The dependencies that it had met in the backup. They move into its status when it is written.
       node: VolumeSnapshotContent | The node on which its driver was asked.
       pinned-configuration: Pod | The copies that it reads in place of the objects in its template.
       backend-weight: EndpointSlice | The position and weight of its backend in a UDPRoute, such as `0=70`.
