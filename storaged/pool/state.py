@@ -101,7 +101,7 @@ def _data(state: CephState) -> PoolDataStatus | None:
     # Ceph's `max_avail` divides by the copies that exist, so it rises when a disk fails.
     available = usage[config.BLOCK_POOL]["avail_raw"] // COPIES
     data = PoolDataStatus(
-        usedBytes=sum(pool["stored"] for pool in usage.values()),
+        usedBytes=_used_bytes(state),
         availableBytes=0 if space is PoolSpace.FULL else available,
         space=space,
         degradedPercent=state.percent(_lacks_copies),
@@ -123,6 +123,20 @@ def _data(state: CephState) -> PoolDataStatus | None:
             data.warnings.add(code=code, message=check["summary"]["message"])
     del data.warnings[WARNINGS_MAX:]
     return data
+
+
+def _used_bytes(state: CephState) -> int:
+    """Return the size of one copy of the data.
+
+    Ceph's `stored` includes what a failed disk has last reported, but divides by the copies left.
+    """
+    stored: int = sum(pool["stats"]["stored"] for pool in state.pool_usage["pools"])
+    lost_share, osds = state.status["pgmap"].get("degraded_ratio", 0), state.osd_map["osds"]
+    if all(osd["up"] for osd in osds) or not 0 < lost_share < 1:
+        return stored
+    rows = (state.osd_usage.get(osd["osd"], {}) for osd in osds if osd["up"])
+    held = sum(row.get("kb_used_data", 0) << 10 for row in rows)
+    return min(stored, int(held / (COPIES * (1 - lost_share))))
 
 
 def _has_slow_link(state: CephState) -> bool:

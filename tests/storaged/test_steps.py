@@ -126,8 +126,11 @@ def test_a_new_manager_has_no_statistics():
 
 def test_a_failed_disk_adds_no_space():
     state = settled({"active+undersized+degraded": 100})
-    state.pool_usage["pools"][0]["stats"]["max_avail"] = 13
-    assert describe(state, assignment()).data.availableBytes == 9
+    state.pool_usage["pools"][0]["stats"] |= {"max_avail": 13, "stored": 1536}
+    state.status["pgmap"]["degraded_ratio"], state.osd_map["osds"][0]["up"] = 1 / 3, 0
+    state.osd_usage = {number: {"kb_used_data": 1} for number in range(3)}
+    data = describe(state, assignment()).data
+    assert (data.usedBytes, data.availableBytes) == (1024, 9)
 
 
 @pytest.mark.parametrize(("fastest_ms", "is_up", "count"), [(600, 1, 1), (2, 1, 0), (600, 0, 0)])
