@@ -6,6 +6,8 @@ sections:
     prefix: holdfast.dev/
     rows:
       accept-data-loss: Claim | `true` lets the node recreate a [lost volume](../guides/storage.md) empty, once.
+      lost-storage-pool: StoragePool, Node | The UID of a pool that was [declared lost](../guides/pool-recovery.md#the-pool-is-lost). The pool can be deleted with its volumes, and a node erases its part when it returns.
+      repair-after-snapshot: Claim | The VolumeSnapshot after which its next mount [repairs its file system](../guides/pool-recovery.md#a-file-system-is-damaged).
       former-storage-classes: Claim | The classes from which it was [moved](../guides/storage.md#changing-the-class). An update that names one of them keeps the present class.
       adopted-by: NodePool | The ID of a restored cluster that takes over its [machines](../guides/node-pools.md#failures-and-restores).
       auto-rollback: Workload | `true` undoes a [rollout](../guides/rollouts.md) that fails.
