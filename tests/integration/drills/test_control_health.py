@@ -46,13 +46,13 @@ def test_a_fail_closed_webhook_is_left_behind(single: Drill) -> None:
 def test_a_member_runs_but_does_not_replicate(drill: Drill) -> None:
     cluster, name = drill.cluster, "control-3"
     cluster.holdfast("member", "transfer", FIRST)
-    chain = "chain input { type filter hook input priority 0; tcp dport 6447 drop; }"
-    cluster.run(name, "nft", "-f", "-", stdin=f"table inet mistake {{\n{chain}\n}}\n")
+    rule = ("INPUT", "-p", "tcp", "--dport", "6447", "-j", "DROP")
+    cluster.run(name, "iptables", "-I", *rule)
     report = drill.wait_for_report("MemberNotReplicating")
     assert [item.subject for item in drill.reports()] == [f"cluster/{name}"]
     assert report.steps[0].machine == name
     assert report.cause in cluster.attempt(FIRST, "holdfast", "check").stdout
-    cluster.run(name, "nft", "delete", "table", "inet", "mistake")
+    cluster.run(name, "iptables", "-D", *rule)
     drill.wait_until_well()
 
 
