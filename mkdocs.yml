@@ -33,6 +33,7 @@ nav:
       - guides/images.md
       - guides/storage.md
       - guides/replicated-volumes.md
+      - guides/pool-recovery.md
       - guides/rollouts.md
       - guides/configuration.md
       - guides/dependencies.md

@@ -70,6 +70,10 @@ class CephUser:
         command = json.dumps({"prefix": prefix, "format": "json"}).encode()
         return await asyncio.to_thread((await self._connect()).send, command, b"", number)
 
+    async def log_in(self) -> None:
+        """Connect to the monitors, unless that was done."""
+        await self._connect()
+
     async def _connect(self) -> _Connection:
         changes = self._changes
         connection = self._connection or await asyncio.to_thread(_Connection, self.name, self.path)

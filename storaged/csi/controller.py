@@ -108,7 +108,7 @@ class ReplicatedController:
                 "auth add", config.keyring(entity, key), entity=entity, caps=caps
             )
         except EngineError as error:
-            if error.code != errno.EINVAL:
+            if error.code not in (errno.EEXIST, errno.EINVAL):
                 raise
             # If the user exists with another key or was shut out, the node reports its rejection,
             # and the leader replaces the attachment.

@@ -117,7 +117,7 @@ class StagedVolume:
     async def is_rejected(self, request: csi.NodeStageVolumeRequest) -> bool:
         """Return whether Ceph does not know the user's key, or has revoked its permissions."""
         try:
-            await self.user.send("version")
+            await self.user.log_in()
         except EngineError as error:
             return error.code in REJECTED
         try:

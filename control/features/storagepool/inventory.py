@@ -101,7 +101,10 @@ class InventoryTracker:
             return
         self._result, self._node, self._message = answer, "", ""
         self._is_cut_short = len(answer.unknown) >= pools.UNKNOWN_MAX
-        remove_where(answer.unknown_users, set(_users(view)).__contains__)
+        # An attachment keeps its user even if its PersistentVolume was removed by force.
+        uids = (entry.message.metadata.uid for entry in view.list(csi.ATTACHMENTS))
+        endings = tuple(keys.attachment_user("", uid) for uid in uids)
+        remove_where(answer.unknown_users, lambda user: user.endswith(endings))
         if answer.unknown_users or len(answer.missing) >= pools.UNKNOWN_MAX:
             self._due_at = min(self._due_at, now + FOLLOW_UP_S)
 

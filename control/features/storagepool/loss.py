@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 
 STOP_S = 180.0
 """How long the driver stays for the pods that have yet to release their volumes."""
+_ATOMIC_WRITES_MAX = 100
 _SCHEDULING_S = 30.0
 """A pod that is created later than this after the declaration never gets a lost volume."""
 
@@ -115,7 +116,7 @@ def _handover(view: ClusterView, successor: CacheEntry) -> list[Intent]:
         # Whatever is left of its data stays in the pool, as an unknown volume.
         writes.append(Intent.deletion_of(old)._replace(drop_finalizer=claims.PROVISIONER_FINALIZER))
     waiting = (p for p in _scheduled_pods(view, claim) if owners.controller_of(p.message.metadata))
-    return [*writes, *map(Intent.deletion_of, waiting)]
+    return [*writes, *map(Intent.deletion_of, waiting)][:_ATOMIC_WRITES_MAX]
 
 
 def _scheduled_pods(view: ClusterView, claim: CacheEntry) -> Iterator[CacheEntry]:

@@ -90,7 +90,9 @@ def _add_unknown_volumes(
         steps=[
             RecoveryStep("give the data claims and snapshots again", _storage("adopt", *handles)),
             RecoveryStep(
-                "free the space", _storage("discard", *handles), erases=format_names(handles)
+                "free the space",
+                _storage("discard", *handles),
+                erases="these volumes and snapshots",
             ),
         ],
         label="Unknown volumes",

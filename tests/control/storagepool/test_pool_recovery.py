@@ -118,6 +118,19 @@ async def test_an_inventory_leaves_out_what_has_changed_since():
     assert tracker.request_for("n3", PoolInventory()).revoked_users == ["block-newer.1"]
 
 
+async def test_a_volume_whose_object_is_removed_is_listed_and_stays_attached():
+    user = await attach(world := await world_with(pool := healthy()))
+    (tracker := InventoryTracker(0)).sync(world.cache, reporting(), 0)
+    await world.delete(claims.VOLUMES, DATA, drop_finalizer=claims.VOLUME_PROTECTION)
+    tracker.sync(world.cache, reporting(), 10)
+    answer = PoolInventory(id=2, complete=True, unknown=[{"handle": DATA}], unknown_users=[user])
+    for now in (20, 20 + FOLLOW_UP_S):
+        tracker.sync(world.cache, reporting(inventory=answer), now)
+    tracker.describe(pool.status)
+    assert pool.status.unknownVolumes[0].handle == DATA
+    assert tracker.request_for("n3", answer) is None
+
+
 @pytest.mark.parametrize(
     "fields", [{"unknownVolumes": [{"handle": DATA}]}, {"inventoryMessage": "it does not know"}]
 )

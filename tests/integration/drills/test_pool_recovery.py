@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import errno
 import json
 import time
 from collections.abc import Iterator
@@ -14,6 +13,8 @@ import pytest
 from tests.integration.drills.drill import Drill, DrillOutcome
 from tests.integration.lifecycle.clusters import FIRST, WAIT_S, InstalledCluster
 from tests.machines.light.waiting import until
+
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(2400)]
 
 POOL = "storagepools.holdfast.dev/replicated"
 CLAIM = "persistentvolumeclaims/default/data-db-0"
@@ -61,9 +62,10 @@ def stop_database(cluster: InstalledCluster) -> None:
 
 def restore_file(cluster: InstalledCluster) -> None:
     cluster.run(FIRST, "systemctl", "stop", "holdfast-control")
-    cluster.run(FIRST, "mv", "/var/lib/holdfast/control", "/root/control")
+    cluster.run(FIRST, "rm", "-r", "/var/lib/holdfast/control")
     cluster.holdfast("backup", "restore", FILE, "--data-dir=/var/lib/holdfast")
     cluster.run(FIRST, "systemctl", "start", "holdfast-control")
+    cluster.wait_until_ready()
 
 
 def pool_status(cluster: InstalledCluster) -> dict:
@@ -140,12 +142,12 @@ def test_the_keys_are_rotated(pool: Drill) -> None:
     as_monitor = ("--conf=/root/monitor.conf", "--keyring=/root/keyring", "--name=mon.")
     logins = [("ceph", *flags, "fsid") for flags in (("--conf=/root/ceph.conf",), as_monitor)]
     assert all(cluster.run(FIRST, *login) for login in logins)
-    old, containers = ceph_keys(cluster), cluster.containers()
+    old, containers, reported = ceph_keys(cluster), cluster.containers(), set()
 
     assert "It goes on" in cluster.refused("storage", "rotate-keys", "--timeout=1s")
 
     def is_rotated() -> bool:
-        assert not pool.reports()
+        reported.update(pool.reports())
         with contextlib.suppress(TimeoutError):  # A write waits while a disk's server stops.
             pool.observer.write_row()
         print(time.strftime("%T"), shown := pool_status(cluster).get("keys", {}))  # noqa: T201
@@ -156,13 +158,14 @@ def test_the_keys_are_rotated(pool: Drill) -> None:
     assert cluster.containers() >= containers
     kept = [name for name, key in ceph_keys(cluster).items() if old.get(name) == key]
     assert len(kept) == 2 and all("-pvc-" in name for name in kept), kept
-    assert all(cluster.attempt(FIRST, *login).returncode == errno.EACCES for login in logins)
+    assert all("RADOS permission" in cluster.attempt(FIRST, *login).stderr for login in logins)
 
     restore_file(cluster)
     cluster.holdfast("delete", "pod", "db-0", "files-0")
     pool.wait_until_well()
     assert not {*old.values()} & {*ceph_keys(cluster).values()}
     until(lambda: pool_status(cluster)["keys"].get("generation") == 1, "the status", WAIT_S, 3)
+    assert not reported, "the rotation was reported as a problem"
 
 
 def test_the_pool_is_lost(pool: Drill) -> None:
