@@ -195,8 +195,10 @@ async def _replace_credentials(
         # If another repository shares the Secret with the usual name, the temporary one stays.
         listed = (await client.list(backups.REPOSITORIES)).objects
         if all(item.spec.secretRef.name != usual for item in listed):
-            write = client.update if await _find_secret(client, NAMESPACE, usual) else client.create
-            await write("secrets", _new_secret(usual, data))
+            if await _find_secret(client, NAMESPACE, usual):
+                await client.update("secrets", _new_secret(usual, data))
+            else:
+                await client.create("secrets", _new_secret(usual, data))
             final = NAMESPACE, usual
     finally:
         if final != (NAMESPACE, trial_name):

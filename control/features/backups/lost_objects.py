@@ -133,7 +133,7 @@ def _add_to_workload(context: DiagnosisContext, entry: CacheEntry, diagnosis: Di
     if not is_settled or not context.has_lasted(entry.message.metadata.creationTimestamp.seconds):
         return
     template = configuration.resolved_template(entry.message)
-    if missing := template and _missing_sources(context, entry, template.spec):
+    if template is not None and (missing := _missing_sources(context, entry, template.spec)):
         diagnosis.report(
             "ConfigurationMissing",
             f"its pods run, but cannot start again without the missing {format_names(missing)}",

@@ -105,7 +105,7 @@ def _missed_at(schedule: BackupSchedule, history: Sequence[Backup], now: float) 
     if unfinished := [backup for backup in history if not backups.is_finished(backup)]:
         status = unfinished[0].status
         is_untouched = status.phase == BackupPhase.PENDING and not status.message
-        due_at = backups.taken_at(unfinished[0]) if is_untouched else now
+        due_at: float = backups.taken_at(unfinished[0]) if is_untouched else now
     else:
         last_at = max(
             schedule.metadata.creationTimestamp.seconds,

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import shlex
 import shutil
 from collections.abc import Iterator
 from http.client import HTTPConnection
@@ -217,3 +218,45 @@ def test_a_repository_gets_only_credentials_that_work(lab: Cluster, tmp_path: Pa
     assert lab.run("get", "secrets", "-A", "-o", "name").count("backup-repository") == 1
     search = ("restore", "after", "--or-earlier", "--only=secret/absent")
     assert "has no secrets/absent" in lab.refused(*search)
+
+
+def follow_advice(lab: Cluster, reason: str, beginning: str) -> None:
+    """Take the step for a problem, once `why -A` proposes a command with this beginning."""
+
+    def commands() -> list[str]:
+        rows = json.loads(lab.run("why", "-A", "-o", "json")).get("problems", ())
+        problems = (row["problem"] for row in rows if row["problem"]["reason"] == reason)
+        steps = (step["lines"] for problem in problems for step in problem.get("steps", ())[:1])
+        return next((lines for lines in steps if lines[0].startswith(f"holdfast {beginning}")), [])
+
+    until(lambda: bool(commands()), f"advice for {reason}", WAIT_S)
+    for line in commands():
+        lab.run(*shlex.split(line)[1:], *(["--yes"] if beginning == "restore" else []))
+
+
+def test_a_shipped_crd_returns_with_its_objects_and_changes(lab: Cluster) -> None:
+    crd = "crd/grpcroutes.gateway.networking.k8s.io"
+    route = (
+        "{apiVersion: gateway.networking.k8s.io/v1, kind: GRPCRoute, metadata: {name: a}, spec: {}}"
+    )
+    lab.run("apply", "-f", "-", stdin=route)
+    lab.run("label", crd, "clusterrole/view", "edited=yes")
+    lab.run("backup", "create", "before")
+    lab.run("delete", crd, "clusterrole/view")
+    lab.run("backup", "create", "later")
+    follow_advice(lab, "CustomResourcesLost", "cluster restore-builtins")
+    follow_advice(lab, "CustomResourcesLost", "restore")
+    until(lambda: "grpcroutes" not in lab.run("why", "-A"), "the problem's end", WAIT_S)
+    lab.eventually("/view", "get", "clusterroles", "-o", "name")
+    lab.run("restore", "before", "--only=clusterrole/view", "--yes")
+    assert lab.run("get", crd, "clusterrole/view", "--show-labels").count("edited=yes") == 2
+    lab.run("delete", "grpcroute/a")
+
+
+def test_a_restored_schedule_resumes_as_advised(lab: Cluster) -> None:
+    lab.run("backup", "schedule", "lost", "--cron=@every 24h")
+    lab.run("backup", "create", "before")
+    lab.run("delete", "backupschedule/lost")
+    lab.run("restore", "before", "--only=backupschedules", "--yes")
+    follow_advice(lab, "ScheduleNotResumed", "patch")
+    lab.eventually("UpToDate", "get", "backupschedules", "-o", "json")

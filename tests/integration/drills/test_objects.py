@@ -6,15 +6,19 @@ import contextlib
 import http.client
 import json
 import shlex
+from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
 import pytest
 
 from tests.integration.drills.drill import REPORT_S, Drill, DrillOutcome
+from tests.integration.drills.labs import DrillLabs
 from tests.integration.lifecycle.clusters import FIRST, InstalledCluster
 from tests.machines.light import public_images
 from tests.machines.light.waiting import until
+
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
 
 REPOSITORY, PASSWORD = "/srv/backups", "/root/password"
 INIT = ("init", "--set", f"backup_directories={REPOSITORY}")
@@ -35,10 +39,25 @@ TAKEOVER = """
 """
 
 
+@pytest.fixture(scope="module", autouse=True)
+def _discard_site(labs: DrillLabs) -> Iterator[None]:
+    yield
+    labs.power_off()
+
+
 @pytest.fixture
 def site(single: Drill) -> Drill:
     """Return the cluster with the objects of `objects.yaml`, a schedule and a backup."""
-    cluster, single.is_reusable = single.cluster, False
+    if not single.cluster.items("backupschedules"):
+        set_up(single.cluster)
+    single.observer.checks = {
+        "the wiki": partial(fetch_wiki, single.cluster),
+        "the team's access": partial(single.cluster.holdfast, "get", "pods", "--as=jane"),
+    }
+    return single
+
+
+def set_up(cluster: InstalledCluster) -> None:
     cluster.run(FIRST, "sh", "-c", f"mkdir -p {REPOSITORY}; umask 077; echo drill >{PASSWORD}")
     cluster.holdfast(*INIT)
     ports = "holdfast.dev/gateway-host-ports=80,443,8088"
@@ -49,11 +68,6 @@ def site(single: Drill) -> Drill:
     cluster.holdfast("backup", "schedule", "main", "--cron=@every 24h", "--max-pause=60s")
     until(lambda: not cluster.items("jobs"), "the Job's removal", REPORT_S, 2)
     cluster.holdfast(*BACK_UP)
-    single.observer.checks = {
-        "the wiki": partial(fetch_wiki, cluster),
-        "the team's access": partial(cluster.holdfast, "get", "pods", "--as=jane"),
-    }
-    return single
 
 
 def patch(cluster: InstalledCluster, *target: str, **spec: object) -> None:
@@ -96,6 +110,7 @@ def test_objects_are_deleted_with_all(site: Drill) -> None:
     site.wait_for_report("NoStorageClass")
     site.wait_for_report("SnapshotFailed")
     assert site.recover(["*/default/new"]) is DrillOutcome.CURED
+    cluster.holdfast("delete", "pvc/new", "volumesnapshot/new")
 
 
 def test_backups_stop(site: Drill) -> None:
@@ -122,10 +137,11 @@ def test_backups_stop(site: Drill) -> None:
     cluster.holdfast("delete", "clusterrolebinding/joe")
     site.wait_for_report("FailedCreate", 2 * REPORT_S)
     assert site.recover([SCHEDULE]) is DrillOutcome.CURED
+    patch(cluster, SCHEDULE, schedule="@every 24h")
 
 
 def test_a_backup_is_restored_on_a_new_cluster(site: Drill) -> None:
-    cluster = site.cluster
+    cluster, site.is_reusable = site.cluster, False
     edited = "crd/udproutes.gateway.networking.k8s.io", "clusterrole/view", "sc/standard"
     cluster.holdfast("label", *edited, "edited=true")
     dns = "service/kube-dns", "-n", "kube-system"
