@@ -334,11 +334,12 @@ class _PoolExamination:
         return node is not None and readiness.node_ready(node.message)
 
     def _is_restarting(self, name: str) -> bool:
-        """Return whether a node is down as planned, or has only just come back."""
+        """Return whether a node is down as planned, or has just come back or got new keys."""
         node = self._context.cluster.get("nodes", "", name)
         if node is not None and readiness.node_ready(node.message):
             ready = readiness.condition(node.message.status.conditions, "Ready")
-            if self._context.now < ready.lastTransitionTime.seconds + SETTLING_S:
+            since = max(ready.lastTransitionTime.seconds, self._status.keys.stepTime.seconds)
+            if self._context.now < since + SETTLING_S:
                 return True
         return nodes.is_in_maintenance(self._context, name)
 

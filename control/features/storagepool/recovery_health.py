@@ -5,7 +5,6 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from holdfast.api.features.backups import backups, restores
@@ -16,7 +15,7 @@ from holdfast.api.features.volumes import snapshots
 from holdfast.api.objects import conditions, readiness
 from holdfast.api.objects.storage import claims
 from holdfast.api.recovery_steps import RecoveryStep, shell_line
-from holdfast.control.features.storagepool.diagnosis import POOL, UNAVAILABLE
+from holdfast.control.features.storagepool.diagnosis import POOL
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
 from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState
 
@@ -27,10 +26,6 @@ if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry
     from holdfast.control.planning.diagnosis.rules import HealthRules
 
-ROTATION_STEP_S = 180.0
-"""How long the pool may be degraded after a step of a rotation."""
-ELECTION_S = 45.0
-"""How long it may lack a quorum after such a step."""
 STALLED_S = 600.0
 ADOPTED_MAX = 10
 """The most volumes that one proposed step adopts."""
@@ -51,14 +46,7 @@ def _add_rotation(
     shown = entry.message.status.keys
     if not shown.message or entry.is_deleting:
         return
-    age_s, since = context.now - shown.stepTime.seconds, shown.messageTime.seconds
-    diagnosis.problems = [
-        replace(problem, state=ProblemState.IN_PROGRESS)
-        if (problem.topic == "copies" and age_s < ROTATION_STEP_S)
-        or (problem.reason == UNAVAILABLE and age_s < ELECTION_S)
-        else problem
-        for problem in diagnosis.problems
-    ]
+    since = shown.messageTime.seconds
     diagnosis.report(
         "RotatingKeys",
         f"its keys are being rotated: {shown.message}",

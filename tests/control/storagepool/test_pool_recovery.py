@@ -213,6 +213,15 @@ async def test_a_rotation_switches_one_node_at_a_time():
     assert world.cache.get(*assignments.SECRET_KEY).message.data == {"root": b"new"}
 
 
+async def test_a_short_pause_after_a_step_of_a_rotation_is_no_problem():
+    await attach(world := await world_with(pool := failed("n1", "n2")))
+    pool.status.keys.stepTime.seconds = pool.status.phaseTime.seconds = int(world.now)
+    await store(world, pool)
+    assert not problems(world) + problems(world, CLAIM)
+    world.now += 60
+    assert problems(world)[0].reason == "PoolUnavailable"
+
+
 async def test_a_restored_cluster_takes_newer_keys_only_from_most_monitors():
     world, _ = await leader_of("original")
     with pytest.raises(ApiError, match="must stay"):
