@@ -105,13 +105,26 @@ def _prepare(state: PodState, now: float, out: Out) -> None:
 
 def _run_containers(state: PodState, now: float, out: Out) -> None:
     for record in state.active_containers():
-        if record.stage is ContainerStage.WAITING and now >= record.next_at:
+        if _awaits_image(state, record) and now >= record.next_at:
             record.stage = ContainerStage.PULLING
             out.append(instructions.EnsureImage(record.spec))
         elif record.stage is ContainerStage.PULLED:
             _maybe_start(state, record, out)
         elif record.stage is ContainerStage.RUNNING:
             _sync_running(state, record, now, out)
+
+
+def _awaits_image(state: PodState, record: ContainerRecord) -> bool:
+    """Return whether a container's next step is to get its image.
+
+    An image that is never pulled is looked up only after the claims are mounted, as by the kubelet.
+    The leader takes a helper pod's ErrImageNeverPull as the sign that its volume is mounted.
+    """
+    return record.stage is ContainerStage.WAITING and (
+        state.volumes_ready
+        or record.spec.imagePullPolicy != "Never"
+        or not any(map(is_claim, state.pod.spec.volumes))
+    )
 
 
 def _maybe_start(state: PodState, record: ContainerRecord, out: Out) -> None:
@@ -303,7 +316,7 @@ def next_deadline(state: PodState) -> float:
                 times.append(state.sandbox_retry.at)
             times.append(pod_resize.next_deadline(state))
             for record in state.active_containers():
-                if record.stage is ContainerStage.WAITING:
+                if _awaits_image(state, record):
                     times.append(record.next_at)
                 times.append(record.next_probe_at())
     elif state.lifecycle is PodLifecycle.OVER and _needs_stop(state):

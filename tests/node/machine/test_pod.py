@@ -48,6 +48,15 @@ def test_a_container_waits_for_volumes_and_a_failed_mount_is_tried_again():
     assert not driver.container_status().state.waiting.message
 
 
+def test_an_image_that_is_never_pulled_is_looked_up_after_the_claims_are_mounted():
+    test_pod = pod(volumes=("data",))
+    test_pod.spec.volumes[0].volumeSource.persistentVolumeClaim.claimName = "data"
+    test_pod.spec.containers[0].imagePullPolicy = "Never"
+    driver = PodDriver(test_pod)
+    assert driver.begin() == ["MountVolumes", "sandbox 0"]
+    assert driver.send(events.VolumesReady()) == ["image main"]
+
+
 def test_a_container_that_has_run_before_says_why_its_volumes_are_not_mounted():
     test_pod = pod(volumes=("data",))
     previous = test_pod.status.containerStatuses.add(name="main", containerID="containerd://lost")
