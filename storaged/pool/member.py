@@ -63,6 +63,7 @@ class PoolMember:
         self._disks: dict[str, PoolDiskStatus | None] = {}
         self._observation: tuple[float, PoolObservation] | None = None
         self._operates_until = 0.0
+        self._stuck_since: float | None = None
         self._growing_disk, self._grows_until = "", 0.0
         self._measurement_id = 0
         self._measurement: PoolMeasurement | None = None
@@ -290,6 +291,9 @@ class PoolMember:
     async def _observe_and_act(self) -> None:
         assignment, started_at = self.assignment, time.monotonic()
         found = await operator.observe(self.admin, assignment)
+        is_stuck = state.STUCK in found.status["health"]["checks"]
+        self._stuck_since = (self._stuck_since or started_at) if is_stuck else None
+        found.stuck_s = started_at - (self._stuck_since or started_at)
         self._observation = (started_at, state.describe(found, assignment))
         self.changed.set()
         if assignment.initialized and time.monotonic() < self._operates_until:

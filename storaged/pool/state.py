@@ -18,6 +18,8 @@ from holdfast.api.storagepools.v1.storagepools_pb2 import PoolDataStatus
 from holdfast.storaged.ceph import config
 
 WARNINGS_MAX = 10
+STUCK, STUCK_S = "PG_AVAILABILITY", 10.0
+"""Ceph calls an idle placement group stuck as soon as it peers, so that check must last."""
 SLOW_PING = "OSD_SLOW_PING_TIME_BACK"
 """Ceph has the same check for the front network, which is the same network here."""
 SLOW_PING_MS = 50 * config.SILENCE_S
@@ -49,6 +51,8 @@ class CephState:
     """The nodes without whose OSDs all data stays available."""
     osd_stats: Sequence[Any] = ()
     """The rows of `pg dump osds`, which are read only while Ceph warns of slow heartbeats."""
+    stuck_s: float = 0.0
+    """For how long the check `STUCK` has been failing."""
 
     @property
     def osds(self) -> dict[str, Any]:
@@ -97,7 +101,7 @@ def _data(state: CephState) -> PoolDataStatus | None:
     up = [osd for osd in state.osd_map["osds"] if osd["up"]]
     if len(up) >= COPIES - 1 and state.percent(lambda flags: "unknown" in flags) == 100:
         return None  # A new manager has yet to hear from the OSDs.
-    space, is_stuck = _space(state), "PG_AVAILABILITY" in state.status["health"]["checks"]
+    space, is_stuck = _space(state), state.stuck_s >= STUCK_S
     # Ceph's `max_avail` divides by the copies that exist, so it rises when a disk fails.
     available = usage[config.BLOCK_POOL]["avail_raw"] // COPIES
     data = PoolDataStatus(

@@ -150,3 +150,10 @@ def test_an_upgrade_is_not_made_final_while_a_disk_is_down():
     assert prefixes(state, assignment()) == ["osd require-osd-release"]
     state.osd_map["osds"][0]["up"] = 0
     assert prefixes(state, assignment()) == []
+
+
+@pytest.mark.parametrize(("stuck_s", "unavailable"), [(2, 0), (30, 50)])
+def test_peering_is_an_outage_only_if_it_lasts(stuck_s, unavailable):
+    state = settled({"active+clean": 1, "peering": 1})
+    state.status["health"]["checks"]["PG_AVAILABILITY"], state.stuck_s = {}, stuck_s
+    assert describe(state, assignment()).data.unavailablePercent == unavailable

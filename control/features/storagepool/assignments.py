@@ -22,6 +22,8 @@ if TYPE_CHECKING:
     from holdfast.api.storagepools.v1.storagepools_pb2 import StoragePool
     from holdfast.control.controllers.reconcile import ClusterView
 
+GROWTH_PAUSE_S = 15.0
+"""How long after a disk has come or gone the next may restart. Ceph's statistics lag behind."""
 SECRET_KEY = ("secrets", "kube-system", pools.SECRET)
 SECRET_FIELD = "root"  # noqa: S105
 STATE_KEY = ("secrets", "kube-system", pools.ROTATION_SECRET)
@@ -124,13 +126,15 @@ def _is_released(view: ClusterView, content: snapshots.SnapshotContentInfo) -> b
     return content.driver == replicated.DRIVER and content.deletes_data and not is_kept
 
 
-def growing_disk(view: ClusterView, pool: StoragePool) -> str:
+def growing_disk(view: ClusterView, pool: StoragePool, now: float) -> str:
     """Return the UID of the enlarged disk whose server may restart now, or "".
 
     It is always the first one that waits, so that two never get their turns at once.
     """
     waiting = (i for i in pool.status.disks if i.growthBytes and not (i.growthError or i.removing))
     if (first := next(waiting, None)) is None:
+        return ""
+    if any(abs(now - item.stateTime.seconds) < GROWTH_PAUSE_S for item in pool.status.disks):
         return ""
     names = disruption.members(pool)
     found = (view.get(machines.RESOURCE, "", name) for name in names)

@@ -190,7 +190,8 @@ class _PoolExamination:
 
     def _report_failed_disk(self, item: PoolDiskStatus) -> None:
         node, cause = item.disk.node, progress.disk_state(item)
-        fields = self._fault_on(node, item.stateTime.seconds) | self._disk_advice(item)
+        grace_s = SETTLING_S if item.growthBytes else RESTART_S
+        fields = self._fault_on(node, item.stateTime.seconds, grace_s) | self._disk_advice(item)
         if item.state == PoolDiskState.LOST and self._is_ready(node):
             fields["state"] = ProblemState.LASTING
         if item is self._failed[0] and self._status.phase != PoolPhase.UNAVAILABLE:
@@ -222,7 +223,7 @@ class _PoolExamination:
                 self._warn("setup", "DiskGrowthFailed", cause, steps=[step])
             else:
                 cause = f"{start}, which the pool takes as soon as it can spare the disk briefly"
-                self._result.note("DiskGrowing", cause)
+                self._result.note("DiskGrowing", cause, "keep the other disks' nodes running")
 
     def _check_monitors(self) -> None:
         monitors, reported = self._status.monitors, {item.disk.node for item in self._failed}

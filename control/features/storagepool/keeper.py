@@ -100,7 +100,9 @@ class PoolKeeper:
         assignment.operates = name == min(self.reports.observed_at, default="")
         assignment.measurement_id = self.meter.receive(name, report.measurement, self._monotonic())
         if any(disk.growthBytes for disk in report.disks):
-            assignment.growing_disk = assignments.growing_disk(self._cache, pool)
+            assignment.growing_disk = assignments.growing_disk(
+                self._cache, pool, self._manager.clock()
+            )
         if self._uses_reserve:
             assignment.reserve_percent = max(4, assignment.reserve_percent // 2)
         return assignment

@@ -147,7 +147,11 @@ def _update_disk(
     is_purged = not is_initialized or (observation is not None and disk.uid in observation.purged)
     disk.formatted |= local.formatted
     disk.message = truncate(local.message, MESSAGE_BYTES_MAX)
-    disk.growthBytes = local.growthBytes
+    is_restarting = (
+        local.uid and not local.message and PoolDiskState.DOWN in (local.state, observed.state)
+    )
+    if not is_restarting:  # A disk counts as growing until its server is back.
+        disk.growthBytes = local.growthBytes
     disk.growthError = truncate(local.growthError, MESSAGE_BYTES_MAX)
     if observed.capacityBytes:
         disk.capacityBytes = observed.capacityBytes

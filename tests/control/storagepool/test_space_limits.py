@@ -120,11 +120,12 @@ async def test_enlarged_disks_restart_in_turn_while_the_pool_can_spare_them():
     cache = (await world_with(pool := healthy())).cache
     for item in pool.status.disks:
         item.uid, item.growthBytes = item.disk.name, GI
-    assert assignments.growing_disk(cache, pool) == "disk-1"
+    assert assignments.growing_disk(cache, pool, 100) == "disk-1"
+    assert assignments.growing_disk(cache, pool, 5) == ""
     pool.status.nodes[0].okToStop = False
-    assert assignments.growing_disk(cache, pool) == ""
+    assert assignments.growing_disk(cache, pool, 100) == ""
     pool.status.disks[0].growthError = "I/O error"
-    assert assignments.growing_disk(cache, pool) == "disk-2"
+    assert assignments.growing_disk(cache, pool, 100) == "disk-2"
 
 
 def test_the_smallest_disk_still_limits_the_space_when_it_has_failed():

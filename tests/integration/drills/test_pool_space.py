@@ -44,7 +44,7 @@ def as_team(pool: Drill, script: str) -> str:
 
 
 def write(pool: Drill) -> None:
-    as_team(pool, "dd if=/dev/urandom of=/data/file bs=1M count=120 conv=notrunc,fsync")
+    as_team(pool, "dd if=/dev/urandom of=/data/file bs=1M count=190 conv=notrunc,fsync")
 
 
 def snapshot(name: str, claim: str = "data") -> str:
@@ -55,8 +55,12 @@ def snapshot(name: str, claim: str = "data") -> str:
 
 def fill(pool: Drill) -> None:
     """Raise the reserve until the fullest disk is just beyond it."""
-    used = max(100 * disk["usedBytes"] // disk["capacityBytes"] for disk in status(pool)["disks"])
-    pool.cluster.holdfast("storage", "reserve", str(101 - used))
+
+    def used() -> int:
+        return max(100 * d["usedBytes"] // d["capacityBytes"] for d in status(pool)["disks"])
+
+    until(lambda: used() > 10, "more data than the highest reserve allows", WAIT_S, 1)
+    pool.cluster.holdfast("storage", "reserve", str(101 - used()))
     wait_for(pool, "a full pool", lambda now: now["data"]["space"] == "Full")
 
 
@@ -88,7 +92,7 @@ def test_snapshots_are_limited_and_deleting_one_frees_a_full_pool(pool: Drill) -
     fill(pool)
     rows = [line.split() for line in pool.type(FIRST, "holdfast storage usage").splitlines()]
     (used,) = (row[-1] for row in rows if row[:4] == ["team", "data", "250.0Mi", "1"])
-    assert 240 <= float(used.removesuffix("Mi")) < 300
+    assert 380 <= float(used.removesuffix("Mi")) < 440
     report = pool.wait_for_report("PoolFull")
     assert "the namespace team uses the most" in report.cause
     assert report.steps[-1].erases == "the snapshot team/monday"

@@ -55,13 +55,13 @@ def test_one_machine_gets_a_newer_release(pool: Drill) -> None:
     assert {"rmapbt=0", "nrext64=0", "exchange=0", "parent=0"} <= {*re.split(r"[\s,]", features)}
     pool.type(FIRST, "holdfast storage usage")
 
-    cluster.run("node-2", "sh", "-ec", f"truncate --size=20G {DISKS}/*/block")
+    cluster.run("node-2", "sh", "-ec", f"truncate --size=30G {DISKS}/*/block")
     wait_for(
         pool,
         "the growth of the newer release's disk",
         lambda now: (
             now["phase"] == "Healthy"
-            and any(disk["capacityBytes"] - disk["usedBytes"] > 19 * GIB for disk in now["disks"])
+            and any(disk["capacityBytes"] - disk["usedBytes"] > 29 * GIB for disk in now["disks"])
         ),
     )
     assert not pool.observer.symptoms()
