@@ -43,7 +43,7 @@ def test_deleted_nodes_return_and_their_containers_keep_running(drill: Drill) ->
     cluster.holdfast("label", "node", WORKER, "node-role.kubernetes.io/database=")
     cluster.holdfast("taint", "nodes", WORKER, "database:PreferNoSchedule")
     before, containers = nodes(cluster), cluster.containers()
-    for name in cluster.names:  # This is what kubectl sends, and what it waits for.
+    for name in before:  # This is what kubectl sends, and what it waits for.
         path = f"/api/v1/nodes/{name}"
         deleted = drill.observer.request("DELETE", path, on="control-2")["details"]["uid"]
         assert drill.observer.request("GET", path)["metadata"]["uid"] != deleted
