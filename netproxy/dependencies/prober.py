@@ -78,6 +78,8 @@ class DependencyProber:
         self._paths: Mapping[str, PeerPath] = {}
         self._observed: list[str] = []
         self._service_peers: list[str] = []
+        # For this node and the observed ones, the API's ports when they last listed the node.
+        self._api_ports: dict[str, tuple[ServicePort, ...]] = {}
 
     def failures(self) -> tuple[FailedProbe, ...]:
         """Return what to report. Until the first round, that is what the Node has already."""
@@ -149,6 +151,8 @@ class DependencyProber:
         nodes = filter(None, map(self._state.node, peers))
         outside_nat = [node.metadata.name for node in nodes if not _is_behind_nat(node)]
         self._observed = [] if _is_behind_nat(own) else targets.predecessors(name, outside_nat)
+        for other in self._api_ports.keys() - {name, *self._observed}:
+            del self._api_ports[other]
 
     def _targets(self, own: core.Node) -> Iterator[DependencyTarget]:
         skipped = network_probes.skipped_kinds(own.metadata.annotations)
@@ -177,7 +181,11 @@ class DependencyProber:
 
     def _listeners(self, node: core.Node) -> Iterator[DependencyTarget]:
         yield from targets.gateway_targets(node, self._family, self._state.local_policy_ports())
-        yield from targets.api_targets(node, self._family, self._state.api_ports)
+        name, ports = node.metadata.name, self._state.api_ports
+        # The leader removes an endpoint that it cannot reach, which must not end its probes.
+        if any(targets.api_targets(node, self._family, ports)):
+            self._api_ports[name] = ports
+        yield from targets.api_targets(node, self._family, self._api_ports.get(name, ()))
 
     async def _probe(self, target: DependencyTarget) -> DependencyResult:
         endpoint = target.endpoint

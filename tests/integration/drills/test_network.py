@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+from functools import partial
 
 import pytest
 
@@ -11,6 +12,7 @@ from holdfast.api.objects.host_ports import HOST_PORTS_ANNOTATION
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from tests.integration.drills.drill import Drill, DrillOutcome
 from tests.integration.lifecycle.clusters import FIRST
+from tests.machines.light.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
 
@@ -85,6 +87,8 @@ def test_ufw_is_enabled_on_one_of_several_machines(drill: Drill) -> None:
     drill.cluster.run("control-2", "sh", "-ec", ENABLE_UFW)
     drill.wait_for_report("GatewayUnreachable")
     assert "partly fails: " in why_site(drill)
+    why_node = partial(drill.cluster.attempt, FIRST, "holdfast", "why", "node/control-2")
+    until(lambda: "cannot connect to the API" in why_node().stdout, "the API's port is named")
     assert drill.recover(["nodes/control-2"]) is DrillOutcome.CURED
     drill.type(FIRST, "holdfast network encryption wireguard")
     drill.cluster.run("control-3", "sh", "-ec", ENABLE_UFW)
