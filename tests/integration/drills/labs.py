@@ -101,5 +101,7 @@ def _install(machines: Machines, layout: ClusterLayout) -> None:
 
 
 def _copy_source(root: Path) -> None:
-    target = root / "opt/holdfast/current" / SITE_PACKAGES / "holdfast"
-    subprocess.run(["rsync", "-rLt", "--delete", f"{ROOT}/holdfast/", target], check=False)
+    # After `leave`, the commands `init` and `join` install the package's copy again.
+    for release in ("opt/holdfast/current", "usr/lib/holdfast"):
+        target = root / release / SITE_PACKAGES / "holdfast"
+        subprocess.run(["rsync", "-rLt", "--delete", f"{ROOT}/holdfast/", target], check=False)
