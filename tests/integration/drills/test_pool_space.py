@@ -120,7 +120,6 @@ def test_deleting_a_namespace_frees_a_full_pool(pool: Drill) -> None:
 
 def test_enlarged_disks_make_the_pool_grow(pool: Drill) -> None:
     pool.is_reusable = False
-    before = status(pool)["data"]
     for name in pool.cluster.names:
         pool.cluster.run(name, "sh", "-ec", f"truncate --size=20G {DISKS}/*/block")
 
@@ -128,7 +127,7 @@ def test_enlarged_disks_make_the_pool_grow(pool: Drill) -> None:
         assert now["phase"] != "Unavailable" and now["data"]["space"] == "Enough", now
         assert sum(disk["state"] != "Up" for disk in now["disks"]) <= 1, now
         if any(disk.get("growthBytes") and disk["state"] == "Up" for disk in now["disks"]):
-            assert now["data"]["availableBytes"] < 1.2 * before["availableBytes"], now
+            assert now["data"]["availableBytes"] < 0.85 * 2 * GIB, now
         return now["phase"] == "Healthy" and now["data"]["availableBytes"] > 16 * GIB
 
     wait_for(pool, "a larger pool", has_grown)
