@@ -93,3 +93,11 @@ def sync(*paths: Path) -> None:
             os.fsync(descriptor)
         finally:
             os.close(descriptor)
+
+
+def is_lost(path: Path) -> bool:
+    """Return whether a file is missing or empty, or a link leads nowhere."""
+    try:
+        return not (path.is_dir() or path.stat().st_size)
+    except (FileNotFoundError, NotADirectoryError):
+        return True

@@ -49,6 +49,7 @@ from holdfast.control.cluster import (
     admin_kubeconfig,
     backends,
     clock_steps,
+    data_files,
     external_address,
     joiner,
 )
@@ -125,6 +126,12 @@ async def run(config: ControlConfig) -> None:
     Raises FatalStoreError if its disk fails or another cluster uses its etcd prefix.
     """
     sys.setswitchinterval(SWITCH_INTERVAL_S)
+    with data_files.noting_damage(config.data_dir):
+        await _run(config)
+
+
+async def _run(config: ControlConfig) -> None:
+    data_files.check_has_ca(config.data_dir)
     is_new = external_address.is_first_start(config.data_dir)
     config = await external_address.resolve(config, is_new=is_new)
     joined = await backends.join_if_needed(config, secrets.randbelow)
@@ -321,6 +328,7 @@ class ControlNode:
             Component("leadership-transfer", stop=self._store.transfer_leadership),
             *(Component("before-handover", stop=hook) for hook in manager.hooks.before_handover),
             self._kubeconfig_component(manager.member_list),
+            data_files.component(self.config.data_dir, self._ca, lambda: readiness.is_ready),
         ]
 
     def _watch_leadership(self, observer: LeaderElector | IsolationMonitor) -> None:

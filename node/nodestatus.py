@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.objects.network_probes import PROXY_SILENT
 from holdfast.api.objects.node_network import NETPROXY_DOWN
 from holdfast.api.objects.pods import ephemeral, features, resize
 
@@ -36,7 +37,7 @@ NETWORK_UNAVAILABLE = "NetworkUnavailable"
 
 It is written only on nodes where netproxy runs, because other network plugins write it themselves.
 In `NodeHealth.problems`, an empty message for it means that the condition is False, and the key
-NETPROXY_DOWN beside it selects that reason.
+NETPROXY_DOWN beside it selects that reason. The key PROXY_SILENT in its place means Unknown.
 """
 
 
@@ -79,6 +80,8 @@ class NodeDescription:
     """The port on which the node's metrics can be scraped, or 0 if there is none."""
     external_ips: tuple[str, ...] = ()
     """The addresses at which the node is reached from the internet."""
+    is_same_machine: bool = False
+    """Whether the hardware is that on which the node last ran. Only the session reports this."""
 
     def with_devices(self, devices: Mapping[str, tuple[int, int]]) -> NodeDescription:
         """Return a copy with device resources, each given as its total and healthy count."""
@@ -113,6 +116,8 @@ class NodeHealth:
         }
         if NETWORK_UNAVAILABLE in problems:
             values[NETWORK_UNAVAILABLE] = str(bool(problems[NETWORK_UNAVAILABLE]))
+        elif PROXY_SILENT in problems:
+            values[NETWORK_UNAVAILABLE] = "Unknown"
         transitions = {}
         for kind, value in values.items():
             before = self.since.get(kind)
@@ -169,6 +174,8 @@ def build_status(node_info: NodeDescription, health: NodeHealth, now: float) -> 
         reason = NETPROXY_DOWN if NETPROXY_DOWN in health.problems else reason
         message = network_problem or "netproxy reports no problems"
         _condition(node_status, health, NETWORK_UNAVAILABLE, reason, message, now)
+    elif silence := health.problems.get(PROXY_SILENT):
+        _condition(node_status, health, NETWORK_UNAVAILABLE, PROXY_SILENT, silence, now)
     if health.not_ready_message:
         _condition(node_status, health, "Ready", "KubeletNotReady", health.not_ready_message, now)
     else:

@@ -10,12 +10,14 @@ import asyncio
 import contextlib
 import shutil
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
+from socket import AF_INET, AF_INET6, create_server
 from typing import Any
 
 import structlog
 
-from holdfast.api import mount_table, ready, storage_files
+from holdfast.api import machine_identity, mount_table, ready, storage_files
 from holdfast.api.client import Client
 from holdfast.api.concurrency import cancel_and_wait, wait_for_event
 from holdfast.api.directory_lock import locked_by
@@ -27,10 +29,12 @@ from holdfast.api.tls.connection import keep_connected
 from holdfast.storaged.clients import kernel
 from holdfast.storaged.csi.controller import ReplicatedController
 from holdfast.storaged.csi.images import BlockVolumes
+from holdfast.storaged.csi.inventory import InventoryTaker
 from holdfast.storaged.csi.node import ReplicatedMounter
 from holdfast.storaged.csi.server import ReplicatedDriver
 from holdfast.storaged.csi.staging import CLIENTS
 from holdfast.storaged.csi.subvolumes import SharedVolumes
+from holdfast.storaged.pool import addresses
 from holdfast.storaged.pool.member import PoolMember
 
 CALL_S = 4.0
@@ -45,6 +49,11 @@ log = structlog.get_logger()
 async def run(name: str, directory: Path) -> None:
     """Serve until the pool is gone, or until cancelled, which leaves servers and mounts alone."""
     asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(THREADS_MAX))
+    work, stop = partial(_run_locked, name, directory), partial(cleanup, name, directory, "stop")
+    await machine_identity.run_unless_clone(directory, work, stop)
+
+
+async def _run_locked(name: str, directory: Path) -> None:
     with locked_by("storaged", directory / storage_files.DIRECTORY):
         ready.announce()
         client = "kernel" if await kernel.is_available() else "fuse"
@@ -72,7 +81,9 @@ class StorageDaemon:
         self._member = member = PoolMember(name, directory)
         self._mounter = ReplicatedMounter(self._own_dir / "volumes", client, self._login)
         self._shared = SharedVolumes(member.admin, CLIENTS[client], self._own_dir / "copies")
-        controller = ReplicatedController(member, BlockVolumes(member.admin), self._shared)
+        backends = (BlockVolumes(member.admin), self._shared)
+        controller = ReplicatedController(member, *backends)
+        self._inventory = InventoryTaker(member.admin, controller, backends)
         self._driver = ReplicatedDriver(name, controller, self._mounter)
         self._leader: Client | None = None
         self._ending = asyncio.Event()
@@ -87,7 +98,8 @@ class StorageDaemon:
             )
             servers = self._member.run(needs_fuse=self._needs_fuse)
             jobs = (servers, self._serve_driver(), self._mounter.probe_forever())
-            tasks = [group.create_task(job) for job in jobs]
+            recovery = (self._inventory.run(), self._end_dead_connections())
+            tasks = [group.create_task(job) for job in (*jobs, *recovery)]
             await self._ending.wait()
             await cancel_and_wait(*tasks)
             await self._mounter.remove_all()
@@ -118,6 +130,19 @@ class StorageDaemon:
         socket.parent.mkdir(mode=0o750, parents=True, exist_ok=True)
         await self._driver.serve(socket)
 
+    async def _end_dead_connections(self) -> None:
+        """Fail the I/O that would wait for ever, so that its pods can be replaced."""
+        old = self._member.assignment
+        while True:
+            await asyncio.sleep(RETRY_S)
+            new = self._member.assignment
+            if has_lost_monitors := addresses.has_lost_monitors(old, new):
+                await self._member.restart_disks()
+            has_moved = old.address not in ("", new.address) and not _is_own_address(old.address)
+            if has_lost_monitors or has_moved or new.lost:
+                await self._mounter.abort_all()
+            old = new
+
     async def _call(self, method: str, request: Any, reply_type: Any) -> Any:
         if self._leader is None:
             raise ApiError(Reason.UNAVAILABLE, "the node has no credentials")
@@ -135,9 +160,13 @@ class StorageDaemon:
             report, interval_s = member.report(), RETRY_S
             report.boot_id, report.erased = boot_id(), self._is_erased
             report.broken_pods[:] = self._mounter.broken_pods()
+            report.mounts.extend(self._mounter.results.values())
+            report.inventory.CopyFrom(self._inventory.answer)
             with contextlib.suppress(ApiError):
                 assignment = await self._call("Report", report, StorageAssignment)
                 interval_s, assignment.interval_s = assignment.interval_s, 0
+                self._inventory.ask(assignment.inventory)
+                assignment.ClearField("inventory")
                 member.set_problem("assignment", self._follow(assignment))
             await wait_for_event(member.changed, interval_s)
 
@@ -157,3 +186,11 @@ class StorageDaemon:
             except OSError as error:
                 return f"cannot write to {self._own_dir}: {error.strerror}"
         return ""
+
+
+def _is_own_address(address: str) -> bool:
+    try:
+        create_server((address, 0), family=AF_INET6 if ":" in address else AF_INET).close()
+    except OSError:
+        return False
+    return True

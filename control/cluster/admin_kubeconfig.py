@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from functools import partial
 
 import structlog
 
-from holdfast.api import ip_families, kubeconfig
+from holdfast.api import atomic_files, ip_families, kubeconfig
 from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError
 from holdfast.control.access.ca import CertificateAuthority, RenewalWindow
@@ -19,11 +20,12 @@ log = structlog.get_logger()
 
 
 class AdminKubeconfig:
-    """Rewrites the file when the members or the CAs change, and long before it expires."""
+    """Rewrites the file when it is lost, when the members or CAs change, and before it expires."""
 
     def __init__(self, config: ControlConfig, ca: CertificateAuthority, cluster_id: str) -> None:
         self._write = partial(write, config, ca, cluster_id)
         self._ca = ca
+        self._path = config.kubeconfig
         self._endpoints: tuple[str, ...] = ()
         self._window = RenewalWindow()
 
@@ -39,8 +41,13 @@ class AdminKubeconfig:
         while True:
             await wait_for_event(changed, CHECK_S)
             changed.clear()
-            if not self._window.is_open(self._ca):
+            if not self._window.is_open(self._ca) or self._is_lost():
                 self.set_endpoints(self._endpoints)
+
+    def _is_lost(self) -> bool:
+        with contextlib.suppress(OSError):
+            return self._path is not None and atomic_files.is_lost(self._path)
+        return False
 
 
 def write(

@@ -102,13 +102,16 @@ class MemberList:
         """
         await self._group.announce(self._local_member)
 
-    async def set_endpoints(self, follower: RaftMember, endpoints: tuple[str, ...]) -> None:
+    async def set_endpoints(
+        self, follower: RaftMember, endpoints: tuple[str, ...], peer: str = ""
+    ) -> None:
         """Store a follower's addresses, so that clients know a new one before they need it.
 
         Only the leader calls this. Raises StoreError.
         """
-        if endpoints != follower.endpoints:
-            await self._group.announce(replace(follower, endpoints=endpoints))
+        moved = replace(follower, endpoints=endpoints, peer=peer or follower.peer)
+        if moved != follower:
+            await self._group.announce(moved)
 
     async def lead(self) -> None:
         """Maintain the list until cancelled. Only the leader runs this."""

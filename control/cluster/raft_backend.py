@@ -16,7 +16,7 @@ import structlog
 from holdfast.control.access.ca import CertificateAuthority
 from holdfast.control.access.listeners import ServerCertificate
 from holdfast.control.cache import Cache
-from holdfast.control.cluster import joiner, marker, peers
+from holdfast.control.cluster import data_files, joiner, marker, peers
 from holdfast.control.cluster.election_timeout import timeout_factor
 from holdfast.control.cluster.joiner import JoinResult
 from holdfast.control.config import DEFAULT_NAME, ControlConfig
@@ -79,6 +79,7 @@ class RaftBackend:
             config.peer,
             peers.PeerCredentials(ca, lambda: self.engine.member).current,
             peers.make_peer_identifier(authenticate),
+            data_files.peer_hints(config.data_dir, config.peer),
         )
         ca.listeners.append(self._transport.recheck_callers)
         # An existing store has its own cluster ID, so the new one is passed only if there is none.

@@ -15,7 +15,7 @@ from typing import Concatenate, ParamSpec, TypeVar
 
 import aiosqlite
 
-from holdfast.control.store.engine import DiskFullError, FatalStoreError
+from holdfast.control.store.engine import CorruptStoreError, DiskFullError, FatalStoreError
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -133,5 +133,5 @@ def _translate_error(error: sqlite3.Error, path: Path) -> DiskFullError | FatalS
     if code in _DISK_FULL_CODES:
         return DiskFullError(f"the disk of {path.parent} is full: free space and try again")
     if code & 0xFF in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB):
-        return FatalStoreError(f"{path} is corrupt ({error}): restore it from a backup")
+        return CorruptStoreError(f"{path} is corrupt ({error})")
     return FatalStoreError(f"writing {path} failed ({error}): check the disk, then restart")

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api import atomic_files
 from holdfast.control.store import formats, image
-from holdfast.control.store.engine import FatalStoreError, StoreError
+from holdfast.control.store.engine import CorruptStoreError, FatalStoreError, StoreError
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -69,7 +69,7 @@ def has_store(directory: Path) -> bool:
     application = int.from_bytes(header[68:72], "big")
     is_valid = len(header) == _HEADER_BYTES and header.startswith(_MAGIC)
     if not is_valid or application != image.APPLICATION_ID:
-        raise FatalStoreError(f"{path} is not a Holdfast store: choose another data directory")
+        raise CorruptStoreError(f"{path} is not a Holdfast store")
     formats.check(str(path), formats.file_format(version))
     return True
 
@@ -78,9 +78,7 @@ def _check_no_leftovers(directory: Path) -> bool:
     """Return False, or raise FatalStoreError if SQLite's side files exist without the database."""
     for name in (FILE + "-wal", FILE + "-shm"):
         if (directory / name).exists():
-            raise FatalStoreError(
-                f"{directory} has {name} but no {FILE}: put the file back or restore a backup"
-            )
+            raise CorruptStoreError(f"{directory} has {name} but no {FILE}")
     return False
 
 

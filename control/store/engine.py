@@ -149,3 +149,7 @@ class FatalStoreError(StoreError):
 
     The process must exit.
     """
+
+
+class CorruptStoreError(FatalStoreError):
+    """The member's data is damaged, so a restart does not help. The message proposes no cure."""

@@ -41,6 +41,7 @@ from holdfast.control.store.commands import (
 )
 from holdfast.control.store.disk import Disk, FileDisk
 from holdfast.control.store.engine import (
+    CorruptStoreError,
     DiskFullError,
     EngineStatus,
     FatalStoreError,
@@ -218,7 +219,7 @@ class RaftEngine:
         if isinstance(error, FatalStoreError):
             self._failure = error
         elif isinstance(error, RaftPanic):
-            self._failure = FatalStoreError(f"{self.disk.name}: {error}: restore the member")
+            self._failure = CorruptStoreError(f"{self.disk.name}: {error}")
         else:
             log.error("store task failed", exc_info=error)
             self._failure = FatalStoreError(f"the store failed ({error!r}): restart the process")

@@ -37,6 +37,7 @@ from holdfast.node.agent.observability import AgentObservability
 from holdfast.node.agent.pleg import Inventory, Pleg, take_inventory
 from holdfast.node.agent.policy_gate import PolicyGate
 from holdfast.node.agent.proxy_listener import ProxyListener
+from holdfast.node.agent.proxy_monitor import ProxyMonitor
 from holdfast.node.agent.settings import AgentSettings
 from holdfast.node.agent.shutdown import CompletionGuard, EventDelivery
 from holdfast.node.csi import csinode, layout
@@ -146,19 +147,18 @@ class NodeAgent:
             self._policy_gate,
         )
         self._repairer = PodNetworkRepairer(
-            network_plan, deps.owners, self.pods.machines, self.record_node_warning
+            network_plan, deps.owners, self.pods.machines, self.record_node_warning, deliver
         )
         self._proxies = self._proxy_listener(proxies)
         self._network_problems: str | None = None  # None until a proxy has connected.
         self._had_proxy = False  # Whether the Node shows that a proxy has run on it.
         self._housekeeper = NodeHousekeeper(deps, self.pods, self._network, images)
+        probed = self.pods.machines if network_plan else {}  # Other plugins may drop the probes.
+        self._proxy_monitor = ProxyMonitor(proxies.parent, probed, self._update_conditions)
         self._proxy_revision = 0
         self.renewal = CertificateRenewal()
         self.uplink: Uplink | None = None
-        history = self._records.history
-        self.stats = StatsCollector(
-            deps, self.pods.machines, timers.now, self._report_usage, self.pods.deliver, history
-        )
+        self.stats = self._stats_collector(deps, timers)
         self._usage: NodeUsage | None = None
         self._subscriptions = SubscriptionReporter(
             self.pods.machines, timers.now, self.stats.count, self._report_pod_metrics
@@ -201,6 +201,12 @@ class NodeAgent:
             proxies,
             self._parts.usage_recorder,
             self._parts.claim_observers,
+        )
+
+    def _stats_collector(self, deps: NodeDependencies, timers: TimerHeap) -> StatsCollector:
+        history = self._records.history
+        return StatsCollector(
+            deps, self.pods.machines, timers.now, self._report_usage, self.pods.deliver, history
         )
 
     def _proxy_listener(self, socket: Path) -> ProxyListener:
@@ -264,6 +270,7 @@ class NodeAgent:
                 group.create_task(self._subscriptions.run())
                 group.create_task(self._fencing.run())
                 group.create_task(self._proxies.listen())
+                group.create_task(self._proxy_monitor.run())
                 group.create_task(self._repairer.run())
                 group.create_task(self.eviction.run())
                 group.create_task(self._deps.drivers.registry.run())
@@ -310,7 +317,8 @@ class NodeAgent:
             refresh=self._refresh_credentials,
         )
         limit_size = partial(pvc.limit_size, data=self._deps.node_context.data)
-        handlers = UplinkHandlers(dialer.serve_ticket, hooks, self._remove_volume, limit_size)
+        remove = partial(reclaim.remove_volume, self._deps, self._parts.volume_tasks)
+        handlers = UplinkHandlers(dialer.serve_ticket, hooks, remove, limit_size)
         self.uplink = Uplink(
             client, self._node_info, self._timers, self.writer, self.pods, handlers, self.milestones
         )
@@ -382,6 +390,7 @@ class NodeAgent:
 
     def _network_problems_changed(self, problems: str) -> None:
         self._policy_gate.proxy_connected()
+        self._proxy_monitor.has_proxy.set()
         if problems and problems != self._network_problems:
             self.record_node_warning(NETWORK_UNAVAILABLE, problems)
         self._network_problems = problems
@@ -480,7 +489,7 @@ class NodeAgent:
             if self._proxies.is_absent:
                 problems[NETWORK_UNAVAILABLE] = problems[NETPROXY_DOWN] = "netproxy is not running"
             elif self._network_problems is not None:
-                problems[NETWORK_UNAVAILABLE] = self._network_problems
+                problems |= self._proxy_monitor.conditions(self._network_problems)
             self.uplink.set_conditions(
                 self._shutdown_reason or self._runtime_error or self._not_ready_message, problems
             )
@@ -561,13 +570,6 @@ class NodeAgent:
             self._proxies.check_presence()
             self._update_conditions()
 
-    async def _remove_volume(self, volume: core.PersistentVolume) -> None:
-        data = self._deps.node_context.data
-        if await asyncio.to_thread(pvc.is_used, volume, data):
-            raise OSError("a terminating pod still uses the volume")
-        with self._parts.volume_tasks.removing(volume.spec.persistentVolumeSource.local.path):
-            await asyncio.to_thread(pvc.remove_volume_data, volume, data)
-
     async def _report_images(self) -> None:
         images = await self._image_maintenance.list_if_outdated(self.executor.images.pulled)
         if images is not None:
@@ -587,6 +589,10 @@ class NodeAgent:
 
     def _on_node(self, batch: list[Event]) -> None:
         for event in batch:
+            if self.uplink is not None:
+                self.uplink.observe_node(event)
+            if event.type is EventType.ADDED:  # A deleted Node has taken its CSINode along.
+                self._deps.drivers.registry.changed.set()
             if event.type is not EventType.DELETED:
                 self.executor.encryption.set_node(event.object, self._network.is_enabled)
                 spec, conditions = event.object.spec, event.object.status.conditions

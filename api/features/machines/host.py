@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from holdfast.api import build_info, installed_programs
-from holdfast.api.features.machines import forecast
+from holdfast.api.features.machines import forecast, installed_files
 from holdfast.api.features.machines.spool import RequestSpool
 from holdfast.api.machines.v1.machines_pb2 import MachineStatus
 from holdfast.api.phrases import join_first, truncate
@@ -24,6 +24,7 @@ CALM_S = 1800.0
 FIRST_SURVEY_S, SURVEY_INTERVAL_S = 10.0, 600.0
 """When the outside programs are asked for their versions, which must not delay a start."""
 _LIBRARIES_INTERVAL_S = 60.0
+_FILES_INTERVAL_S = 5.0
 _RELEASES_MAX = 20
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 _REPLACED_LIBRARY = re.compile(r"/(lib(?:c|ssl|crypto)\.so\.\d+)[^/\n]* \(deleted\)$", re.MULTILINE)
@@ -59,6 +60,9 @@ class HostObserver:
         self.directories = [data_dir]
         """The directories whose disks are watched."""
         self._root = root
+        self._data_dir = data_dir
+        self._lost: list[str] = []
+        self._files_at = -math.inf
         self._trends: dict[int, DiskTrend] = {}  # by device
         self._is_node = is_node
         self._outdated: list[str] = []
@@ -77,6 +81,7 @@ class HostObserver:
             # The control node's unit may not ask the kernel.
             clock_synchronized=(root / "run/systemd/timesync/synchronized").exists(),
         )
+        report.lost_files.extend(self._lost_files())
         report.host.outdatedPrograms.extend(self._outdated_programs())
         if self.spool.has_executor():
             report.host.managed = True
@@ -85,6 +90,13 @@ class HostObserver:
                 report.host.result.CopyFrom(journal.result)
             _add_releases(root / "opt/holdfast", report.host)
         return report
+
+    def _lost_files(self) -> list[str]:
+        if self._lost or time.monotonic() >= self._files_at:
+            self._files_at = time.monotonic() + _FILES_INTERVAL_S
+            cgroups = _text(self._root / "proc/self/cgroup")
+            self._lost = installed_files.find_lost(self._data_dir, cgroups, self._root)
+        return self._lost
 
     def _library_reason(self) -> str:
         if time.monotonic() >= self._libraries_at:

@@ -38,6 +38,8 @@ class MachineCondition(StrEnum):
     REBOOT_REQUIRED = "RebootRequired"
     CLOCK_SKEWED = "ClockSkewed"
     DISK_FILLING = "DiskFilling"
+    FILES_LOST = "FilesLost"
+    """Its programs run, but would not start again."""
 
 
 class MachineRequestPhase(StrEnum):

@@ -1,13 +1,15 @@
-"""Keeps `holdfast check` from reporting twice what its own checks of the cluster find."""
+"""Adds the check of this machine's installation to `holdfast check`."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
+
+from holdfast.cli.features.machines.repair import check
 
 if TYPE_CHECKING:
     from holdfast.cli.checks.table import CheckRegistry
 
 
 def register(checks: CheckRegistry) -> None:
-    """Leave silent control nodes to the check of the members."""
-    checks.covered.add("ControlNodeDown")
+    """Add the check."""
+    checks.add(check.CHECK, check.collect, after="programs")

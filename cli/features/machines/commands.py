@@ -10,4 +10,8 @@ def register(commands: CommandTable) -> None:
         f"{__package__}.reboot_window",
         "Choose when machines may reboot by themselves.",
     )
+    commands["repair"] = (
+        f"{__package__}.repair.command",
+        "Find and repair what is wrong on this machine.",
+    )
     commands["machine-executor"] = (f"{__package__}.executor", "")

@@ -35,7 +35,7 @@ def find(machine: MachineSettings, release: str) -> MachineDrift:
     changed = [
         name for name, new in machine.values.items() if stored and stored.values[name] != new
     ]
-    restarts = [] if _running_releases() == {release} else [f"switch to the release {release}"]
+    restarts = [] if running_releases() == {release} else [f"switch to the release {release}"]
     if host_files.PROXY in files or "http_proxy" in changed:
         restarts.append("change the HTTP proxy")
     others = [f"change the setting {name}" for name in changed] if stored else ["save the settings"]
@@ -50,7 +50,7 @@ def find(machine: MachineSettings, release: str) -> MachineDrift:
     return MachineDrift((*others, *restarts), bool(restarts))
 
 
-def _running_releases() -> set[str]:
+def running_releases() -> set[str]:
     """Return the current release, and any that an interrupted command has left running."""
     pids = (systemd.state(unit, "MainPID") for unit in (layout.CONTROL_UNIT, *layout.NODE_UNITS))
     running = {name for pid in pids for name in releases.of_process(Path("/proc", pid))}

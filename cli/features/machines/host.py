@@ -58,7 +58,7 @@ def locked() -> Iterator[None]:
                 fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
             yield
     except BlockingIOError:
-        message = "another `holdfast init`, `join` or `leave` is running on this machine"
+        message = "another `holdfast init`, `join`, `leave` or `repair` is running on this machine"
         raise ApiError(Reason.CONFLICT, message) from None
     except (ReleaseError, PurgeError) as error:
         raise ApiError(Reason.INTERNAL, str(error)) from None
@@ -117,6 +117,14 @@ def units_without_data() -> list[str]:
     """Return the units that cannot start until the machine has joined in their role."""
     control = [] if has_control_data() else [layout.CONTROL_UNIT]
     return control + ([] if credentials.exist(layout.CREDENTIALS) else [*layout.NODE_UNITS])
+
+
+def lost_addresses(machine: settings.MachineSettings) -> list[str]:
+    """Return the settings with an address that the programs need and the machine no longer has."""
+    needed = (
+        () if machine.values["follow_address"] else filter(machine.values.get, settings.ADDRESSES)
+    )
+    return [name for name in needed if not host_addresses.is_local(machine.values[name])]
 
 
 def default_name() -> str:

@@ -44,7 +44,12 @@ def render(machine: MachineSettings) -> dict[Path, str]:
     """Return the text of each file. A file without text must not exist."""
     proxy = "".join(f"{name}='{value}'\n" for name, value in proxy_environment(machine).items())
     drop_in = f"[Service]\nEnvironmentFile=-{PROXY}\n" if proxy and machine.is_node else ""
-    return {PROXY: proxy, purge.CONTAINERD_DROP_IN: drop_in, purge.NEEDRESTART: _NEEDRESTART}
+    return {
+        PROXY: proxy,
+        purge.CONTAINERD_DROP_IN: drop_in,
+        purge.NEEDRESTART: _NEEDRESTART,
+        layout.SETTINGS_COPY: settings.encode(machine),
+    }
 
 
 def outdated(machine: MachineSettings) -> dict[Path, str]:
@@ -54,7 +59,7 @@ def outdated(machine: MachineSettings) -> dict[Path, str]:
 
 def installed_text(path: Path) -> str:
     """Return a file's text, or "" if it does not exist."""
-    return path.read_text("utf-8") if path.exists() else ""
+    return path.read_text("utf-8", "replace") if path.exists() else ""
 
 
 def write(machine: MachineSettings) -> None:
@@ -63,7 +68,7 @@ def write(machine: MachineSettings) -> None:
     for path, text in changes.items():
         if text:
             path.parent.mkdir(parents=True, exist_ok=True)
-            mode = atomic_files.PRIVATE_MODE if path == PROXY else 0o644
+            mode = atomic_files.PRIVATE_MODE if path in (PROXY, layout.SETTINGS_COPY) else 0o644
             atomic_files.write(path, text.encode(), Durability.NEW, mode)
         else:
             path.unlink()

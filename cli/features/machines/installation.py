@@ -35,6 +35,7 @@ from holdfast.cli.features.machines import (
 )
 from holdfast.cli.features.machines.cluster_calls import as_admin, as_node
 from holdfast.cli.features.machines.preflight import GATEWAY_PORTS
+from holdfast.cli.features.machines.set_aside import set_aside
 from holdfast.cli.features.machines.settings import MachineSettings, save
 
 _FIRST_START, _TOKEN = (layout.SETTINGS_DIR / f"control.{name}" for name in ("first", "token"))
@@ -75,14 +76,19 @@ def install_files(settings: MachineSettings, release: str) -> None:
     if releases.current() not in ("", release):  # An earlier attempt had another release.
         systemd.systemctl("stop", "holdfast-*.service")
     releases.switch(release)
-    layout.COMMAND.parent.mkdir(parents=True, exist_ok=True)
-    with atomic_files.staging(layout.COMMAND) as link:
-        link.symlink_to(layout.CURRENT_COMMAND)
+    link_command()
     layout.DATA.mkdir(exist_ok=True)
     layout.DATA.chmod(0o700)
     prepare_system(settings)
     units.write(settings)
     units.enable(settings)
+
+
+def link_command() -> None:
+    """Put the current release's command on the PATH."""
+    layout.COMMAND.parent.mkdir(parents=True, exist_ok=True)
+    with atomic_files.staging(layout.COMMAND) as link:
+        link.symlink_to(layout.CURRENT_COMMAND)
 
 
 def prepare_system(settings: MachineSettings) -> None:
@@ -103,6 +109,8 @@ def start_control(settings: MachineSettings, target: JoinTarget | None) -> None:
         systemd.systemctl("stop", layout.CONTROL_UNIT)
         arguments = ""
         if target:
+            if any(layout.CONTROL_DIR.glob("store.db-*")) and not host.JOINING.exists():
+                set_control_data_aside()  # These are the remains of a lost store.
             atomic_files.write(_TOKEN, f"{target.token}\n".encode(), Durability.NEW)
             arguments = f"--join-file {_TOKEN} --server {target.address}"
         atomic_files.write(_FIRST_START, f"HOLDFAST_FIRST={arguments}\n".encode(), Durability.NEW)
@@ -117,6 +125,13 @@ def start_control(settings: MachineSettings, target: JoinTarget | None) -> None:
     _FIRST_START.unlink(missing_ok=True)
     _TOKEN.unlink(missing_ok=True)
     cluster_calls.wait(as_admin, partial(control_problem, settings.name))
+
+
+def set_control_data_aside() -> None:
+    """Stop the control node, and move its data away."""
+    systemd.systemctl("stop", layout.CONTROL_UNIT)
+    _FIRST_START.unlink(missing_ok=True)  # With it, the next start could create a cluster.
+    set_aside(layout.CONTROL_DIR)
 
 
 async def control_problem(name: str, client: Client) -> str:

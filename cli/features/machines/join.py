@@ -17,14 +17,16 @@ import click
 from holdfast.api import build_info, host_addresses, ip_families, times
 from holdfast.api.client import Endpoint
 from holdfast.api.client.endpoint import nat_obstacle
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.enrollment.cluster_settings import FOR_CONTROL_NODES
 from holdfast.api.rpc.v1 import enrollment_pb2 as wire
 from holdfast.api.tls import bootstrap, credentials, tokens
 from holdfast.api.tls.tokens import JoinTarget
 from holdfast.cli import members, session
 from holdfast.cli.features.machines import (
+    cloned_state,
     cluster_calls,
+    contact,
     host,
     host_files,
     install_flags,
@@ -41,7 +43,7 @@ from holdfast.cli.features.machines.preflight import PreflightOptions
 from holdfast.cli.features.machines.settings import MachineSettings
 from holdfast.cli.program_table import MachineRole
 
-_FILE_BYTES_MAX = 2 * tokens.TOKEN_CHARACTERS_MAX
+FILE_BYTES_MAX = 2 * tokens.TOKEN_CHARACTERS_MAX
 
 
 @click.command("join")
@@ -68,12 +70,20 @@ def command(line: str, token_file: BinaryIO | None, control: bool, **flags: Any)
         installation.defer_to_current_release()
     given, options = install_flags.given_settings(flags), install_flags.preflight_options(flags)
     if token_file:
-        line = token_file.read(_FILE_BYTES_MAX).decode("utf-8-sig", errors="replace")
+        line = token_file.read(FILE_BYTES_MAX).decode("utf-8-sig", errors="replace")
     target, line_says_control = parse_line(line)
     with host.locked():
+        if cloned_state.is_clone():
+            separate_clone(target, given)
         machine = _plan(target, given, options, control=control or line_says_control)
         if host.unfinished() or machine != host.stored_settings() or not _is_complete(machine):
             _install(machine, target)
+        elif machine.is_control and not contact.is_serving(machine):
+            check_room_for_member(target, machine.name)
+            installation.set_control_data_aside()
+            _install(machine, target)
+        elif machine.is_node:
+            installation.start_node(machine)
     role = "control node" if machine.is_control else "node"
     click.echo(f"{machine.name} has joined the cluster as a {role}")
     if machine.is_control:
@@ -107,6 +117,25 @@ def describe(target: JoinTarget, name: str, *, control: bool) -> wire.Enrollment
             " for a control node",
         )
     return cluster
+
+
+def check_room_for_member(target: JoinTarget, name: str) -> None:
+    """Raise ApiError unless the token admits a control node, and no member has this name."""
+    if describe(target, name, control=True).has_member:
+        message = (
+            f"{name} is still a member, but does not work: run `holdfast repair` without a token"
+        )
+        raise ApiError(Reason.CONFLICT, message)
+
+
+def separate_clone(target: JoinTarget, given: Mapping[str, Any]) -> MachineSettings:
+    """Give a clone settings of its own, once the cluster has accepted the token."""
+    _refuse_other_cluster(target, copied := settings.load())
+    machine = cloned_state.own_settings(
+        copied, given, lambda name: describe(target, name, control=False).has_node
+    )
+    cloned_state.separate(machine)
+    return machine
 
 
 def node_target(target: JoinTarget, name: str) -> JoinTarget:
@@ -203,16 +232,19 @@ def _refuse_other_cluster(target: JoinTarget, stored: MachineSettings | None) ->
 
 
 def _trusted_ca() -> bytes:
-    if layout.KUBECONFIG.exists():
-        return cluster_calls.as_admin().ca_pem
-    return cluster_calls.as_node().ca_pem if credentials.exist(layout.CREDENTIALS) else b""
+    with contextlib.suppress(ApiError):
+        return contact.own_credentials().ca_pem
+    file = layout.CREDENTIALS / credentials.CA  # The other files may be damaged.
+    return file.read_bytes() if file.exists() else b""
 
 
 def _is_certified() -> bool:
-    """Return whether the node has credentials that the cluster has not revoked."""
-    return credentials.exist(layout.CREDENTIALS) and asyncio.run(
-        bootstrap.is_accepted(cluster_calls.as_node(), time.time())
-    )
+    """Return whether the node has intact credentials that the cluster has not revoked."""
+    with tolerating(Reason.NOT_FOUND, Reason.BAD_REQUEST):
+        return credentials.exist(layout.CREDENTIALS) and asyncio.run(
+            bootstrap.is_accepted(cluster_calls.as_node(), time.time())
+        )
+    return False
 
 
 def _is_complete(machine: MachineSettings) -> bool:

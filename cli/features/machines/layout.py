@@ -18,6 +18,8 @@ COMMAND = Path("/usr/local/bin/holdfast")
 CURRENT_COMMAND = Path("/opt/holdfast/current/bin/holdfast")
 CONTROL_DIR = cluster_settings.CONTROL_DIR
 DATA = CONTROL_DIR.parent
+SETTINGS_COPY = DATA / "applied-settings.yaml"
+"""The settings from which the units were last rendered, in case SETTINGS is lost."""
 NODE_DIR = DATA / "node"
 CREDENTIALS = NODE_DIR / "credentials"
 KUBECONFIG = DATA / "admin.kubeconfig"

@@ -64,6 +64,9 @@ def run(given: Mapping[str, object], options: PreflightOptions, staged: str = ""
         ReleaseSwitcher().recover()
     is_adoption, before = not installation.is_self_managing(), _checked_settings()
     machine = before.changed(given)
+    if machine.is_control and (lost := host.lost_addresses(machine)):
+        problem = f"this machine no longer has the address {machine.values[lost[0]]}"
+        raise ApiError(Reason.CONFLICT, f"{problem}: run `holdfast repair`")
     if is_adoption and not staged:  # The playbooks keep the order themselves.
         _check_order(machine)
     if is_adoption or options.only_check:
@@ -74,7 +77,9 @@ def run(given: Mapping[str, object], options: PreflightOptions, staged: str = ""
         _apply(before, machine, staged, needs_restart=found.needs_restart)
     click.echo(f"{machine.name} runs holdfast {releases.current()} with {layout.SETTINGS}")
     if idle := _idle_units(machine):
-        session.warn(f"{idle[0]} has no data: run `holdfast join` here with a new token")
+        session.warn(
+            f"{idle[0]} has no data: run `holdfast repair`, or `holdfast join` with a token"
+        )
     if machine.is_node and machine.values["gateway"] != before.values["gateway"]:
         label = GATEWAY_NODE_LABEL + ("=true" if machine.values["gateway"] else "-")
         report(f"As an administrator, also run `holdfast label node {machine.name} {label}`.")

@@ -22,6 +22,8 @@ from holdfast.cli.features.machines.settings_table import SETTINGS
 from holdfast.cli.program_table import GATEWAY, PROGRAMS, MachineRole
 
 FILE_BYTES_MAX = 1 << 20
+ADDRESSES = ("address", "ipv6_address")
+"""The settings that hold the machine's own addresses."""
 _HEADER = "# The settings of this machine. Change one with `holdfast init --set NAME=VALUE`.\n"
 
 
@@ -78,9 +80,16 @@ class MachineSettings:
     def changed(self, changes: Mapping[str, object]) -> MachineSettings:
         """Return the settings with the changes that an installed machine allows."""
         new = parse({**self.values, **changes})
-        movable = () if self.is_control else ("address", "ipv6_address")
         for name, old in self.values.items():
-            if SETTINGS[name].is_fixed and name not in movable and new.values[name] != old:
+            if new.values[name] == old:
+                continue
+            if name in ADDRESSES:
+                if self.is_control:
+                    raise _invalid(
+                        f"this control node's setting {name} is {old}: to move it, run `holdfast"
+                        f" repair --address {new.values[name]}` on it, or the playbook repair.yml"
+                    )
+            elif SETTINGS[name].is_fixed:
                 raise _invalid(
                     f"this machine's setting {name} is {old}, and cannot change until the machine"
                     " has left the cluster with `holdfast leave`"
@@ -152,12 +161,16 @@ def decode(data: bytes, source: str) -> dict[str, object]:
     return {str(name).removeprefix(PREFIX): value for name, value in stored.items()}
 
 
+def encode(settings: MachineSettings) -> str:
+    """Return the text of a file of settings."""
+    stored = {PREFIX + name: value for name, value in settings.values.items()}
+    return _HEADER + yaml.safe_dump(stored, sort_keys=False)
+
+
 def save(settings: MachineSettings, path: Path = layout.SETTINGS) -> None:
     """Store the settings durably. Raises OSError."""
-    stored = {PREFIX + name: value for name, value in settings.values.items()}
     path.parent.mkdir(mode=0o700, exist_ok=True)
-    text = _HEADER + yaml.safe_dump(stored, sort_keys=False)
-    atomic_files.write(path, text.encode(), Durability.NEW)
+    atomic_files.write(path, encode(settings).encode(), Durability.NEW)
 
 
 def _invalid(message: str) -> ApiError:

@@ -16,6 +16,7 @@ from holdfast.api.kinds import cells
 from holdfast.api.machines.v1.machines_pb2 import MachineStatus
 from holdfast.api.messages import copy_of
 from holdfast.api.objects.conditions import condition, is_true, set_condition, set_count
+from holdfast.api.phrases import join_first, truncate
 from holdfast.api.rpc.v1.machine_reports_pb2 import MachineReport
 from holdfast.control.features.machines import clocks
 
@@ -72,6 +73,10 @@ def derive_status(old: MachineStatus, evidence: MachineEvidence, now: float) -> 
     if filling or len(reports) == len(roles):
         message = filling and f"the disk of {filling} is full, or will be within a day"
         _set_problem(status, MachineCondition.DISK_FILLING, message, now)
+    lost = sorted({truncate(path, 256) for each in reports.values() for path in each.lost_files})
+    if lost or len(reports) == len(roles):
+        message = f"it has lost {join_first(lost, 3)}" if lost else ""
+        _set_problem(status, MachineCondition.FILES_LOST, message, now)
     if len(reports) == len(roles):
         outdated = {text for each in reports.values() for text in each.host.outdatedPrograms}
         status.outdatedPrograms[:] = sorted(outdated)

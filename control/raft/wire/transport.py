@@ -4,14 +4,14 @@
 incoming call is accepted if its verified certificate names the member that the call claims to be
 from, both members belong to the same cluster, and the caller has not been removed. Each call also
 carries the caller's address, so that a joining member can respond to the leader before it has any
-state.
+state, and so that a member whose address has changed is found again.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 import grpc
 import structlog
@@ -39,6 +39,10 @@ VERSION, FORMAT = "holdfast-version", "holdfast-format"
 Holdfast's first release sends neither.
 """
 
+MOVE_AFTER_S = 3.0
+"""How long a member must be silent before it may call from another address. A copy of a running
+member is thereby kept out."""
+
 Context = grpc.aio.ServicerContext[Any, Any]
 Identify = Callable[[Context], Awaitable[int]]
 """Returns the member ID in the caller's certificate. It raises if the caller is not a member."""
@@ -52,18 +56,32 @@ class PeerRemovedError(Exception):
     """The caller was removed from the group."""
 
 
+class _Caller(NamedTuple):
+    """The address that a member advertised with its latest message, and that message's time."""
+
+    address: str
+    heard_at: float
+
+
 class GrpcRaftTransport:
     """A `RaftTransport` over gRPC. `address` is where peers can reach this member."""
 
-    def __init__(self, address: str, credentials: Credentials, identify: Identify) -> None:
-        """Create the transport. `credentials` is called for each new outgoing connection."""
+    def __init__(
+        self, address: str, credentials: Credentials, identify: Identify, hints: Sequence[str] = ()
+    ) -> None:
+        """Create the transport. `credentials` is called for each new outgoing connection.
+
+        `hints` are addresses to which peers may have moved.
+        """
+        self._hints = hints
+        self._hinted: dict[int, list[RaftPeer]] = {}  # for the members that have not called yet
         self._address = address
         self._credentials = credentials
         self._identify = identify
         self._release = build_info.current()
         self._local_member: LocalMember | None = None
         self._configured_addresses: Mapping[int, str] = {}  # the addresses that `peers` set
-        self._advertised_addresses: dict[int, str] = {}  # the addresses that callers advertised
+        self._callers: dict[int, _Caller] = {}
         self._peers: dict[int, RaftPeer] = {}
         self._trust_changes = 0
         self._closing = TaskSet()  # tasks that close obsolete peers
@@ -78,10 +96,15 @@ class GrpcRaftTransport:
         peers, self._peers = self._peers, {}
         for peer in peers.values():
             self._close_peer(peer)
+        for member in [*self._hinted]:
+            self._drop_hints(member)
         await asyncio.gather(*self._closing, return_exceptions=True)
 
     def peers(self, addresses: Mapping[int, str]) -> None:
         """Set the peers' addresses, and close the streams to removed members."""
+        for member, old in self._configured_addresses.items():
+            if old and addresses.get(member) != old:
+                self._callers.pop(member, None)  # It may have moved without calling this member.
         self._configured_addresses = addresses
         for member in [peer_id for peer_id in self._peers if peer_id not in addresses]:
             if self._local_member is not None and not self._local_member.admits(member):
@@ -100,6 +123,21 @@ class GrpcRaftTransport:
             peer = self._peer_for(message.to)
             if peer is not None:
                 peer.put(message)
+            if self._hints and message.type is MessageType.PRE_VOTE:
+                self._send_to_hints(message)
+
+    def _send_to_hints(self, message: RaftMessage) -> None:
+        """Look for a silent member. Any other member rejects the call, and this one answers."""
+        member, local = message.to, self._local_member
+        if local is not None and member not in self._callers:
+            if member not in self._hinted:
+                self._hinted[member] = [self._connect(local, member, hint) for hint in self._hints]
+            for peer in self._hinted[member]:
+                peer.put(message)
+
+    def _drop_hints(self, member: int) -> None:
+        for peer in self._hinted.pop(member, ()):
+            self._close_peer(peer)
 
     def send_snapshot(self, message: RaftMessage) -> None:
         """See RaftTransport."""
@@ -111,28 +149,27 @@ class GrpcRaftTransport:
 
     def _peer_for(self, member: int) -> RaftPeer | None:
         """Return the streams to a member, or None if its address is unknown."""
-        local_member = self._local_member
-        address = self._configured_addresses.get(member) or self._advertised_addresses.get(
-            member, ""
-        )
+        local_member, caller = self._local_member, self._callers.get(member)
+        address = (caller and caller.address) or self._configured_addresses.get(member)
         if local_member is None or not address:
             return None
         peer = self._peers.get(member)
         if peer is None or peer.address != address:
             if peer is not None:
                 self._close_peer(peer)
-            metadata = (
-                (CLUSTER, local_member.cluster_id),
-                (FROM, f"{local_member.member:x}"),
-                (TO, f"{member:x}"),
-                (ADDRESS, self._address),
-                (VERSION, self._release.version),
-                (FORMAT, str(self._release.format)),
-            )
-            peer = self._peers[member] = RaftPeer(
-                member, address, local_member, self._credentials, metadata
-            )
+            peer = self._peers[member] = self._connect(local_member, member, address)
         return peer
+
+    def _connect(self, local_member: LocalMember, member: int, address: str) -> RaftPeer:
+        metadata = (
+            (CLUSTER, local_member.cluster_id),
+            (FROM, f"{local_member.member:x}"),
+            (TO, f"{member:x}"),
+            (ADDRESS, self._address),
+            (VERSION, self._release.version),
+            (FORMAT, str(self._release.format)),
+        )
+        return RaftPeer(member, address, local_member, self._credentials, metadata)
 
     def handler(self) -> grpc.GenericRpcHandler:
         """Return the gRPC handler of the Raft service."""
@@ -181,11 +218,7 @@ class GrpcRaftTransport:
     async def _check_caller(self, context: Context) -> tuple[LocalMember, int]:
         """Verify an incoming call, and return the local member and the caller's member ID."""
         local_member = self._local_member
-        metadata = {
-            key: value
-            for key, value in context.invocation_metadata() or ()
-            if isinstance(value, str)
-        }
+        metadata = _metadata(context)
         try:
             sender, recipient = int(metadata[FROM], 16), int(metadata[TO], 16)
         except (KeyError, ValueError):
@@ -202,8 +235,16 @@ class GrpcRaftTransport:
         self._require_member(local_member, sender)
         if reason := local_member.check_release(sender, _release(metadata)):
             raise PeerRejectedError(f"member {sender:x} cannot take part: {reason}")
-        self._advertised_addresses[sender] = metadata.get(ADDRESS, "")
+        self._hear(sender, metadata.get(ADDRESS, ""))
+        self._drop_hints(sender)
         return local_member, sender
+
+    def _hear(self, sender: int, address: str) -> None:
+        """Record where a member calls from, unless it also runs elsewhere."""
+        now, last = asyncio.get_running_loop().time(), self._callers.get(sender)
+        if last and last.address != address and now < last.heard_at + MOVE_AFTER_S:
+            raise PeerRejectedError(f"member {sender:x} is running at {last.address}")
+        self._callers[sender] = _Caller(address, now)
 
     def _require_member(self, local_member: LocalMember, sender: int) -> None:
         if not local_member.admits(sender):
@@ -214,10 +255,12 @@ class GrpcRaftTransport:
         local_member: LocalMember,
         sender: int,
         requests: AsyncIterator[bytes],
-        _context: Context,
+        context: Context,
     ) -> None:
+        address = _metadata(context).get(ADDRESS, "")
         async for data in requests:
             self._require_member(local_member, sender)
+            self._hear(sender, address)
             for message in codec.decode(data):
                 if message.sender != sender or message.type is MessageType.SNAP:
                     raise codec.RaftCodecError(
@@ -242,6 +285,11 @@ class GrpcRaftTransport:
                 yield codec.decode_piece(data)
 
         await local_member.receive_snapshot(message, pieces())
+
+
+def _metadata(context: Context) -> dict[str, str]:
+    pairs = context.invocation_metadata() or ()
+    return {key: value for key, value in pairs if isinstance(value, str)}
 
 
 def _release(metadata: Mapping[str, str]) -> Release:

@@ -18,7 +18,7 @@ from holdfast.control.raft.messages import ConfState, EntryType, HardState, Raft
 from holdfast.control.store import image, migrations, records
 from holdfast.control.store.commands import Key
 from holdfast.control.store.disk import DatabaseConnection, Disk
-from holdfast.control.store.engine import FatalStoreError, StoreError
+from holdfast.control.store.engine import CorruptStoreError, FatalStoreError, StoreError
 from holdfast.control.store.replicated import log_rows
 from holdfast.control.store.replicated.tail import ChainedEntry, LogTail
 from holdfast.control.store.retries import RetryTable
@@ -120,11 +120,11 @@ async def _load(
     state = await load_state(reader, disk.name, meta)
     hard_state = await reader.run(log_rows.load_hard_state)
     if hard_state is None:
-        raise FatalStoreError(f"{disk.name} is corrupt (Raft hard state): restore it from a backup")
+        raise CorruptStoreError(f"{disk.name} is corrupt (Raft hard state)")
     try:
         rows, conf = await reader.run(log_rows.load), meta.conf_state
     except ValueError as error:
-        raise FatalStoreError(f"{disk.name} is corrupt ({error}): restore it") from error
+        raise CorruptStoreError(f"{disk.name} is corrupt ({error})") from error
     _check(disk.name, meta, hard_state, rows)
     log = LogTail(rows, hard_state, conf)
     return OpenStore(disk, writer, reader, state, WriteBehind(meta, state), log, swept)
@@ -137,7 +137,7 @@ async def load_meta(disk: Disk, connection: DatabaseConnection) -> tuple[SavedSt
     """
     meta = await connection.run(image.load_meta)
     if meta is None:
-        raise FatalStoreError(f"{disk.name} is corrupt (meta table): restore it from a backup")
+        raise CorruptStoreError(f"{disk.name} is corrupt (meta table)")
     return meta
 
 
@@ -152,16 +152,15 @@ async def load_state(
     try:
         retries = await connection.run(image.load_retries, f"retries{suffix}")
     except records.RecordError as error:
-        raise FatalStoreError(f"{name}: a result in its retry table {error}") from error
+        raise CorruptStoreError(f"{name}: a result in its retry table {error}") from error
     state = StoreState(RetryTable(retries, meta.last_retry))
     after: Key | None = None
     while rows := await connection.run(image.load_rows, after, LOAD_ROWS, f"changes{suffix}"):
         state.load(rows)
         after = rows[-1].key
     if state.position.checksum != meta.checksum:
-        raise FatalStoreError(
-            f"{name} is corrupt (its {len(state)} objects do not match their checksum): restore "
-            "it from a backup"
+        raise CorruptStoreError(
+            f"{name} is corrupt (its {len(state)} objects do not match their checksum)"
         )
     state.position.revision, state.position.floor = meta.revision, meta.floor
     return state
@@ -175,30 +174,28 @@ def _check(
     Raises FatalStoreError if either check fails.
     """
     if not rows or rows[0].entry.index > meta.applied:
-        raise FatalStoreError(
-            f"{name} is corrupt: its log does not reach its saved state; restore it"
-        )
+        raise CorruptStoreError(f"{name} is corrupt: its log does not reach its saved state")
     previous = rows[0]
     _check_saved_entry(name, meta, previous)
     for row in rows[1:]:
         index, term, kind, data = row.entry
         crc = records.chained_checksum(previous.crc, index, term, data, kind)
         if index != previous.entry.index + 1 or row.crc != crc or term < previous.entry.term:
-            raise FatalStoreError(
+            raise CorruptStoreError(
                 f"{name} is corrupt: log entry {index} does not follow entry "
-                f"{previous.entry.index} or fails its checksum; restore the file from a backup"
+                f"{previous.entry.index} or fails its checksum"
             )
         if index > meta.applied and kind is EntryType.NORMAL and data:
             try:
                 records.decode(data)
             except records.RecordError as error:
-                raise FatalStoreError(f"{name}: log entry {index} {error}") from error
+                raise CorruptStoreError(f"{name}: log entry {index} {error}") from error
         _check_saved_entry(name, meta, row)
         previous = row
     if not meta.applied <= hard_state.commit <= previous.entry.index:
-        raise FatalStoreError(
+        raise CorruptStoreError(
             f"{name} is corrupt: its log ends at entry {previous.entry.index}, its saved state at "
-            f"{meta.applied}, and entry {hard_state.commit} was acknowledged; restore it"
+            f"{meta.applied}, and entry {hard_state.commit} was acknowledged"
         )
 
 
@@ -208,7 +205,6 @@ def _check_saved_entry(name: str, meta: SavedStateMeta, chained: ChainedEntry) -
         meta.term,
         meta.log_crc,
     ):
-        raise FatalStoreError(
-            f"{name} is corrupt: log entry {chained.entry.index} does not match its saved state; "
-            "restore the file from a backup"
+        raise CorruptStoreError(
+            f"{name} is corrupt: log entry {chained.entry.index} does not match its saved state"
         )

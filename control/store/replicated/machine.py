@@ -15,7 +15,7 @@ from collections.abc import Callable, Sequence
 from holdfast.control.raft.messages import ConfState, RaftEntry, decode_conf_change
 from holdfast.control.store import records
 from holdfast.control.store.commands import Change, Commit, CommitResult, Compact, HashCheck
-from holdfast.control.store.engine import FatalStoreError, UnknownOutcomeError
+from holdfast.control.store.engine import CorruptStoreError, UnknownOutcomeError
 from holdfast.control.store.group_commit import PendingCommand
 from holdfast.control.store.replicated.loader import OpenStore
 from holdfast.control.store.write_behind import conf_text
@@ -102,9 +102,9 @@ class StoreMachine:
         """Raise FatalStoreError if this member's state differed from the leader's."""
         own_state = self._checksums.get(check.index)
         if own_state is not None and own_state != (check.revision, check.checksum):
-            raise FatalStoreError(
+            raise CorruptStoreError(
                 f"{self._store.disk.name}: after log entry {check.index} the objects differ from "
-                "the leader's: remove this member and let it join again"
+                "the leader's"
             )
 
     async def _apply_own(self, term: int, group: Sequence[PendingCommand]) -> None:
@@ -137,7 +137,9 @@ class StoreMachine:
         try:
             return records.decode(data)
         except records.RecordError as error:
-            raise FatalStoreError(f"{self._store.disk.name}: log entry {index} {error}") from error
+            raise CorruptStoreError(
+                f"{self._store.disk.name}: log entry {index} {error}"
+            ) from error
 
     def _apply_command(self, term: int, command: records.Command) -> CommitResult | None:
         """Apply a command, and return its result.

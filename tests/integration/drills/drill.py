@@ -128,11 +128,11 @@ class Drill:
             reports = (ask or self.reports)()
             if not symptoms and not reports:
                 self.observer.check_rows()
-                _say(f"{outcome} after {time.monotonic() - began:.0f} s")
+                say(f"{outcome} after {time.monotonic() - began:.0f} s")
                 return outcome
             state = "\n  ".join(["symptoms and reports:", *symptoms, *map(str, reports)])
             if state != shown:
-                _say(shown := state)
+                say(shown := state)
             patterns = (*blames, "check/*")
             due = [item for item in reports if any(fnmatch(item.subject, p) for p in patterns)]
             assert self.taken or due == reports, f"something healthy is blamed: {state}"
@@ -158,12 +158,26 @@ class Drill:
 
     def type(self, machine: str, line: str) -> str:
         """Run a command that must succeed in a terminal, and answer its question with yes."""
-        _say(f"{machine}# {line:.200}")
-        result = self.cluster.attempt(machine, "script", "-qec", line, "/dev/null", stdin="y\n")
+        say(f"{machine}# {line:.200}")
+        result = self.cluster.attempt(machine, "script", "-qec", line, "/dev/null", stdin="y\n" * 4)
         output = re.sub(r"\x1b\[[0-9;?]*[A-Za-z]", "", result.stdout + result.stderr)
-        _say(output[-3000:])
-        assert result.returncode == 0, f"`{line:.200}` failed on {machine}"
+        say(output[-3000:])
+        if result.returncode:
+            assert line == "holdfast repair", f"`{line:.200}` failed on {machine}"
+            self._follow_repair(machine, output)
         return output
+
+    def _follow_repair(self, machine: str, output: str) -> None:
+        """Do what a `repair` asks for that cannot finish by itself."""
+        printed = re.search(
+            r"^ +(holdfast (?:token|member add|repair) .*?)\s*$", output, re.MULTILINE
+        )
+        assert printed, f"`holdfast repair` failed on {machine}, and printed no command"
+        if "--server" in printed[1]:
+            for other in filter(machine.__ne__, self.cluster.names):
+                self.type(other, printed[1])
+        else:
+            self.type(machine, _NEXT_COMMAND.search(self.type(self.desk, printed[1]))[1])
 
     def _next_steps(self, reports: Sequence[ProblemReport]) -> list[RecoveryStep]:
         for report in reports:
@@ -178,6 +192,11 @@ class Drill:
     def _machine_of(self, step: RecoveryStep) -> str:
         by_address = {address: name for name, address in self.cluster.addresses.items()}
         return by_address.get(step.machine, step.machine) or self.desk
+
+
+def about_machine(name: str) -> tuple[str, ...]:
+    """Return the patterns of `Drill.recover` that blame one machine."""
+    return f"nodes/{name}", f"machines*/{name}", f"cluster/*{name}"
 
 
 def _from_why(row: dict) -> ProblemReport:
@@ -197,5 +216,6 @@ def _advice(row: dict, machine: str) -> tuple[RecoveryStep, ...]:
     return (RecoveryStep(row["fix"], (commands[0],), machine),) if commands else ()
 
 
-def _say(text: str) -> None:
+def say(text: str) -> None:
+    """Add to the transcript."""
     print(time.strftime("%T"), text, flush=True)  # noqa: T201

@@ -24,7 +24,7 @@ from tests.integration.lifecycle.clusters import FIRST, InstalledCluster
 POD_S = 25.0
 _DEFAULT = "/api/v1/namespaces/default"
 _FAILURES = (OSError, http.client.HTTPException, AssertionError)
-_FROM_DATABASE = "copy (select where false) to program 'timeout 5 bash -c \"</dev/tcp/web/80\"'"
+_FROM_DATABASE = "copy (select where false) to program 'timeout 5 wget -qO/dev/null http://web'"
 """Has a pod that ran before the accident resolve a Service and connect to it, without the API."""
 
 

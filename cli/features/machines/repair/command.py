@@ -1,0 +1,144 @@
+"""The flags, the questions and the output of `holdfast repair`."""
+
+from __future__ import annotations
+
+import os
+import sys
+import time
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import click
+
+from holdfast.api import host_addresses, ip_families
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.recovery_files import PEER_HINTS_MAX
+from holdfast.api.recovery_steps import safest_first
+from holdfast.cli.features.machines import host, installation, join, releases
+from holdfast.cli.features.machines.repair import finders, rounds
+from holdfast.cli.features.machines.repair.repairs import Repair, RepairOptions
+from holdfast.cli.features.machines.switch import ReleaseSwitcher
+
+_POLL_S = 2.0
+
+
+@click.command("repair")
+@click.option("--dry-run", is_flag=True, help="Only print the problems and the plan.")
+@click.option("-y", "--yes", is_flag=True, help="Do not ask for confirmation.")
+@click.option(
+    "--address",
+    multiple=True,
+    metavar="IP",
+    help="This machine's new address, if it has several. Repeat it for an IPv6 address.",
+)
+@click.option(
+    "--server",
+    multiple=True,
+    metavar="IP",
+    help="The new address of a control node, if all of them have moved. May be repeated.",
+)
+@click.option(
+    "--token",
+    metavar="TOKEN@HOST",
+    help="A join token, if the machine needs new credentials. Use - for standard input.",
+)
+@click.option(
+    "--from-backup",
+    type=click.Path(exists=True, dir_okay=False, resolve_path=True, path_type=Path),
+    help="A file of `holdfast backup save`. It is used only if this control node's data is damaged"
+    " and no other can supply it.",
+)
+@click.option(
+    "--replace-original",
+    is_flag=True,
+    help="If this machine was booted from a copy of a node's disk, let it be that node.",
+)
+def command(dry_run: bool, yes: bool, replace_original: bool, **flags: Any) -> None:
+    """Find what is wrong on this installed machine, show a plan, and repair it.
+
+    The command works without the API. It moves damaged state to /var/lib/holdfast/set-aside instead
+    of deleting it, and never touches volumes. It succeeds only once the machine works again, and
+    you can repeat it after an interruption.
+    """
+    if os.geteuid():
+        raise ApiError(Reason.FORBIDDEN, "only root can repair this machine: use sudo")
+    if not finders.is_installed():
+        message = "this machine belongs to no installed cluster; `holdfast up` restarts its own"
+        raise ApiError(Reason.NOT_FOUND, message)
+    if releases.current() and not releases.has_module(
+        releases.CURRENT, "cli/features/machines/repair"
+    ):
+        message = f"this machine runs holdfast {releases.current()}, which has no `repair`"
+        raise ApiError(Reason.CONFLICT, message)
+    installation.defer_to_current_release()
+    options = replace(_parse_options(**flags), is_replacement=replace_original)
+    with host.locked():
+        if dry_run:
+            _show(finders.find_all(options), with_advice=True)
+            return
+        if releases.ROOT.exists():
+            ReleaseSwitcher().recover()
+        _repair(options, is_confirmed=yes)
+
+
+def _parse_options(
+    address: Sequence[str], server: Sequence[str], token: str | None, from_backup: Path | None
+) -> RepairOptions:
+    def parse(flag: str, texts: Sequence[str]) -> tuple[str, ...]:
+        if wrong := [text for text in texts if not ip_families.is_routable(text)]:
+            raise click.UsageError(f"{flag}: {wrong[0]!r} is not a machine's IP address")
+        return tuple(map(ip_families.canonical_address, texts))
+
+    own = parse("--address", address)
+    if foreign := [text for text in own if not host_addresses.is_local(text)]:
+        raise click.UsageError(f"--address: this machine does not have the address {foreign[0]}")
+    if len(server) > PEER_HINTS_MAX:
+        raise click.UsageError(f"--server: give at most {PEER_HINTS_MAX} addresses")
+    line = sys.stdin.read(join.FILE_BYTES_MAX) if token == "-" else token  # noqa: S105
+    target = None if line is None else join.parse_line(line)[0]
+    return RepairOptions(own, parse("--server", server), target, from_backup)
+
+
+def _repair(options: RepairOptions, *, is_confirmed: bool) -> None:
+    tried: set[str] = set()
+    repaired_at = time.monotonic()
+    while found := finders.find_all(options):
+        since_s = time.monotonic() - repaired_at
+        if planned := rounds.next_repairs(found, tried, since_s):
+            _show(planned)
+            if not is_confirmed:
+                _confirm()
+            for repair in planned:
+                if repair.perform and repair.action not in tried:
+                    tried.add(repair.action)
+                    repair.perform()
+            installation.report("checking that the machine works")
+            repaired_at = time.monotonic()
+        elif rounds.is_stuck(found, tried, since_s):
+            _show(
+                [Repair(repair.problem, advice=repair.advice) for repair in found], with_advice=True
+            )
+            raise ApiError(Reason.UNAVAILABLE, "this machine does not work yet")
+        else:
+            time.sleep(_POLL_S)
+    click.echo("This machine works again." if tried else "Nothing needs repair.")
+
+
+def _confirm() -> None:
+    if not sys.stdin.isatty():
+        raise ApiError(Reason.BAD_REQUEST, "there is no terminal to ask on: add --yes to repair")
+    click.confirm("Repair?", abort=True, err=True)
+
+
+def _show(repairs: Sequence[Repair], *, with_advice: bool = False) -> None:
+    for repair in repairs:
+        click.echo(f"Problem: {repair.problem}")
+        if repair.perform:
+            click.echo(f"   Plan: {repair.action}")
+        elif with_advice:
+            for step in safest_first(repair.advice):
+                click.echo("\n           ".join((f"   Next: {step.sentence}", *step.commands)))
+    if not repairs:
+        click.echo("Nothing needs repair.")

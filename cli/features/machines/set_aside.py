@@ -1,0 +1,29 @@
+"""Keep a machine's damaged state where an operator can look at it, instead of deleting it."""
+
+from __future__ import annotations
+
+import shutil
+import time
+from pathlib import Path
+
+import click
+
+from holdfast.api import atomic_files
+from holdfast.cli.features.machines import layout, purge
+
+SET_ASIDE = layout.DATA / "set-aside"
+
+
+def set_aside(*paths: Path) -> None:
+    """Move those of the files and directories that exist to a new directory in SET_ASIDE."""
+    folder = SET_ASIDE / time.strftime("%Y-%m-%dT%H%M%SZ", time.gmtime())
+    for path in filter(Path.exists, paths):
+        SET_ASIDE.mkdir(mode=0o700, exist_ok=True)
+        while (target := folder / path.relative_to("/")).exists():
+            folder = folder.with_name(f"{folder.name}+")
+        for part in purge.contents(path):  # A mount point cannot be moved, but its contents can.
+            moved = target / part.relative_to(path)
+            moved.parent.mkdir(parents=True, exist_ok=True)
+            shutil.move(part, moved)
+            atomic_files.sync(moved.parent, part.parent)
+        click.echo(f"{path} is kept as {target}", err=True)

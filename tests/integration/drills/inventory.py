@@ -1,0 +1,120 @@
+"""List what a running cluster really owns, and the accidents that can happen to each item."""
+
+from __future__ import annotations
+
+import json
+import random
+import re
+import shlex
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import NamedTuple
+
+from tests.integration.drills.drill import Drill
+
+MACHINE = "control-2"
+"""It has every role: a control node, a node with pods, and a gateway."""
+OBJECTS_OF_A_KIND_MAX = 6
+_FIND = """
+find /etc/holdfast /etc/cni/net.d /var/lib/holdfast -xdev \\( -name pods -o -name volumes \
+    -o -name set-aside -o -name logs -o -name 'set-*' -o -name '.*' \\) -prune -o ! -type d -print
+find /etc/systemd/system /etc/needrestart /usr/local/bin -name '*holdfast*' ! -type d
+echo /opt/holdfast/current
+"""
+_READERS = (
+    ("/var/lib/holdfast/control", "holdfast-control"),
+    ("/var/lib/holdfast/node/gateway", "holdfast-gateway"),
+    ("/var/lib/holdfast/node", "holdfast-node holdfast-netproxy"),
+)
+"""The units that are restarted after an accident below each directory, so that it shows."""
+_NOT_BUILT_IN = ("events", "pods", "nodes", "persistentvolumes")
+
+
+class Accident(NamedTuple):
+    name: str
+    cause: Callable[[], object]
+    is_back: Callable[[], bool]
+    """Returns whether the item exists again."""
+
+
+def _in_shell(drill: Drill, name: str, cause: str, test: str) -> Accident:
+    run = partial(drill.cluster.run, MACHINE, "sh", "-ec", cause)
+    return Accident(
+        name, run, lambda: not drill.cluster.attempt(MACHINE, "sh", "-c", test).returncode
+    )
+
+
+def files(drill: Drill) -> Iterator[Accident]:
+    """Delete each file or, for about half of those that have contents, truncate it."""
+    listed = drill.cluster.run(MACHINE, "sh", "-c", _FIND).splitlines()
+    for path in {re.sub(r"[0-9a-f-]{8,}|\d+", "N", path): path for path in sorted(listed)}.values():
+        word, is_link_to_code = shlex.quote(path), ".wants/" in path or "/bin/" in path
+        has_contents = not drill.cluster.attempt(
+            MACHINE, "test", "-f", path, "-a", "-s", path
+        ).returncode
+        readers = next((units for folder, units in _READERS if path.startswith(folder)), "")
+        restart = f"timeout 30 systemctl restart {readers} || :" if readers else ":"
+        if has_contents and not is_link_to_code and random.Random(path).random() < 0.5:
+            yield _in_shell(drill, f"truncate {path}", f": >{word}; {restart}", f"test -s {word}")
+        else:
+            yield _in_shell(drill, f"delete {path}", f"rm -f {word}; {restart}", f"test -e {word}")
+
+
+def units(drill: Drill) -> Iterator[Accident]:
+    """Stop each unit, and kill all processes of each of Holdfast's services."""
+    argv = ("systemctl", "list-units", "--output=json", "--state=active")
+    for row in json.loads(drill.cluster.run(MACHINE, *argv, "holdfast-*", "containerd.service")):
+        unit, test = row["unit"], f"systemctl is-active {row['unit']}"
+        yield _in_shell(drill, f"stop {unit}", f"systemctl stop {unit}", test)
+        if re.fullmatch(r"holdfast-.*\.service", unit):
+            yield _in_shell(drill, f"kill {unit}", f"systemctl kill -s KILL {unit} || :", test)
+
+
+def network(drill: Drill) -> Iterator[Accident]:
+    """Delete each route, table and link, flush each table, and take each link down."""
+    run = partial(drill.cluster.run, MACHINE)
+    for route in json.loads(run("ip", "-json", "route")):
+        if (route.get("dev"), route.get("protocol")) != ("eth0", "kernel"):
+            target = route["dst"]
+            test = f"ip route show {target} | grep -q ."
+            yield _in_shell(drill, f"delete the route {target}", f"ip route delete {target}", test)
+    for table in run("nft", "list", "tables").splitlines():
+        for verb in ("flush", "delete"):
+            test = f"nft -j list {table} | grep -q '\"rule\"'"
+            cause = f"! nft list {table} || nft {verb} {table}"
+            yield _in_shell(drill, f"{verb} the {table}", cause, test)
+    names = {link["ifname"] for link in json.loads(run("ip", "-json", "link"))} - {"lo", "eth0"}
+    for name in sorted(name for name in names if name.startswith(("holdfast", "hf"))):
+        test = f"ip link show {name} up | grep -q ."
+        yield _in_shell(drill, f"take {name} down", f"ip link set {name} down", test)
+        yield _in_shell(drill, f"delete {name}", f"ip link delete {name}", test)
+
+
+def objects(drill: Drill) -> Iterator[Accident]:
+    """Delete a few objects of each kind that the cluster has created itself."""
+    get = partial(drill.observer.request, "GET")
+    groups = [
+        f"/apis/{group['preferredVersion']['groupVersion']}" for group in get("/apis")["groups"]
+    ]
+    for prefix in ("/api/v1", *groups):
+        for resource in get(prefix)["resources"]:
+            plural = resource["name"]
+            if plural in _NOT_BUILT_IN or not {"list", "delete"} <= set(resource["verbs"]):
+                continue
+            found = [item["metadata"] for item in get(f"{prefix}/{plural}")["items"]]
+            owned = [item for item in found if not re.match(r"(web|db|data-db)\b", item["name"])]
+            for item in random.Random(1).sample(owned, min(len(owned), OBJECTS_OF_A_KIND_MAX)):
+                scope = f"namespaces/{item['namespace']}/" if "namespace" in item else ""
+                name = f"{scope}{plural}/{item['name']}"
+                delete = partial(_succeeds, drill, "DELETE", f"{prefix}/{name}")
+                yield Accident(
+                    f"delete {name}", delete, partial(_succeeds, drill, "GET", f"{prefix}/{name}")
+                )
+
+
+def _succeeds(drill: Drill, method: str, path: str) -> bool:
+    try:
+        drill.observer.request(method, path)
+    except AssertionError:
+        return False
+    return True

@@ -1,0 +1,108 @@
+"""Control nodes get new addresses and lose their data."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.integration.ansible.playbooks import run_playbook
+from tests.integration.drills.drill import Drill, DrillOutcome, about_machine
+from tests.integration.lifecycle.clusters import FIRST
+
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
+
+STORE = "/var/lib/holdfast/control/store.db"
+CORRUPT = f"""
+systemctl stop holdfast-control
+dd if=/dev/urandom of={STORE} bs=4096 seek=1 count=64 conv=notrunc
+systemctl start --no-block holdfast-control
+"""
+
+
+def member_ids(drill: Drill) -> set[str]:
+    listed = drill.cluster.holdfast("member", "list").split()
+    return {word for word in listed if len(word) == 16 and word.isalnum()}
+
+
+def test_the_only_machine_gets_a_new_address(single: Drill) -> None:
+    cluster, containers = single.cluster, single.cluster.containers()
+    single.change_address(FIRST)
+    for arguments in ((), ("--address", cluster.addresses[FIRST])):
+        advice = cluster.refused("init", *arguments)
+        assert "holdfast repair" in advice and "leave" not in advice
+    assert "--yes" in cluster.refused("repair")
+    assert single.recover() is DrillOutcome.CURED
+    assert cluster.containers() == containers
+    assert cluster.holdfast("repair") == "Nothing needs repair.\n"
+
+
+def test_the_only_store_is_deleted_under_the_running_control_node(single: Drill) -> None:
+    single.is_reusable, containers = False, single.cluster.containers()
+    single.cluster.run(FIRST, "rm", "-r", "/var/lib/holdfast/control")
+    single.wait_for_report("FilesLost")
+    assert single.recover(about_machine(FIRST)) is DrillOutcome.CURED
+    assert single.cluster.containers() == containers
+
+
+def test_the_only_store_is_corrupt(single: Drill) -> None:
+    single.is_reusable, cluster = False, single.cluster
+    cluster.holdfast("backup", "save", "/root/cluster.backup")
+    cluster.run(FIRST, "sh", "-ec", CORRUPT)
+    single.wait_for_report("installation")
+    assert "--from-backup" in cluster.refused("repair", "--yes")
+    cluster.refused("repair", "--yes", "--from-backup", "/etc/hostname")
+    cluster.run(FIRST, "test", "-s", STORE)
+    single.type(FIRST, "holdfast repair --from-backup /root/cluster.backup")
+    single.wait_until_well()
+
+
+def test_one_control_node_gets_a_new_address(drill: Drill) -> None:
+    members = member_ids(drill)
+    drill.change_address("control-2")
+    assert drill.recover(about_machine("control-2")) is DrillOutcome.CURED
+    assert member_ids(drill) == members
+
+
+def test_all_control_nodes_get_new_addresses(drill: Drill) -> None:
+    members, containers = member_ids(drill), drill.cluster.containers()
+    for name in drill.cluster.names[:3]:
+        drill.change_address(name)
+    assert drill.recover() is DrillOutcome.CURED
+    assert member_ids(drill) == members
+    assert drill.cluster.containers() == containers
+
+
+def test_the_playbook_moves_all_machines_to_the_inventorys_addresses(drill: Drill) -> None:
+    machines = drill.cluster.machines
+    for name in drill.cluster.names:
+        drill.change_address(name)
+    for flags, changes in ((("--check",), True), ((), True), ((), False)):
+        result = run_playbook(machines, "repair", *flags, package=machines.directory / "unused")
+        assert not result.broken, result.output
+        assert all(bool(count) == changes for count in result.changed.values()), result.output
+        if not flags:
+            drill.wait_until_well()
+
+
+def test_a_members_store_is_corrupt(drill: Drill) -> None:
+    cluster, members = drill.cluster, member_ids(drill)
+    cluster.run("control-3", "sh", "-ec", CORRUPT)
+    assert drill.recover(about_machine("control-3")) is DrillOutcome.CURED
+    assert len(member_ids(drill)) == 3 and len(member_ids(drill) - members) == 1
+    cluster.run("control-3", "sh", "-c", f"ls /var/lib/holdfast/set-aside/*{STORE}")
+
+
+def test_join_replaces_a_corrupt_member_only_after_its_removal(drill: Drill) -> None:
+    cluster = drill.cluster
+    cluster.run("control-3", "sh", "-ec", CORRUPT)
+    join = cluster.holdfast("member", "add", "--print-join-command").split()[1:]
+    assert "holdfast repair" in cluster.refused(*join, on="control-3")
+    cluster.holdfast("member", "remove", "control-3")
+    cluster.holdfast(*join, on="control-3")
+    drill.wait_until_well()
+    assert len(member_ids(drill)) == 3
+
+
+def test_a_worker_loses_its_credentials(drill: Drill) -> None:
+    drill.cluster.run("node-1", "truncate", "-s0", "/var/lib/holdfast/node/credentials/tls.key")
+    drill.wait_for_report("FilesLost")
+    assert drill.recover(about_machine("node-1")) is DrillOutcome.CURED
