@@ -51,6 +51,7 @@ nav:
       - guides/extending.md
   - Operate:
       - guides/troubleshooting.md
+      - guides/repair.md
       - guides/logs.md
       - guides/changes.md
       - guides/traces.md

@@ -29,7 +29,7 @@ log = structlog.get_logger()
 
 @contextlib.contextmanager
 def noting_damage(data_dir: Path) -> Iterator[None]:
-    """Leave a note if the block ends because the store is corrupt, and add the cure to the error."""
+    """Leave a note if the block ends because of a corrupt store, and add the cure to the error."""
     try:
         yield
     except CorruptStoreError as error:
@@ -41,7 +41,7 @@ def noting_damage(data_dir: Path) -> Iterator[None]:
 
 
 def check_has_ca(data_dir: Path) -> None:
-    """Raise StoreError if a store has lost its CA. A new one would replace the key of its Secrets."""
+    """Raise StoreError if a store has lost its CA. A new one would overwrite its key."""
     if (data_dir / CERTIFICATE).exists() or not (data_dir / CERTIFICATE).with_name(
         "ca.key"
     ).exists():
@@ -68,13 +68,17 @@ def component(data_dir: Path, ca: CertificateAuthority, is_ready: Callable[[], b
 
 
 async def _maintain(data_dir: Path, ca: CertificateAuthority, is_ready: Callable[[], bool]) -> None:
-    files = (data_dir / CERTIFICATE, (data_dir / CERTIFICATE).with_name("ca.key"))
     while True:
         await asyncio.sleep(CHECK_S)
         with contextlib.suppress(OSError):
-            if data_dir.exists() and any(map(atomic_files.is_lost, files)):
-                # This rare write blocks, so that it cannot overtake that of a rotation.
-                save_ca(data_dir, ca.trust.encode(), ca.keyring_pem)
-                log.warning("the CA's files were lost, and are written again")
+            _restore_ca(data_dir, ca)
             for name in (DAMAGE_NOTE, PEER_HINTS) if is_ready() else ():
                 (data_dir / name).unlink(missing_ok=True)
+
+
+def _restore_ca(data_dir: Path, ca: CertificateAuthority) -> None:
+    files = (data_dir / CERTIFICATE, (data_dir / CERTIFICATE).with_name("ca.key"))
+    if data_dir.exists() and any(map(atomic_files.is_lost, files)):
+        # This rare write blocks, so that it cannot overtake that of a rotation.
+        save_ca(data_dir, ca.trust.encode(), ca.keyring_pem)
+        log.warning("the CA's files were lost, and are written again")

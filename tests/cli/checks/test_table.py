@@ -28,6 +28,7 @@ from holdfast.cli.features.federation.checks import (
     PlacementsFact,
     SharedServicesFact,
 )
+from holdfast.cli.features.machines.repair.check import InstallationFact
 from holdfast.cli.features.storagepool.checks import StoragePoolFact
 from holdfast.cli.features.volumes.checks import VolumeMovesFact
 
@@ -83,6 +84,7 @@ HEALTHY: dict[type, Any] = {
         SharedServicesFact({"serviceexport web -n shop": []}),
         PeerNodesFact(2),
         facts.TokensFact((TOKEN,)),
+        InstallationFact(()),
         VolumeMovesFact((("a", "data", ""),)),
         StoragePoolFact(StoragePool(), ()),
         BackupFact(DAY_S, 90 * DAY_S),
@@ -119,6 +121,7 @@ def _expiring_in(certificate: facts.CertificateFact, left_s: float) -> facts.Cer
 
 UNREACHABLE = "cannot reach it"
 PROBLEMS = [
+    Problem("installation", InstallationFact(("a unit is stopped",)), FAILURE, "stopped", "repair"),
     Problem(
         "placements",
         PlacementsFact({("shop-templates", "shop"): "deployment/web in us: it failed"}, ()),

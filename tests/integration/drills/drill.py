@@ -165,6 +165,8 @@ class Drill:
         if result.returncode:
             assert line == "holdfast repair", f"`{line:.200}` failed on {machine}"
             self._follow_repair(machine, output)
+        elif "holdfast repair --server" in output and "control-2" not in self.cluster.names:
+            self._follow_repair(machine, output)  # The only control node has moved.
         return output
 
     def _follow_repair(self, machine: str, output: str) -> None:

@@ -47,7 +47,14 @@ def _in_shell(drill: Drill, name: str, cause: str, test: str) -> Accident:
 def files(drill: Drill) -> Iterator[Accident]:
     """Delete each file or, for about half of those that have contents, truncate it."""
     listed = drill.cluster.run(MACHINE, "sh", "-c", _FIND).splitlines()
-    for path in {re.sub(r"[0-9a-f-]{8,}|\d+", "N", path): path for path in sorted(listed)}.values():
+    for path in {
+        re.sub(
+            r"[^/]+(?=\.lua$)|(?<=container-logs/).+|(?<=log-archive/)[^/]+|[0-9a-f-]{8,}|\d+",
+            "N",
+            path,
+        ): path
+        for path in sorted(listed)
+    }.values():
         word, is_link_to_code = shlex.quote(path), ".wants/" in path or "/bin/" in path
         has_contents = not drill.cluster.attempt(
             MACHINE, "test", "-f", path, "-a", "-s", path
@@ -78,11 +85,14 @@ def network(drill: Drill) -> Iterator[Accident]:
             target = route["dst"]
             test = f"ip route show {target} | grep -q ."
             yield _in_shell(drill, f"delete the route {target}", f"ip route delete {target}", test)
-    for table in run("nft", "list", "tables").splitlines():
+    for table in run("sh", "-c", "! command -v nft >/dev/null || nft list tables").splitlines():
         for verb in ("flush", "delete"):
             test = f"nft -j list {table} | grep -q '\"rule\"'"
             cause = f"! nft list {table} || nft {verb} {table}"
             yield _in_shell(drill, f"{verb} the {table}", cause, test)
+    for table in re.findall(r"(?m)^\*(\w+)$", run("iptables-save")):
+        test = f"iptables-save -t {table} | grep -q '^-A'"
+        yield _in_shell(drill, f"flush iptables' table {table}", f"iptables -t {table} -F", test)
     names = {link["ifname"] for link in json.loads(run("ip", "-json", "link"))} - {"lo", "eth0"}
     for name in sorted(name for name in names if name.startswith(("holdfast", "hf"))):
         test = f"ip link show {name} up | grep -q ."

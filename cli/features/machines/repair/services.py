@@ -31,6 +31,7 @@ from holdfast.cli.output.diagnosis import request_diagnosis
 
 _READ_LOGS = RecoveryStep("read the logs", ("journalctl --lines=100 --unit='holdfast-*'",))
 _CHECK_OTHERS = RecoveryStep("check that the control nodes are up, and repair them first", ())
+_NAME_SERVER = RecoveryStep("if they have moved, give one of their new addresses with --server", ())
 _EXECUTOR_TRIGGER = "holdfast-machine.path"
 
 
@@ -102,8 +103,9 @@ def _node_symptoms(machine: MachineSettings) -> Iterator[Repair]:
         problem = f"the node cannot use the API: {error.message}"
         if error.reason is not Reason.NOT_FOUND:
             # Without the API, a restarted program would know less than the running one.
-            step = node.NEW_TOKEN if error.reason is Reason.UNAUTHORIZED else _CHECK_OTHERS
-            yield Repair(problem, advice=(step,), is_symptom=True)
+            is_rejected = error.reason is Reason.UNAUTHORIZED
+            advice = (node.NEW_TOKEN,) if is_rejected else (_CHECK_OTHERS, _NAME_SERVER)
+            yield Repair(problem, advice=advice, is_symptom=True)
             return
     programs = [unit for unit in PROGRAMS[1:] if unit in units.render(machine)]
     if problem := next(filter(None, map(_start_failure, programs)), problem):
