@@ -187,6 +187,7 @@ others: >
   apps.kubernetes.io/pod-index audit.k8s.io/truncated authentication.kubernetes.io/
   autoscaling.alpha.kubernetes.io/ backup.holdfast.dev/ backuprepository.holdfast.dev/
   backupschedule.holdfast.dev/ batch.kubernetes.io/ batch.kubernetes.io/controller-uid
+  cronjob.kubernetes.io/instantiate
   batch.kubernetes.io/job-name batch.kubernetes.io/job-tracking bootstrap.kubernetes.io/token
   compose.holdfast.dev/project compose.holdfast.dev/service containerd.io/gc.root
   csi.storage.k8s.io/* endpoints.kubernetes.io/managed-by endpointslice.kubernetes.io/managed-by
