@@ -24,7 +24,7 @@ from holdfast.cli.features.machines import (
     units,
 )
 from holdfast.cli.features.machines.installation import report
-from holdfast.cli.features.machines.set_aside import set_aside
+from holdfast.cli.features.machines.quarantine import quarantine
 from holdfast.cli.features.machines.settings import MachineSettings
 
 _KEPT = ("volumes", "seccomp", "lost+found", machine_identity.FILE, host_addresses.DETECTION_MARKER)
@@ -83,7 +83,7 @@ def separate(machine: MachineSettings) -> None:
             systemd.run("umount", "--lazy", point)
         for socket in filter(Path.is_socket, list(path.rglob("*"))):
             socket.unlink()
-    set_aside(*copied)
+    quarantine(*copied)
     settings.save(machine)
     units.write(machine)
     machine_identity.forget(layout.NODE_DIR)

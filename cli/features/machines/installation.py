@@ -35,7 +35,7 @@ from holdfast.cli.features.machines import (
 )
 from holdfast.cli.features.machines.cluster_calls import as_admin, as_node
 from holdfast.cli.features.machines.preflight import GATEWAY_PORTS
-from holdfast.cli.features.machines.set_aside import set_aside
+from holdfast.cli.features.machines.quarantine import quarantine
 from holdfast.cli.features.machines.settings import MachineSettings, save
 
 _FIRST_START, _TOKEN = (layout.SETTINGS_DIR / f"control.{name}" for name in ("first", "token"))
@@ -110,7 +110,7 @@ def start_control(settings: MachineSettings, target: JoinTarget | None) -> None:
         arguments = ""
         if target:
             if any(layout.CONTROL_DIR.glob("store.db-*")) and not host.JOINING.exists():
-                set_control_data_aside()  # These are the remains of a lost store.
+                quarantine_control_data()  # These are the remains of a lost store.
             atomic_files.write(_TOKEN, f"{target.token}\n".encode(), Durability.NEW)
             arguments = f"--join-file {_TOKEN} --server {target.address}"
         atomic_files.write(_FIRST_START, f"HOLDFAST_FIRST={arguments}\n".encode(), Durability.NEW)
@@ -127,11 +127,11 @@ def start_control(settings: MachineSettings, target: JoinTarget | None) -> None:
     cluster_calls.wait(as_admin, partial(control_problem, settings.name))
 
 
-def set_control_data_aside() -> None:
+def quarantine_control_data() -> None:
     """Stop the control node, and move its data away."""
     systemd.systemctl("stop", layout.CONTROL_UNIT)
     _FIRST_START.unlink(missing_ok=True)  # With it, the next start could create a cluster.
-    set_aside(layout.CONTROL_DIR)
+    quarantine(layout.CONTROL_DIR)
 
 
 async def control_problem(name: str, client: Client) -> str:

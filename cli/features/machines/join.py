@@ -80,7 +80,7 @@ def command(line: str, token_file: BinaryIO | None, control: bool, **flags: Any)
             _install(machine, target)
         elif machine.is_control and not contact.is_serving(machine):
             check_room_for_member(target, machine.name)
-            installation.set_control_data_aside()
+            installation.quarantine_control_data()
             _install(machine, target)
         elif machine.is_node:
             installation.start_node(machine)

@@ -60,7 +60,7 @@ class _Caller(NamedTuple):
     """The address that a member advertised with its latest message, and that message's time."""
 
     address: str
-    heard_at: float
+    received_at: float
 
 
 class GrpcRaftTransport:
@@ -235,14 +235,14 @@ class GrpcRaftTransport:
         self._require_member(local_member, sender)
         if reason := local_member.check_release(sender, _release(metadata)):
             raise PeerRejectedError(f"member {sender:x} cannot take part: {reason}")
-        self._hear(sender, metadata.get(ADDRESS, ""))
+        self._record_caller(sender, metadata.get(ADDRESS, ""))
         self._drop_hints(sender)
         return local_member, sender
 
-    def _hear(self, sender: int, address: str) -> None:
+    def _record_caller(self, sender: int, address: str) -> None:
         """Record where a member calls from, unless it also runs elsewhere."""
         now, last = asyncio.get_running_loop().time(), self._callers.get(sender)
-        if last and last.address != address and now < last.heard_at + MOVE_AFTER_S:
+        if last and last.address != address and now < last.received_at + MOVE_AFTER_S:
             raise PeerRejectedError(f"member {sender:x} is running at {last.address}")
         self._callers[sender] = _Caller(address, now)
 
@@ -260,7 +260,7 @@ class GrpcRaftTransport:
         address = _metadata(context).get(ADDRESS, "")
         async for data in requests:
             self._require_member(local_member, sender)
-            self._hear(sender, address)
+            self._record_caller(sender, address)
             for message in codec.decode(data):
                 if message.sender != sender or message.type is MessageType.SNAP:
                     raise codec.RaftCodecError(

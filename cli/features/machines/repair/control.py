@@ -136,7 +136,7 @@ def _refill(machine: MachineSettings, others: Endpoint) -> None:
 
 def _join(machine: MachineSettings, target: JoinTarget) -> None:
     join.check_room_for_member(target, machine.name)
-    installation.set_control_data_aside()
+    installation.quarantine_control_data()
     installation.start_control(machine, target)
 
 
@@ -150,7 +150,7 @@ def _restore(machine: MachineSettings, backup: Path) -> None:
     with tempfile.TemporaryDirectory(prefix=".restoring-", dir=layout.DATA) as scratch:
         command = (str(layout.CURRENT_COMMAND), "backup", "restore", str(backup))
         systemd.run(*command, "--data-dir", scratch)
-        installation.set_control_data_aside()
+        installation.quarantine_control_data()
         restored = Path(scratch, layout.CONTROL_DIR.name)
         systemd.run(
             "cp", "--archive", "--no-target-directory", str(restored), str(layout.CONTROL_DIR)

@@ -17,8 +17,8 @@ from holdfast.cli.features.machines import (
     settings,
     units,
 )
+from holdfast.cli.features.machines.quarantine import quarantine
 from holdfast.cli.features.machines.repair.repairs import Repair, RepairOptions
-from holdfast.cli.features.machines.set_aside import set_aside
 from holdfast.cli.features.machines.settings import MachineSettings
 
 
@@ -56,7 +56,7 @@ def _link_release() -> None:
 
 def _restore_settings() -> None:
     machine = settings.load(layout.SETTINGS_COPY)
-    set_aside(layout.SETTINGS)
+    quarantine(layout.SETTINGS)
     settings.save(machine)
 
 
@@ -75,5 +75,5 @@ def find(machine: MachineSettings, _options: RepairOptions) -> Iterator[Repair]:
 
 
 def _write(machine: MachineSettings) -> None:
-    set_aside(*(layout.UNITS / name for name in units.outdated(machine)))
+    quarantine(*(layout.UNITS / name for name in units.outdated(machine)))
     units.write(machine)

@@ -53,9 +53,14 @@ def find_stopped(machine: MachineSettings, _options: RepairOptions) -> Iterator[
             enable = partial(units.enable, machine)
             yield Repair(f"{unit} would not start at boot", "enable the units", enable)
         is_blind = unit == _EXECUTOR_TRIGGER and not REQUESTS.is_dir()
-        if unit not in idle and (is_blind or systemd.state(unit) in ("inactive", "failed")):
+        if unit not in idle and (is_blind or _is_stopped(unit)):
             start = partial(systemd.systemctl, "restart", "--no-block", unit)
             yield Repair(f"{unit} is stopped", f"start {unit}", start, (_READ_LOGS,))
+
+
+def _is_stopped(unit: str) -> bool:
+    """Return whether a unit neither runs nor waits for its turn to start."""
+    return not systemd.state(unit, "Job") and systemd.state(unit) in ("inactive", "failed")
 
 
 def find_symptoms(machine: MachineSettings) -> Iterator[Repair]:
@@ -92,7 +97,7 @@ def _was_removed(machine: MachineSettings) -> bool:
 
 
 def _start_failure(unit: str) -> str:
-    is_starting = systemd.state(unit) == "activating"
+    is_starting = systemd.state(unit) == "activating" or systemd.state(unit, "Job")
     return f"{unit} has not started: {systemd.last_error(unit)}" if is_starting else ""
 
 

@@ -11,14 +11,14 @@ import click
 from holdfast.api import atomic_files
 from holdfast.cli.features.machines import layout, purge
 
-SET_ASIDE = layout.DATA / "set-aside"
+QUARANTINE = layout.DATA / "set-aside"
 
 
-def set_aside(*paths: Path) -> None:
-    """Move those of the files and directories that exist to a new directory in SET_ASIDE."""
-    folder = SET_ASIDE / time.strftime("%Y-%m-%dT%H%M%SZ", time.gmtime())
+def quarantine(*paths: Path) -> None:
+    """Move those of the files and directories that exist to a new directory in QUARANTINE."""
+    folder = QUARANTINE / time.strftime("%Y-%m-%dT%H%M%SZ", time.gmtime())
     for path in filter(Path.exists, paths):
-        SET_ASIDE.mkdir(mode=0o700, exist_ok=True)
+        QUARANTINE.mkdir(mode=0o700, exist_ok=True)
         while (target := folder / path.relative_to("/")).exists():
             folder = folder.with_name(f"{folder.name}+")
         for part in purge.contents(path):  # A mount point cannot be moved, but its contents can.
