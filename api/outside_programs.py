@@ -214,3 +214,9 @@ def version_in(output: str) -> str:
 def _numbers(version: str) -> tuple[int, ...]:
     match = re.match(r"v?(\d{1,9}(?:\.\d{1,9})*)", version)
     return tuple(map(int, match[1].split("."))) if match else ()
+
+
+def is_old_runtime(runtime: str) -> bool:
+    """Return whether a Node's `containerRuntimeVersion` is below that runtime's minimum."""
+    name, _, version = runtime.partition("://")
+    return name == CONTAINERD.name and CONTAINERD.is_too_old(version)

@@ -47,7 +47,7 @@ from holdfast.netproxy.forwarding import (
     ports_in,
 )
 from holdfast.netproxy.health import HealthCheckServer
-from holdfast.netproxy.host_site import build_site, node_ips
+from holdfast.netproxy.host_site import build_site, node_ips, with_resolvers
 from holdfast.netproxy.informer import ProxyInformer
 from holdfast.netproxy.metrics import SyncCounters
 from holdfast.netproxy.policy.agent import PolicyAgent
@@ -306,8 +306,8 @@ class ProxyAgent:
                 health_check_ports,
                 peer_ranges,
                 self._router.mesh_plan.is_on,
-                self._resolvers,
             )
+            site = with_resolvers(site, [*self._resolvers, self._config.dns_address])
             self._server.probe_source = router_address(site.pod_cidr)
         if previous is None:
             applied = await self._filter.apply(Forwarding(site, self.state.ports))

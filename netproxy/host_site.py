@@ -35,13 +35,11 @@ def build_site(
     health_check_ports: Collection[int] = (),
     peer_ranges: Collection[str] = (),
     has_wireguard: bool = False,
-    resolvers: Collection[str] = (),
 ) -> ProxySite:
     """Return this host's network settings, from which the packet rules are built."""
     node = next((node for node in nodes if node.metadata.name == config.name), None)
     # A host that is not a node is the gateway for the nodes in its network namespaces.
     guests = () if config.name else nodes
-    servers = sorted({*resolvers, config.dns_address} - {""})
     primary, *others = (
         replace(
             site,
@@ -50,7 +48,6 @@ def build_site(
             pooled=tuple(sorted(pooled)) if site.family == ip_families.IPV4 else (),
             tunnel_peers=tunnel_peers,
             has_wireguard=has_wireguard,
-            resolvers=tuple(ip for ip in servers if ip_families.family_of(ip) == site.family),
             health_check_ports=tuple(sorted(set(health_check_ports))),
             peer_ranges=tuple(
                 cidr for cidr in peer_ranges if ip_families.family_of(cidr) == site.family
@@ -59,3 +56,10 @@ def build_site(
         for site in config.site.by_family()
     )
     return replace(primary, secondary=others[0]) if others else primary
+
+
+def with_resolvers(site: ProxySite, servers: Collection[str]) -> ProxySite:
+    """Return the site with the DNS servers whose queries no host port may capture."""
+    own = sorted({ip for ip in servers if ip and ip_families.family_of(ip) == site.family})
+    secondary = site.secondary and with_resolvers(site.secondary, servers)
+    return replace(site, resolvers=tuple(own), secondary=secondary)

@@ -6,6 +6,11 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from enum import StrEnum
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
+    from holdfast.api.storagepools.v1.storagepools_pb2 import StoragePool
 
 RESOURCE = "storagepools.holdfast.dev"
 NAME = "replicated"
@@ -68,3 +73,11 @@ class PoolSpace(StrEnum):
     ENOUGH = "Enough"
     NEARLY_FULL = "NearlyFull"
     FULL = "Full"
+
+
+def set_owner(metadata: ObjectMeta, pool: StoragePool) -> None:
+    """Have the garbage collector delete an object after the pool."""
+    owner = pool.metadata
+    metadata.ownerReferences.add(
+        apiVersion="holdfast.dev/v1", kind="StoragePool", name=owner.name, uid=owner.uid
+    )

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from holdfast.api import release
 from holdfast.api.features.machines import machines
 from holdfast.api.objects import readiness
-from holdfast.api.outside_programs import CONTAINERD
+from holdfast.api.outside_programs import is_old_runtime
 from holdfast.api.recovery_steps import RecoveryStep, repair_step, shell_line
 from holdfast.control.features.machines.member_history import MemberHistory
 from holdfast.control.planning.diagnosis import nodes
@@ -108,7 +108,7 @@ def diagnose_versions(context: DiagnosisContext) -> dict[str, Diagnosis]:
     outdated = {name for name, version in runtimes if context.once(_is_old_runtime, version)}
     for names, what in (
         (skewed, f"a release that is too far from the leader's {release.BASE_VERSION}"),
-        (outdated, f"{CONTAINERD.name} older than {CONTAINERD.minimum}"),
+        (outdated, "a container runtime that is too old"),
     ):
         if names:
             cause = f"these machines have {what}: {format_names(sorted(names))}"
@@ -121,5 +121,4 @@ def _is_skewed(_context: DiagnosisContext, version: str) -> bool:
 
 
 def _is_old_runtime(_context: DiagnosisContext, runtime: str) -> bool:
-    name, _, version = runtime.partition("://")
-    return name == CONTAINERD.name and CONTAINERD.is_too_old(version)
+    return is_old_runtime(runtime)

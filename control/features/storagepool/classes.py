@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 from holdfast.api import codec
 from holdfast.api.errors import ApiError
+from holdfast.api.features.storagepool.pools import set_owner
 from holdfast.api.features.volumes import snapshots
 from holdfast.api.objects.storage import claims, csi
 from holdfast.api.objects.storage.replicated import CLASS, DRIVER
@@ -15,7 +16,6 @@ from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
     from holdfast.api.messages import ApiObject
-    from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
     from holdfast.api.storagepools.v1.storagepools_pb2 import StoragePool
     from holdfast.control.cache import Cache
 
@@ -49,11 +49,3 @@ def creations(cache: Cache, pool: StoragePool) -> Iterator[Intent]:
             message = cast("ApiObject", codec.from_json(kind.message, tree)[0])
             set_owner(message.metadata, pool)
             yield Intent(IntentVerb.CREATE, resource, "", name, message)
-
-
-def set_owner(metadata: ObjectMeta, pool: StoragePool) -> None:
-    """Have the garbage collector delete an object after the pool."""
-    owner = pool.metadata
-    metadata.ownerReferences.add(
-        apiVersion="holdfast.dev/v1", kind="StoragePool", name=owner.name, uid=owner.uid
-    )

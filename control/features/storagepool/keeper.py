@@ -220,7 +220,7 @@ class PoolKeeper:
             return None if is_own else Intent.deletion_of(entry)
         data = {assignments.SECRET_FIELD: self._manager.random_bytes(keys.SECRET_BYTES)}
         secret = core.Secret(data=data, immutable=True)
-        classes.set_owner(secret.metadata, pool)
+        pools.set_owner(secret.metadata, pool)
         return Intent(IntentVerb.CREATE, *assignments.SECRET_KEY, secret)
 
     def _status_writes(self, entry: CacheEntry[StoragePool], *, is_ours: bool) -> Iterator[Intent]:

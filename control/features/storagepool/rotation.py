@@ -18,12 +18,12 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.core.v1.core_pb2 import Secret
-from holdfast.api.features.storagepool import disruption, keys
+from holdfast.api.features.storagepool import disruption, keys, pools
 from holdfast.api.features.storagepool.pools import PoolPhase
 from holdfast.api.messages import copy_of
 from holdfast.api.objects.storage import claims, replicated
 from holdfast.api.rpc.v1.storage_reports_pb2 import PoolKeyState
-from holdfast.control.features.storagepool import assignments, classes, status
+from holdfast.control.features.storagepool import assignments, status
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
@@ -120,7 +120,7 @@ def record(shown: PoolKeyStatus, old: PoolKeyState, step: KeyRotationStep, now: 
 def secret_writes(view: ClusterView, pool: StoragePool, state: PoolKeyState) -> Iterator[Intent]:
     """Yield the next write that stores a state, and then its root where all releases read it."""
     secret = Secret()
-    classes.set_owner(secret.metadata, pool)
+    pools.set_owner(secret.metadata, pool)
     if state != assignments.key_state(view):
         secret.data[assignments.STATE_FIELD] = state.SerializeToString()
         if entry := view.get(*assignments.STATE_KEY):

@@ -43,8 +43,8 @@ async def test_replication(
     fields: dict[str, Any], entries_per_s: int, duration_s: int, expected: str
 ) -> None:
     history = MemberHistory()
-    for now in range(duration_s):
-        history.sample([replace(FOLLOWER, match_index=now * entries_per_s, **fields)], now)
+    for second in range(duration_s):
+        history.sample([replace(FOLLOWER, match_index=second * entries_per_s, **fields)], second)
     context = context_of(World(), history, duration_s)
     found = member_health.diagnose_members(context).get("c2")
     assert expected == ("healthy" if not found else "unknown" if found.unmeasured else "failing")

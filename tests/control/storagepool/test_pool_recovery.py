@@ -124,8 +124,8 @@ async def test_a_volume_whose_object_is_removed_is_listed_and_stays_attached():
     await world.delete(claims.VOLUMES, DATA, drop_finalizer=claims.VOLUME_PROTECTION)
     tracker.sync(world.cache, reporting(), 10)
     answer = PoolInventory(id=2, complete=True, unknown=[{"handle": DATA}], unknown_users=[user])
-    for now in (20, 20 + FOLLOW_UP_S):
-        tracker.sync(world.cache, reporting(inventory=answer), now)
+    for at in (20, 20 + FOLLOW_UP_S):
+        tracker.sync(world.cache, reporting(inventory=answer), at)
     tracker.describe(pool.status)
     assert pool.status.unknownVolumes[0].handle == DATA
     assert tracker.request_for("n3", answer) is None
