@@ -85,11 +85,14 @@ def network(drill: Drill) -> Iterator[Accident]:
             target = route["dst"]
             test = f"ip route show {target} | grep -q ."
             yield _in_shell(drill, f"delete the route {target}", f"ip route delete {target}", test)
-    for table in run("sh", "-c", "! command -v nft >/dev/null || nft list tables").splitlines():
+    nft = partial(drill.cluster.machines.lan.namespace(MACHINE).attempt, "nft")  # the host's own
+    for table in nft("list tables").stdout.splitlines():
         for verb in ("flush", "delete"):
-            test = f"nft -j list {table} | grep -q '\"rule\"'"
-            cause = f"! nft list {table} || nft {verb} {table}"
-            yield _in_shell(drill, f"{verb} the {table}", cause, test)
+            yield Accident(
+                f"{verb} the {table}",
+                partial(nft, verb, table),
+                lambda table=table: '"rule"' in nft("--json", "list", table).stdout,
+            )
     for table in re.findall(r"(?m)^\*(\w+)$", run("iptables-save")):
         test = f"iptables-save -t {table} | grep -q '^-A'"
         yield _in_shell(drill, f"flush iptables' table {table}", f"iptables -t {table} -F", test)
