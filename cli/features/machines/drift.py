@@ -61,7 +61,7 @@ def _repairs(machine: MachineSettings, release: str) -> Iterator[str]:
     yield from (f"remove {path}" for path in units.obsolete(machine, release).values())
     idle = host.units_without_data()
     for unit in units.started_at_boot(machine, release):
-        if systemd.state(unit, "UnitFileState") != "enabled":
+        if not systemd.is_enabled(unit):
             yield f"enable {unit}"
         if unit not in idle and systemd.state(unit) != "active":
             yield f"start {unit}"

@@ -38,6 +38,14 @@ def state(unit: str, name: str = "ActiveState") -> str:
     return systemctl("show", f"--property={name}", "--value", unit).strip()
 
 
+def is_enabled(unit: str) -> bool:
+    """Return whether a unit starts at boot. Its UnitFileState would not show a deleted link."""
+    try:
+        return systemctl("is-enabled", unit).strip() == "enabled"
+    except ApiError:
+        return False
+
+
 def start(unit: str) -> None:
     """Start a unit unless it runs, and wait for at most START_S until it is ready."""
     try:

@@ -49,7 +49,7 @@ def find_stopped(machine: MachineSettings, _options: RepairOptions) -> Iterator[
     """Find the units that do not run, or would not after a reboot."""
     idle = host.units_without_data()
     for unit in units.started_at_boot(machine):
-        if systemd.state(unit, "UnitFileState") != "enabled":
+        if not systemd.is_enabled(unit):
             enable = partial(units.enable, machine)
             yield Repair(f"{unit} would not start at boot", "enable the units", enable)
         is_blind = unit == _EXECUTOR_TRIGGER and not REQUESTS.is_dir()
