@@ -29,8 +29,11 @@ def moves(old: Mapping[str, str], new: Mapping[str, str]) -> dict[str, str]:
 
 
 def has_lost_monitors(old: StorageAssignment, new: StorageAssignment) -> bool:
-    """Return whether most monitors have moved at once, which running clients cannot follow."""
-    return 2 * len(moves(of_monitors(old), of_monitors(new))) > len(new.monitors)
+    """Return whether monitors have moved with their stores, which running clients cannot follow.
+
+    That happens only while they have no quorum, and possibly to one after the other.
+    """
+    return bool(moves(of_monitors(old), of_monitors(new)))
 
 
 def moved_map(encoded: bytes, listing: str, wanted: Mapping[str, str]) -> bytes:

@@ -6,6 +6,7 @@ over the installed release. `python -m tests.machines down --dir DIR/NAME` remov
 
 from __future__ import annotations
 
+import compileall
 import contextlib
 import os
 import subprocess
@@ -101,6 +102,8 @@ def _install(machines: Machines, layout: ClusterLayout) -> None:
 
 
 def _copy_source(root: Path) -> None:
+    for package in (ROOT / "holdfast").iterdir():  # The units cannot write their own bytecode.
+        compileall.compile_dir(package, quiet=2)
     # After `leave`, the commands `init` and `join` install the package's copy again.
     for release in ("opt/holdfast/current", "usr/lib/holdfast"):
         target = root / release / SITE_PACKAGES / "holdfast"
