@@ -564,7 +564,9 @@ class ControlNode:
         return build_collector(sources)
 
     def _kubeconfig_component(self, member_list: MemberList) -> Component:
-        file = admin_kubeconfig.AdminKubeconfig(self.config, self._ca, self._cluster_id())
+        file = admin_kubeconfig.AdminKubeconfig(
+            self.config, self._ca, self._cluster_id(), lambda: bool(self._group.members())
+        )
         subscribe = partial(member_list.subscribe, file.set_endpoints)
         return Component("kubeconfig", start=subscribe, run=lambda _: file.run())
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections.abc import Callable
 from functools import partial
 
 import structlog
@@ -22,7 +23,15 @@ log = structlog.get_logger()
 class AdminKubeconfig:
     """Rewrites the file when it is lost, when the members or CAs change, and before it expires."""
 
-    def __init__(self, config: ControlConfig, ca: CertificateAuthority, cluster_id: str) -> None:
+    def __init__(
+        self,
+        config: ControlConfig,
+        ca: CertificateAuthority,
+        cluster_id: str,
+        knows_members: Callable[[], bool] = lambda: True,
+    ) -> None:
+        self._knows_members = knows_members
+        self._cluster_id = cluster_id
         self._write = partial(write, config, ca, cluster_id)
         self._ca = ca
         self._path = config.kubeconfig
@@ -31,6 +40,11 @@ class AdminKubeconfig:
 
     def set_endpoints(self, endpoints: tuple[str, ...]) -> None:
         """Write the file with these addresses of the control nodes."""
+        if self._path and not self._knows_members():
+            # If the store has lost its data, `holdfast repair` finds the others in this file.
+            with contextlib.suppress(ApiError):
+                if (old := kubeconfig.load_admin(self._path)).cluster_id == self._cluster_id:
+                    endpoints = (*endpoints, *old.addresses)
         self._endpoints, window = endpoints, self._ca.renewal_window()
         self._window = window if self._write(endpoints) else RenewalWindow()
 
