@@ -40,6 +40,12 @@ def exist(directory: Path) -> bool:
     return (directory / CERTIFICATE).exists()
 
 
+def are_complete(directory: Path) -> bool:
+    """Return whether none of the files is missing or empty."""
+    names = (CA, CERTIFICATE, KEY, ENDPOINTS)
+    return not any(atomic_files.is_lost(directory / name) for name in names)
+
+
 def load(directory: Path) -> Endpoint:
     """Read and validate the credentials.
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import json
 import os
+import re
 import shutil
 import socket
 from pathlib import Path
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
     from holdfast.gateway.haproxy.certificate_store import CertificateStore
     from holdfast.gateway.haproxy.table import ProxyTable
 
+_BOUND = re.compile(r"^ +bind unix@(\S+)", re.MULTILINE)
 _LAYOUT_FILE = "layout.json"
 _TRACE_RATIO_FILE = "trace-ratio"
 """Exists while the worker traces requests, so that the next agent adopts it without a reload."""
@@ -70,6 +72,7 @@ class ProxyLoader:
         ]
         self._code = digest(*templates, *self._router.values())
         self._load = 0
+        self._sockets: list[str] = []  # the files at which the running HAProxy listens
         self.trust = TrustStore(directory, executable)
         self.trace_ratio: float | None = None
         self.layout: ProxyLayout | None = None
@@ -80,6 +83,18 @@ class ProxyLoader:
     def admin(self) -> Path:
         """Return the admin socket of the running worker."""
         return self._directory / config.admin_socket(self._load)
+
+    def has_lost_socket(self) -> bool:
+        """Return whether a socket's file was deleted. A reload would not create it again."""
+        return not all((self._directory / name).exists() for name in self._sockets)
+
+    def _find_sockets(self) -> bool:
+        """Read the sockets from the configuration, and return whether it is the worker's."""
+        path = self._directory / process.CONFIG_FILE
+        text = path.read_text(errors="replace") if path.exists() else ""
+        is_loaded = self.admin.name in text
+        self._sockets = [process.MASTER_SOCKET, *_BOUND.findall(text)] if is_loaded else []
+        return is_loaded
 
     def prepare(self) -> None:
         """Create the directory, which only the workers may enter, and find a running HAProxy."""
@@ -95,7 +110,7 @@ class ProxyLoader:
             )
             if process.master_pid(self._directory):
                 frontends = frozenset(FrontendPort(*port) for port in ports)
-                self.layout = ProxyLayout(code, frontends, sizes)
+                self.layout = ProxyLayout(code if self._find_sockets() else "", frontends, sizes)
 
     def wanted_layout(self, table: ProxyTable) -> ProxyLayout:
         """Return the layout for a table, without the ports that something else has bound."""
@@ -144,6 +159,7 @@ class ProxyLoader:
             certificates.write_lists(layout.terminators(table))
             await self._start_or_reload()
         self._load, self.layout = load, layout
+        self._find_sockets()
         saved = [load, layout.code, sorted(layout.frontends), layout.sizes]
         write_private(self._directory / _LAYOUT_FILE, json.dumps(saved).encode())
         self._remove_unused_files(layout, table)

@@ -222,8 +222,9 @@ class HaproxyDataPlane:
 
     async def _maintain(self) -> None:
         async with self._lock:
-            if self._loader.layout and process.master_pid(self._directory) is None:
-                log.warning("HAProxy has exited")
+            has_exited = process.master_pid(self._directory) is None
+            if self._loader.layout and (has_exited or self._loader.has_lost_socket()):
+                log.warning("HAProxy has exited" if has_exited else "HAProxy has lost a socket")
                 await process.terminate(self._directory)
                 self._loader.layout, self._worker, self._is_synced = None, None, False
                 self._publish_status()

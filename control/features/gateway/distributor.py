@@ -24,6 +24,7 @@ from holdfast.api.rpc.v1.gateways_pb2 import GatewayReport, RoutingItem
 from holdfast.control.controllers.runner import ControllerRunner
 from holdfast.control.features.gateway import backends
 from holdfast.control.features.gateway.controllers.endpoints import (
+    GatewayConnections,
     GatewayEndpointsController,
     GatewayState,
 )
@@ -110,6 +111,8 @@ class RoutingTerm:
         self._endpoints = GatewayEndpointsController(self._states)
         self._runner = ControllerRunner(cache, registry, [self._endpoints], clock, recorder)
         self._labelled_services: set[Key] = set()
+        self.connections = GatewayConnections(clock(), self._streams, {}, self._labelled_services)
+        self._clock = clock
         self._synced = asyncio.Event()
         self._needs_refresh = asyncio.Event()
         self._progressed = asyncio.Event()  # pulsed whenever `wait_applied` may be satisfied
@@ -257,6 +260,7 @@ class RoutingTerm:
         self._on_applied(node, 0)
         self._notify_waiters()
         if node in self._states:
+            self.connections.lost_at[node] = self._clock()
             self._set_state(node, replace(self._states[node], connected=False))
 
     def _set_state(self, node: str, state: GatewayState) -> None:
@@ -287,6 +291,7 @@ class RoutingTerm:
         node, stream = old.key.name, self._streams.get(old.key.name)
         if new is None or not is_gateway_node(new):
             self._states.pop(node, None)
+            self.connections.lost_at.pop(node, None)
             if stream:
                 stream.end(_not_a_gateway_node(node))
         elif stream and has_returned(old.message, new.message):

@@ -129,4 +129,5 @@ def extend_planner(
         return await explain_url(context, dict(term.items), dict(term.gateways), request, series)
 
     planner.hooks.explainers[UrlRequest] = explain
+    planner.hooks.live_data.append(lambda: routing and routing.term and routing.term.connections)
     planner.hooks.live_data.append(lambda: traffic.table if traffic else None)

@@ -91,7 +91,8 @@ class GatewayCredentialsKeeper:
                 wait_s = CHECK_S if services.objects else None
                 # A gateway that is no longer needed must still reach the leader to learn that.
                 exist = credentials.exist(self._credentials)
-                if (exist and not self._is_current) or (not exist and services.objects):
+                is_good = self._is_current and credentials.are_complete(self._credentials)
+                if (exist or services.objects) and not is_good:
                     if await self._write():
                         backoff.reset()
                     else:

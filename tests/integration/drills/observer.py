@@ -22,6 +22,8 @@ from tests.integration.lifecycle.applications import ApplicationUsers
 from tests.integration.lifecycle.clusters import FIRST, InstalledCluster
 
 POD_S = 25.0
+ROUTE_S = 5.0
+_INGRESSES = "/apis/networking.k8s.io/v1/namespaces/default/ingresses"
 _DEFAULT = "/api/v1/namespaces/default"
 _FAILURES = (OSError, http.client.HTTPException, AssertionError)
 _FROM_DATABASE = "copy (select where false) to program 'timeout 5 wget -qO/dev/null http://web'"
@@ -93,6 +95,30 @@ class ClusterObserver:
     def check_rows(self) -> None:
         """Assert that the database has all of `rows`."""
         assert not self.rows - self.users.stored_rows(), "acknowledged rows were lost"
+
+    def add_route(self, machine: str) -> None:
+        """Assert that a machine's gateway serves a new Ingress, and so follows the cluster."""
+        name, deadline = f"observer-{time.time_ns()}", time.monotonic() + ROUTE_S
+        backend = {"service": {"name": "web", "port": {"number": 80}}}
+        paths = [{"path": "/", "pathType": "Prefix", "backend": backend}]
+        spec = {"rules": [{"host": name, "http": {"paths": paths}}]}
+        self.request("POST", _INGRESSES, {"metadata": {"name": name}, "spec": spec})
+        curl = (
+            "curl",
+            "-sf",
+            "--noproxy",
+            "*",
+            "-m5",
+            "-H",
+            f"Host: {name}",
+            self.cluster.addresses[machine],
+        )
+        try:
+            while self.cluster.machines.lan.namespace("lan").attempt(*curl).returncode:
+                assert time.monotonic() < deadline, "it is not served"
+                time.sleep(0.3)
+        finally:
+            self.request("DELETE", f"{_INGRESSES}/{name}")
 
     def _write_object(self, machine: str) -> None:
         body = {"metadata": {"generateName": "observer-"}}

@@ -51,13 +51,16 @@ def test_each_accident_is_harmless_heals_or_is_cured(
     )
     outcomes, failures = Counter(), {}
     drill.observer.nodes = [MACHINE]
+    drill.observer.checks["a new route"] = partial(drill.observer.add_route, MACHINE)
     for accident in filter(lambda accident: re.search(selected, accident.name), accidents):
         say(f"== {accident.name}")
         try:
             outcome = _run(drill, accident, kind)
         except AssertionError as error:
             outcome, failures[accident.name] = "FAILED", str(error)
-            journal = drill.cluster.attempt(MACHINE, "journalctl", "--lines=60", "--output=cat")
+            journal = drill.cluster.attempt(
+                MACHINE, "journalctl", "-n30", "-ocat", "-u", "holdfast-*"
+            )
             say(f"{error}\n{journal.stdout}")
             labs.power_off()
             labs.boot(REPLICATED)

@@ -137,6 +137,7 @@ def test_deleted_images_and_cni_files_return(single: Drill) -> None:
     [
         ("holdfast-node", "Unreachable"),
         ("holdfast-netproxy", "NetworkUnavailable"),
+        ("holdfast-gateway.*", "GatewayDisconnected"),
         ("containerd", "NotReady"),
     ],
 )

@@ -60,6 +60,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Container, Hashable, Iterable, Mapping, Sequence
 
     from holdfast.control.cache import CacheEntry, CacheUpdate
+    from holdfast.control.store.commands import Key
 
 MANAGER = "gateway.holdfast.dev"
 SERVED = "holdfast.dev/ServedByGateway"
@@ -91,6 +92,19 @@ class GatewayState:
         return port in self.listening_ports and (
             is_listed or (self.connected and not self.is_stale)
         )
+
+
+@dataclass(frozen=True, slots=True)
+class GatewayConnections:
+    """Which gateways are connected to the leader. Its collections change during the term."""
+
+    began_at: float
+    """The start of the term, in Unix seconds."""
+    connected: Container[str]
+    lost_at: dict[str, float]
+    """When each node's gateway last disconnected."""
+    services: Iterable[Key]
+    """The gateway's Services."""
 
 
 _UNKNOWN = GatewayState()

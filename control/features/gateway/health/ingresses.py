@@ -16,7 +16,12 @@ from holdfast.api.features.gateway.ingress.problems import IngressProblem, Ingre
 from holdfast.api.recovery_steps import RecoveryStep, shell_line
 from holdfast.control.features.gateway.controllers import certificates
 from holdfast.control.features.gateway.controllers.ingress import frontends, translation
-from holdfast.control.features.gateway.health import entrances, policies, probed_gateways
+from holdfast.control.features.gateway.health import (
+    disconnected,
+    entrances,
+    policies,
+    probed_gateways,
+)
 from holdfast.control.features.gateway.ingress_claims import (
     stored_claimants,
     stored_classes,
@@ -55,6 +60,7 @@ def register(rules: HealthRules) -> None:
     rules.add(INGRESSES, diagnose, rank=ProblemRank.TRAFFIC, condition=None)
     rules.routes[INGRESSES] = _targets
     rules.cluster_rules.append(entrances.diagnose_shared_entrance)
+    rules.extend(["nodes"], disconnected.add_to_node)
 
 
 def diagnose(context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheEntry]) -> Diagnosis:
