@@ -20,6 +20,7 @@ from holdfast.api.rpc.v1.enrollment_pb2 import EnrollmentDescription
 from holdfast.cli.features.machines import (
     host_files,
     install_flags,
+    layout,
     preflight,
     settings,
     system_services,
@@ -118,11 +119,14 @@ def test_a_bad_configuration_file_is_rejected_without_its_secrets(text: str, pro
     assert "secret" not in raised.value.message
 
 
-def test_the_proxys_password_is_in_one_private_file() -> None:
+def test_the_proxys_password_is_only_in_private_files() -> None:
     proxy = {"http_proxy": "http://a:secret@b:3128", "no_proxy": ".example,10.0.0.0/8"}
     machine = settings.parse(LEAST | proxy)
     files = {**host_files.render(machine), **units.render(machine)}
-    assert [name for name, text in files.items() if ":secret@" in text] == [host_files.PROXY]
+    assert [name for name, text in files.items() if ":secret@" in text] == [
+        host_files.PROXY,
+        layout.SETTINGS_COPY,
+    ]
     assert str(host_files.PROXY) in files["holdfast-control.service"]
     direct = host_files.proxy_environment(machine)["NO_PROXY"].split(",")
     assert {"localhost", "10.96.0.0/16", ".example", "10.0.0.0/8"} <= set(direct)
@@ -131,7 +135,7 @@ def test_the_proxys_password_is_in_one_private_file() -> None:
 def test_only_a_machine_without_a_control_node_may_get_another_address() -> None:
     change = {"address": "192.0.2.2"}
     assert settings.parse(LEAST | {"roles": ["node"]}).changed(change).address == "192.0.2.2"
-    with pytest.raises(ApiError, match="cannot change"):
+    with pytest.raises(ApiError, match="holdfast repair --address"):
         settings.parse(LEAST).changed(change)
 
 
