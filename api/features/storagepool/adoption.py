@@ -12,6 +12,7 @@ import orjson
 from holdfast.api.core.v1.core_pb2 import PersistentVolume, PersistentVolumeClaim
 from holdfast.api.features.volumes import snapshots
 from holdfast.api.meta.v1.custom_pb2 import CustomObject
+from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
 from holdfast.api.objects.storage import claims, matching, replicated
 
 if TYPE_CHECKING:
@@ -37,7 +38,7 @@ def object_name(handle: str) -> str:
 
 def build_claim(item: PoolUnknownVolume, namespace: str, name: str) -> PersistentVolumeClaim:
     """Return a claim for the volume."""
-    claim = PersistentVolumeClaim(metadata={"namespace": namespace, "name": name})
+    claim = PersistentVolumeClaim(metadata=ObjectMeta(namespace=namespace, name=name))
     spec = claim.spec
     spec.volumeName, spec.storageClassName = object_name(item.handle), replicated.CLASS
     spec.volumeMode = item.volumeMode or "Filesystem"
@@ -83,7 +84,9 @@ def build_snapshot(name: str, **source: str) -> CustomObject:
 
 
 def _custom(name: str, spec: dict[str, Any]) -> CustomObject:
-    return CustomObject(metadata={"name": name}, version="v1", json=orjson.dumps({"spec": spec}))
+    return CustomObject(
+        metadata=ObjectMeta(name=name), version="v1", json=orjson.dumps({"spec": spec})
+    )
 
 
 def _size(item: PoolUnknownVolume) -> str:

@@ -64,7 +64,8 @@ def state_fields(pool: StoragePool, now: float) -> Fields:
 
 
 def _recovery_fields(pool: StoragePool, now: float) -> Fields:
-    shown, fields = pool.status.keys, list[tuple[str, str | DescribeTable]]()
+    shown = pool.status.keys
+    fields: Fields = []
     if shown.generation and not shown.message:
         age = cells.age(shown.stepTime, now)
         fields.append(("Keys", f"generation {shown.generation}, for {age}"))

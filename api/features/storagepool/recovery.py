@@ -18,6 +18,7 @@ from holdfast.api.features.storagepool import adoption, faults
 from holdfast.api.features.storagepool.client import get_pool
 from holdfast.api.features.volumes import snapshots
 from holdfast.api.kinds.columns.storage import class_of
+from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
 from holdfast.api.objects import conditions, owners, readiness
 from holdfast.api.objects.storage import claims, replicated
 
@@ -46,7 +47,7 @@ async def adopt(
     """Create a claim or a VolumeSnapshot, and its namespace if needed. Return a phrase for it."""
     own_name = adoption.object_name(item.handle)
     if await _find(client, "namespaces", namespace) is None:
-        await client.create("namespaces", Namespace(metadata={"name": namespace}))
+        await client.create("namespaces", Namespace(metadata=ObjectMeta(name=namespace)))
     if adoption.is_snapshot(item.handle):
         return await _adopt_snapshot(client, item, namespace, name or own_name)
     existing = (await client.list(claims.CLAIMS, namespace)).objects
@@ -146,7 +147,7 @@ class FileSystemRepair:
         snapshot = adoption.build_snapshot("", persistentVolumeClaimName=self._name)
         snapshot.metadata.generateName = f"{self._name[:40].rstrip('.')}-before-repair-"
         created = await client.create(snapshots.SNAPSHOTS, snapshot, namespace)
-        self._snapshot = created.metadata.name
+        self._snapshot = str(created.metadata.name)
         patch = {"metadata": {"annotations": {faults.REPAIR_AFTER: self._snapshot}}}
         await client.patch(claims.CLAIMS, self._name, namespace, "merge", orjson.dumps(patch))
         return self._snapshot

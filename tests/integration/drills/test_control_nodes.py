@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
 from tests.integration.ansible.playbooks import run_playbook
 from tests.integration.drills.drill import Drill, DrillOutcome, about_machine
 from tests.integration.lifecycle.clusters import FIRST
+from tests.machines.light.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
 
@@ -63,6 +66,15 @@ def test_one_control_node_gets_a_new_address(drill: Drill) -> None:
 
 
 def test_all_control_nodes_get_new_addresses(drill: Drill) -> None:
+    # A machine is unreachable until its turn, so by default its replicas would fail over.
+    drill.is_reusable, toleration = (
+        False,
+        {"key": "node.kubernetes.io/unreachable", "operator": "Exists"},
+    )
+    patch = json.dumps({"spec": {"template": {"spec": {"tolerations": [toleration]}}}})
+    drill.cluster.holdfast("patch", "deployment/web", "--patch", patch)
+    drill.cluster.holdfast("rollout", "status", "deployment/web")
+    until(lambda: len(drill.cluster.items("pods")) == 4, "the old pods are gone", 60, 1)
     members, containers = member_ids(drill), drill.cluster.containers()
     for name in drill.cluster.names[:3]:
         drill.change_address(name)

@@ -81,9 +81,13 @@ def _symptoms(machine: MachineSettings) -> Iterator[Repair]:
             step = replace(node.NEW_TOKEN, commands=("holdfast member add --print-join-command",))
             yield Repair("this control node was removed from the cluster", advice=(step,))
             return
-        restart = partial(systemd.systemctl, "restart", "--no-block", layout.CONTROL_UNIT)
-        problem = _start_failure(layout.CONTROL_UNIT) or "the control node has no leader, or hangs"
         advice = (_CHECK_OTHERS, addresses.announcement(machine), _READ_LOGS)
+        failure = _start_failure(layout.CONTROL_UNIT)
+        if not failure and addresses.is_isolated(machine):  # Neither time nor a restart helps.
+            yield Repair("no other control node answers", advice=advice)
+            return
+        restart = partial(systemd.systemctl, "restart", "--no-block", layout.CONTROL_UNIT)
+        problem = failure or "the control node has no leader, or hangs"
         yield Repair(problem, "restart the control node", restart, advice, is_symptom=True)
     elif machine.is_node:
         yield from _node_symptoms(machine)
