@@ -129,7 +129,8 @@ def _wanted_config(config: str) -> str:
 
 
 def _missing_links() -> list[Path]:
-    return cni_plugins.missing(cni_plugins.directories(systemd.run("containerd", "config", "dump")))
+    verb = "dump" if _CONTAINERD_CONFIG.exists() else "default"  # `dump` may fail without the file.
+    return cni_plugins.missing(cni_plugins.directories(systemd.run("containerd", "config", verb)))
 
 
 def _may_lower_oom_scores() -> bool:
