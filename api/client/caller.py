@@ -171,11 +171,15 @@ class Caller:
             await self.reach(policy.until)
             address = self._channels.address
             left_s = max(0.001, policy.until - clock())
-            method = self._channels.channel().unary_unary(path, decoding.serialize, read)
+            channel = self._channels.channel()
+            was_connected = channel.is_connected
+            method = channel.unary_unary(path, decoding.serialize, read)
             try:
                 with self.doubted():
                     reply = await method(request, left_s, self.metadata())
             except grpc.aio.AioRpcError as error:
+                if was_connected and not grpc_status.has_status(error):
+                    policy.record_loss(address)
                 await self._wait_for_retry(policy, error, address)
             else:
                 self._channels.answered(address)

@@ -23,6 +23,11 @@ UNKNOWN_MAX = 3
 
 The response to a retry reveals the outcome.
 """
+LOSSES_MAX = 2
+"""A request is given up once this many control nodes have failed while they had it.
+
+It may be what makes them fail, and then it must not reach the rest.
+"""
 
 
 @dataclass(slots=True)
@@ -36,6 +41,11 @@ class RetryPolicy:
     _unreachable: dict[str, None] = field(default_factory=dict)
     _unavailable: dict[str, None] = field(default_factory=dict)  # addresses that sent Unavailable
     _unknown: int = 0  # the number of UnknownOutcome errors so far
+    _losses: set[str] = field(default_factory=set)  # see `record_loss`
+
+    def record_loss(self, address: str) -> None:
+        """Record that the connection broke after the request had been sent to `address`."""
+        self._losses.add(address)
 
     def pause_s(
         self,
@@ -73,8 +83,10 @@ class RetryPolicy:
         if not answered:
             self._unreachable[address] = None
             no_response = error.reason in (Reason.UNAVAILABLE, Reason.TIMEOUT)
-            return no_response and any(
-                candidate not in self._unreachable for candidate in addresses
+            return (
+                no_response
+                and len(self._losses) < LOSSES_MAX
+                and any(candidate not in self._unreachable for candidate in addresses)
             )
         self._unreachable.clear()
         if error.reason is Reason.UNKNOWN_OUTCOME:

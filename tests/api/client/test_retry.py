@@ -110,3 +110,11 @@ def test_each_unavailable_control_node_is_tried_once() -> None:
 def test_an_unavailable_control_node_is_not_asked_again_at_its_other_address() -> None:
     known = ("11.0.0.1:1", "10.0.0.1:1")
     assert retry_delay(RetryPolicy(10.0), Reason.UNAVAILABLE, known[0], known) is None
+
+
+def test_a_request_under_which_two_control_nodes_failed_spares_the_third() -> None:
+    policy, delays = RetryPolicy(10.0), []
+    for address in KNOWN_ADDRESSES[:2]:
+        policy.record_loss(address)
+        delays.append(retry_delay(policy, Reason.UNAVAILABLE, address, answered=False))
+    assert [delay is None for delay in delays] == [False, True]
