@@ -109,6 +109,7 @@ class ProxyAgent:
         self._informer = ProxyInformer(
             self.state, config.credentials, self._wake, self._publisher.run
         )
+        self._policies.reconnection = self._informer.reconnection
         self._reporter = AgentReporter(proxies_socket(config.credentials))
         # Set by every change and resync. The sync loop waits for it and clears it.
         self._changed = asyncio.Event()

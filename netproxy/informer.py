@@ -17,6 +17,7 @@ from holdfast.api.discovery.v1 import discovery_pb2 as discovery
 from holdfast.api.tls.connection import keep_connected
 from holdfast.netproxy.cluster_state import ENDPOINT_SLICES, ProxyState, watched_resources
 from holdfast.netproxy.extensions import proxy_hooks
+from holdfast.netproxy.reconnection import ReconnectionDelay
 
 CREDENTIALS_WAIT_S = 0.25
 """The polling interval for credentials before the node has joined."""
@@ -77,6 +78,7 @@ class ProxyInformer:
     ) -> None:
         self.synced = asyncio.Event()
         self.drain_revision = self.slices_revision = 0
+        self.reconnection = ReconnectionDelay(lambda: len(state.nodes))
         self._state = state
         self._directory = directory
         self._changed = changed
@@ -87,6 +89,7 @@ class ProxyInformer:
         await keep_connected(self._directory, self._watch, CREDENTIALS_WAIT_S, CREDENTIALS_CHECK_S)
 
     async def _watch(self, client: Client) -> None:
+        client.before_resuming = lambda: self.reconnection.wait(client)
         async with asyncio.TaskGroup() as group:
             sync_tasks = []
             reflectors = {}

@@ -32,6 +32,7 @@ from holdfast.netproxy.metrics import PolicyCounters
 from holdfast.netproxy.policy import checkpoint, denials, netlink, rules
 from holdfast.netproxy.policy.enforcer import PolicyEnforcer, remove_tables
 from holdfast.netproxy.policy.state import PolicySite, PolicyState
+from holdfast.netproxy.reconnection import ReconnectionDelay
 
 RESYNC_S = 30.0
 """The interval between checks that the rules are still in the kernel."""
@@ -56,6 +57,7 @@ class PolicyAgent:
     ) -> None:
         """`on_restored` gets the name of the rules once another program's change is repaired."""
         self._on_restored = on_restored
+        self.reconnection = ReconnectionDelay(lambda: 0)
         self.counters = PolicyCounters()
         self._config = config
         self._resync_s = resync_s
@@ -221,6 +223,7 @@ class PolicyAgent:
             expected = Reason.NOT_LEADER, Reason.METHOD_NOT_ALLOWED
             message = error.message if error and error.reason not in expected else ""
             if self._received_revision:
+                await self.reconnection.wait(client)
                 backoff.reset()
                 last_message = ""
             if message and message != last_message:
