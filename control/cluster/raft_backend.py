@@ -20,6 +20,7 @@ from holdfast.control.cluster import data_files, joiner, marker, peers
 from holdfast.control.cluster.election_timeout import timeout_factor
 from holdfast.control.cluster.joiner import JoinResult
 from holdfast.control.config import DEFAULT_NAME, ControlConfig
+from holdfast.control.raft.wire.repeater import HeartbeatRepeater
 from holdfast.control.raft.wire.transport import GrpcRaftTransport
 from holdfast.control.rpc.server import ListenError
 from holdfast.control.store import directory
@@ -109,6 +110,10 @@ class RaftBackend:
         self.engine.timeout_factor = lambda: timeout_factor(
             cache.count("nodes"), cache.count("pods")
         )
+
+    def tolerate_stalls(self, cpu_clock: Callable[[], float]) -> None:
+        """Send heartbeats also while the event loop, whose CPU time is `cpu_clock`, is busy."""
+        self._transport.repeater = HeartbeatRepeater(lambda: self.engine.view, cpu_clock)
 
     def member_source(self, cache: Cache) -> Cache:
         """Return the object that reports changes of the member list: with Raft, the cache."""

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import ssl
 from collections.abc import Callable
+from typing import NamedTuple
 
 import grpc
 import structlog
@@ -40,6 +41,14 @@ SERVICE = "/holdfast.api.raft.v1.Raft/"
 
 Metadata = tuple[tuple[str, str], ...]
 Credentials = Callable[[], ssl.SSLContext | None]
+
+
+class PeerRoute(NamedTuple):
+    """What another thread needs to call a peer."""
+
+    address: str
+    tls: ssl.SSLContext | None
+    metadata: Metadata
 
 
 class RaftPeer:
@@ -80,6 +89,14 @@ class RaftPeer:
         self._closing = TaskSet()  # tasks that close broken connections
         for stream in (self._heartbeats, self._appends):
             self._tasks.spawn(stream.run())
+
+    @property
+    def route(self) -> PeerRoute | None:
+        """How the heartbeats reach the peer, or None while they have no connection."""
+        channel = self._channels.get("beats")
+        if channel is None or not channel.is_connected:
+            return None
+        return PeerRoute(self.address, channel.tls, self._metadata)
 
     def put(self, message: RaftMessage) -> None:
         """Send a message, or drop it if the queue is full."""

@@ -22,7 +22,8 @@ from holdfast.api.release import Release
 from holdfast.control.raft.messages import MessageType, RaftMessage
 from holdfast.control.raft.shell.interfaces import LocalMember, SnapshotLostError
 from holdfast.control.raft.wire import codec
-from holdfast.control.raft.wire.peer import REMOVED, Credentials, RaftPeer
+from holdfast.control.raft.wire.peer import REMOVED, Credentials, PeerRoute, RaftPeer
+from holdfast.control.raft.wire.repeater import HeartbeatRepeater
 
 log = structlog.get_logger()
 
@@ -73,6 +74,8 @@ class GrpcRaftTransport:
 
         `hints` are addresses to which peers may have moved.
         """
+        self.repeater: HeartbeatRepeater | None = None
+        """If it is set, it runs from the first message on."""
         self._hints = hints
         self._hinted: dict[int, list[RaftPeer]] = {}  # for the members that have not called yet
         self._address = address
@@ -98,6 +101,8 @@ class GrpcRaftTransport:
             self._close_peer(peer)
         for member in [*self._hinted]:
             self._drop_hints(member)
+        if self.repeater:
+            await self.repeater.stop()
         await asyncio.gather(*self._closing, return_exceptions=True)
 
     def peers(self, addresses: Mapping[int, str]) -> None:
@@ -158,7 +163,12 @@ class GrpcRaftTransport:
             if peer is not None:
                 self._close_peer(peer)
             peer = self._peers[member] = self._connect(local_member, member, address)
+            if self.repeater:
+                self.repeater.start(local_member.member, self._routes)
         return peer
+
+    def _routes(self) -> dict[int, PeerRoute]:
+        return {member: route for member, peer in self._peers.items() if (route := peer.route)}
 
     def _connect(self, local_member: LocalMember, member: int, address: str) -> RaftPeer:
         metadata = (
