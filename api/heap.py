@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import ctypes
+import mmap
+from pathlib import Path
 
 M_ARENA_MAX = -8
 """The number of glibc's `mallopt` parameter that limits the count of malloc arenas."""
@@ -20,6 +22,19 @@ def use_one_arena() -> None:
     """Make all threads share one malloc arena, because each retains what a burst of work used."""
     if mallopt := getattr(_LIBC, "mallopt", None):
         mallopt(M_ARENA_MAX, 1)
+
+
+def used_bytes(trim_above_bytes: float) -> int:
+    """Return the memory of this process that no file backs, without free pages if it is large."""
+
+    def measure() -> int:
+        _, resident, file_backed, *_ = map(int, Path("/proc/self/statm").read_bytes().split())
+        return (resident - file_backed) * mmap.PAGESIZE
+
+    if (size := measure()) > trim_above_bytes and hasattr(_LIBC, "malloc_trim"):
+        _LIBC.malloc_trim(0)
+        return measure()
+    return size
 
 
 def trim_after_startup() -> None:

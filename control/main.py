@@ -16,6 +16,7 @@ import contextlib
 import random
 import secrets
 import sys
+import threading
 import time
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any
@@ -61,6 +62,7 @@ from holdfast.control.cluster.leaderelection import LeaderElector
 from holdfast.control.cluster.manager import ControlManager, RpcGuards
 from holdfast.control.cluster.marker import StoreMarker
 from holdfast.control.cluster.member_list import MemberList
+from holdfast.control.cluster.raft_backend import RaftBackend
 from holdfast.control.config import ControlConfig
 from holdfast.control.controllers.tainteviction import DefaultTolerations
 from holdfast.control.dashboard.setup import DashboardSetup
@@ -76,6 +78,7 @@ from holdfast.control.readiness import ReadinessGate
 from holdfast.control.recorder import EventRecorder
 from holdfast.control.registry import DerivedRandomness, IdGenerator, Registry, strategies
 from holdfast.control.registry.database_quota import DatabaseQuota
+from holdfast.control.registry.memory_quota import MemoryQuota
 from holdfast.control.rest.aggregated.proxy import AggregatorProxy
 from holdfast.control.rest.handler import ApiServerHandler, HandlerDependencies
 from holdfast.control.rest.leader_client import LeaderClient
@@ -105,6 +108,7 @@ from holdfast.control.verbs.streams import PodStreams
 from holdfast.control.verbs.usage import UsageHandler
 from holdfast.control.verbs.verbs import ApiVerbs, TokenIssuers
 from holdfast.control.webhooks.client import WebhookClient
+from holdfast.control.workers import sizing
 
 if TYPE_CHECKING:
     from holdfast.control.workers.pool import ApiWorkerPool
@@ -187,6 +191,9 @@ class ControlNode:
         self._encryption = DataKeyManager(self.engine, secrets.token_bytes)
         self.cache = Cache(self.engine)
         self._store.scale_timeouts(self.cache)
+        if isinstance(self._store, RaftBackend):
+            cpu_clock = time.pthread_getcpuclockid(threading.get_ident())
+            self._store.tolerate_stalls(lambda: time.clock_gettime(cpu_clock))
         self._revocations = Revocations(self.engine, self.cache)
         self._access_monitor = AccessMonitor(self.cache)
         self._accounts = ServiceAccountTokens(self.engine, self.cache, time.time, self._rng)
@@ -343,6 +350,9 @@ class ControlNode:
             registry.database_quota = DatabaseQuota(
                 limit_mib, lambda: engine.status().database_bytes
             )
+        registry.memory_quota = MemoryQuota(
+            lambda: sizing.available_resources()[1], heap.used_bytes, self.cache
+        )
         return registry
 
     def _build_manager(self) -> ControlManager:
@@ -355,7 +365,9 @@ class ControlNode:
         )
         webhooks = WebhookClient(cache, dial, self._rng)
         registry = self._new_registry(webhooks)
-        planner_hooks = PlannerHooks(live_data=[lambda: registry.database_quota])
+        planner_hooks = PlannerHooks(
+            live_data=[lambda: registry.database_quota, lambda: registry.memory_quota]
+        )
         group.watch(leadership.on_leadership_change)
         sessions = NodeSessions(
             cache,

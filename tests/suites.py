@@ -120,6 +120,12 @@ SUITES = (
         packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS),
     ),
     LongSuite(
+        "large-objects",
+        10,
+        "every verb with the largest objects, on three control nodes with 1 GB each",
+        tests=("tests/integration/large_objects",),
+    ),
+    LongSuite(
         "tutorial",
         10,
         "the commands of docs/tutorial.md, on three booted machines",

@@ -21,7 +21,7 @@ Fields = frozenset[Path]
 
 NONE: Fields = frozenset()
 ITSELF = "."  # in a tree of paths, marks a node whose own path is in the set
-DEPTH_MAX = 64
+DEPTH_MAX = 128  # It exceeds the depth of any object, which could otherwise be applied only once.
 
 
 def field_element(name: str) -> str:

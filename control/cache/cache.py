@@ -21,10 +21,10 @@ from google.protobuf.message import DecodeError, Message
 
 from holdfast.api.errors import ApiError
 from holdfast.api.kinds import CUSTOM, is_custom, message_of
-from holdfast.control.cache.entries import CacheEntry, CacheEventType, CacheUpdate
+from holdfast.control.cache.entries import CacheEntry, CacheEventType, CacheUpdate, LargeEntry
 from holdfast.control.cache.indexes import NAME, NODE, ON_NODES, OWNER
 from holdfast.control.cache.tables import ResourceTable
-from holdfast.control.store.commands import Change, Key, StoreRow, new_tuple
+from holdfast.control.store.commands import LARGE_VALUE_BYTES, Change, Key, StoreRow, new_tuple
 from holdfast.control.store.engine import Engine
 from holdfast.control.timeslice import STORE_SLICE_S
 
@@ -112,6 +112,25 @@ class Cache:
         """Return the number of objects in a namespace, or in all namespaces for ""."""
         table = self._tables.get(resource)
         return table.count(namespace) if table else 0
+
+    def size_of(self, resource: str, namespace: str, name: str) -> int:
+        """Return the stored bytes of an object, or 0 if it does not exist."""
+        entry = self.get(resource, namespace, name)
+        return entry.size if entry else 0
+
+    def sizes(self, resource: str) -> Mapping[str, int]:
+        """Return the stored bytes of a resource's objects, by namespace."""
+        table = self._tables.get(resource)
+        return table.sizes if table else {}
+
+    def largest_bytes(self, resource: str) -> int:
+        """Return the size of the largest object that a resource has had since startup."""
+        table = self._tables.get(resource)
+        return table.largest_bytes if table else 0
+
+    def for_thread(self) -> ThreadView:
+        """Return read access for another thread."""
+        return ThreadView(self, self._tables)
 
     def resources(self) -> Sequence[str]:
         """Return, sorted, every resource that has had objects since startup, even internal ones."""
@@ -285,7 +304,8 @@ class Cache:
                 self._fingerprints.pop(key, None)
             return CacheUpdate(CacheEventType.DELETED, table.remove(key), None, revision)
         message = self.decode(key.resource, value)
-        entry = CacheEntry(key, revision, created, message, value)
+        entry_type = LargeEntry if len(value) > LARGE_VALUE_BYTES else CacheEntry
+        entry = entry_type(key, revision, created, message, value)
         old = table.put(entry)
         if self._fingerprints is not None and message is not None:
             self._fingerprints[key] = message.SerializeToString(deterministic=True)
@@ -293,6 +313,26 @@ class Cache:
             CacheUpdate, (_MODIFIED if old else _ADDED, old, entry, revision)
         )
         return update
+
+
+class ThreadView:
+    """The reads of a cache that are safe in another thread. Commits may happen between two."""
+
+    def __init__(self, cache: Cache, tables: Mapping[str, ResourceTable]) -> None:
+        self.get, self.count = cache.get, cache.count
+        self._cache = cache
+        self._tables = tables
+
+    def list(self, resource: str, namespace: str = "") -> list[CacheEntry]:
+        """Like `Cache.list`, which sorts the table in place."""
+        table = self._tables.get(resource)
+        return table.copy_entries(namespace) if table else []
+
+    def by_index(self, resource: str, index: str, value: str) -> Sequence[CacheEntry]:
+        """See `Cache.by_index`."""
+        if index == "namespace":
+            return self.list(resource, value)
+        return self._cache.by_index(resource, index, value)
 
 
 class TableRebuild:
@@ -343,7 +383,8 @@ class TableRebuild:
             table.put(old)
             return
         message = self._decode(resource, row.value)
-        entry = CacheEntry(row.key, row.revision, row.created, message, row.value)
+        entry_type = LargeEntry if len(row.value) > LARGE_VALUE_BYTES else CacheEntry
+        entry = entry_type(row.key, row.revision, row.created, message, row.value)
         table.put(entry)
         type_ = CacheEventType.MODIFIED if old else CacheEventType.ADDED
         self.updates.setdefault(resource, []).append(CacheUpdate(type_, old, entry, row.revision))

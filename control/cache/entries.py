@@ -8,6 +8,9 @@ entries that were written or decoded most recently. A large one has those that h
 repeatedly, such as the pods that a controller reads in every reconcile. To search many entries, use
 `key`, `labels`, `is_deleting` and the indexed values, which need no message.
 
+Large objects of all resources share a third pool. Threads that prepare writes read entries too, so
+the pools must stay consistent wherever a call lets another thread run.
+
 Pure module: no I/O, clock or randomness.
 """
 
@@ -23,12 +26,14 @@ from holdfast.api.codec import with_revision
 from holdfast.api.messages import MessageT_co
 from holdfast.api.objects.labels import pairs
 from holdfast.control.cache.indexes import OWNER_AT
-from holdfast.control.store.commands import Key
+from holdfast.control.store.commands import Key, ReloadableValue
 
 RECENT_BYTES_MAX = 512 << 10
 """The limit of the small pool in stored bytes: about 450 small pods, which take 5 MB decoded."""
 FREQUENT_BYTES_MAX = 32 << 20
 """The limit of the large pool: about 28,000 small pods."""
+LARGE_BYTES_MAX = 4 << 20
+"""The limit of the pool of large objects. It must hold both states of any update."""
 FREQUENT_AFTER_DROPS = 3
 """An entry that has dropped its message this often next joins the large pool.
 
@@ -69,7 +74,7 @@ class CacheEntry(Generic[MessageT_co]):
     """An object at one revision.
 
     - `created` is the revision at which the object was created.
-    - `data` is the stored bytes, without resourceVersion.
+    - `data` is the stored bytes, without resourceVersion, and `size` their length.
     - `indexed` has the object's value in each single-valued index, in the order of the indexes.
     - `listed` has its values in each multi-valued index.
     """
@@ -87,6 +92,7 @@ class CacheEntry(Generic[MessageT_co]):
         "key",
         "listed",
         "revision",
+        "size",
     )
 
     def __init__(self, key: Key, revision: int, created: int, message: Any, data: bytes) -> None:
@@ -94,6 +100,7 @@ class CacheEntry(Generic[MessageT_co]):
         self.revision = revision
         self.created = created
         self.data = data
+        self.size = len(data)
         self.indexed: tuple[str, ...] = ()
         self.listed: tuple[Sequence[str], ...] = ()
         self._message = message
@@ -131,9 +138,9 @@ class CacheEntry(Generic[MessageT_co]):
     @property
     def is_deleting(self) -> bool:
         """Whether the object has a deletionTimestamp. This never decodes the object again."""
-        if self._message is None:
+        if (message := self._message) is None:
             return self._was_deleting
-        return bool(self._message.metadata.HasField("deletionTimestamp"))
+        return bool(message.metadata.HasField("deletionTimestamp"))
 
     def copy_message(self) -> Any:
         """Return a copy of the object, which the caller may modify."""
@@ -181,6 +188,39 @@ class CacheEntry(Generic[MessageT_co]):
         return f"Entry({'/'.join(self.key)}@{self.revision})"
 
 
+class LargeEntry(CacheEntry[MessageT_co]):
+    """The entry of a large object, which keeps no second copy of what the store has.
+
+    It stays in its pool after it has been replaced, because thousands may be deleted at once.
+    """
+
+    __slots__ = ("_data",)
+
+    @property
+    def data(self) -> bytes:
+        """The stored bytes. Those of a Secret are decrypted each time."""
+        return self._data() if callable(self._data) else self._data
+
+    @data.setter
+    def data(self, data: bytes) -> None:
+        self._data = data.reload if isinstance(data, ReloadableValue) else data
+
+    def join_pool(self) -> None:
+        """See CacheEntry."""
+        self._pool = _LARGE
+        _LARGE.add(self)
+
+    def leave_pool(self) -> None:
+        """Do nothing."""
+
+    def drop_message(self) -> None:
+        """See CacheEntry. The labels go too if they may be what makes the object large."""
+        message: Any = self.message
+        has_few = len(message.metadata.labels) <= SHARED_LABELS_MAX
+        self._labels, self._was_deleting = self.labels if has_few else None, self.is_deleting
+        self._message = None
+
+
 class MessagePool:
     """Entries that keep their message. The oldest drop it once the stored bytes exceed a limit."""
 
@@ -191,20 +231,24 @@ class MessagePool:
 
     def add(self, entry: CacheEntry) -> None:
         """Add an entry that has a message and is in no pool."""
-        size = self._entries[entry] = len(entry.data)
+        if entry in self._entries:
+            return
+        size = self._entries[entry] = entry.size
         self._bytes += size
-        while self._bytes > self._bytes_max and len(self._entries) > 1:
+        while self._bytes > self._bytes_max and self._bytes > entry.size and self._entries:
             oldest, size = self._entries.popitem(last=False)
             self._bytes -= size
             oldest.drop_message()
 
     def discard(self, entry: CacheEntry) -> None:
         """Remove an entry if it is in the pool."""
-        self._bytes -= self._entries.pop(entry, 0)
+        size = self._entries.pop(entry, 0)
+        self._bytes -= size
 
 
 # The limits are for the whole process, because the caches of plans share the real cache's entries.
 _RECENT, _FREQUENT = MessagePool(RECENT_BYTES_MAX), MessagePool(FREQUENT_BYTES_MAX)
+_LARGE = MessagePool(LARGE_BYTES_MAX)
 
 
 class CacheUpdate(NamedTuple, Generic[MessageT_co]):

@@ -17,7 +17,7 @@ from collections.abc import Iterator
 
 from holdfast.control.cache.entries import CacheEntry
 from holdfast.control.cache.indexes import OWNER_AT, indexes_of, multi_indexes_of
-from holdfast.control.store.commands import Key
+from holdfast.control.store.commands import LARGE_VALUE_BYTES, Key
 
 INSERTS_MAX = 16
 """Up to this many new names are inserted one by one. With more, the whole list is sorted."""
@@ -64,6 +64,10 @@ class ResourceTable:
     """The entries of one resource. Only `Cache` modifies it."""
 
     def __init__(self, resource: str) -> None:
+        self.sizes: dict[str, int] = {}
+        """The stored bytes of each namespace's objects."""
+        self.largest_bytes = 0
+        """The size of the largest object that the table has ever had."""
         self._namespaces: dict[str, dict[str, CacheEntry]] = {}
         self._names: dict[str, _Names] = {}  # has the same keys as `_namespaces`
         self._order: list[str] = []  # the namespaces, sorted
@@ -107,6 +111,14 @@ class ResourceTable:
         for each_namespace in self._order[start:]:
             yield from self._namespace_entries(each_namespace, after)
 
+    def copy_entries(self, namespace: str) -> list[CacheEntry]:
+        """Like `entries`, but slower and in any thread."""
+        tables = (
+            [self._namespaces.get(namespace, {})] if namespace else [*self._namespaces.values()]
+        )
+        copied = [entry for by_name in tables for entry in by_name.copy().values()]
+        return sorted(copied, key=lambda entry: entry.key)
+
     def _namespace_entries(self, namespace: str, after: Key | None) -> Iterator[CacheEntry]:
         """Return one namespace's entries after the key `after`, in order."""
         name_index = self._names.get(namespace)
@@ -145,16 +157,21 @@ class ResourceTable:
         if by_name is None:
             by_name = self._namespaces[namespace] = {}
             self._names[namespace] = _Names()
+            self.sizes[namespace] = 0
             insort(self._order, namespace)
         old = by_name.get(name)
         by_name[name] = entry
+        size = entry.size
+        self.sizes[namespace] += size if old is None else size - old.size
+        if size > self.largest_bytes:  # faster than `max`
+            self.largest_bytes = size
         if old is None:
             self._names[namespace].add(name)
         elif not self._has_borrowed:
             old.leave_pool()
         if not entry.indexed and not entry.is_opaque:
             self._read_index_values(entry)
-            if self._is_numerous:
+            if self._is_numerous or size > LARGE_VALUE_BYTES:
                 entry.join_pool()
         self._update_indexes(old, entry)
         return old
@@ -181,8 +198,9 @@ class ResourceTable:
         if not self._has_borrowed:
             old.leave_pool()
         self._names[namespace].remove(name)
+        self.sizes[namespace] -= old.size
         if not by_name:
-            del self._namespaces[namespace], self._names[namespace]
+            del self._namespaces[namespace], self._names[namespace], self.sizes[namespace]
             del self._order[bisect_left(self._order, namespace)]
         for buckets, value in zip(self._buckets, old.indexed, strict=False):
             _remove_from_index(buckets, value, key)

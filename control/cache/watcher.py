@@ -263,7 +263,7 @@ class CacheWatcher:
                 events.append(
                     CacheEvent(type_, entry.revision, entry.key, entry.data, entry.created)
                 )
-                size += len(entry.data)
+                size += entry.size
             if index % SLICE_RECORDS == 0:
                 await asyncio.sleep(0)
         self._initial_index = index

@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry, CacheUpdate
     from holdfast.control.controllers.pod_tally import PodTally, ReplicaGroup
 
+CREATED_BYTES_MAX = 2 << 20
 NAME_PREFIX_MAX = 57
 """The longest part of the owner's name in a pod's name. With the generated suffix, the pod's name
 must still fit into a label value.
@@ -98,6 +99,11 @@ class PodOwner(NamedTuple):
                     entry = view.get("pods", self.message.metadata.namespace, name)
                     if entry is not None:
                         yield entry
+
+    def creations_max(self, count_max: int) -> int:
+        """Return how many pods one decision may create, which is fewer if they are large."""
+        size: int = self.message.spec.template.ByteSize()
+        return min(count_max, 1 + CREATED_BYTES_MAX // (1 + size))
 
     def create_pods(
         self, template: core.PodTemplateSpec, number: int, suffix: str = ""

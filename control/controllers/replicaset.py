@@ -165,6 +165,7 @@ class ReplicaSetController:
             return [], False
         batch_size = min(abs(missing), WRITES_MAX - 1)  # leave room for the status write
         if missing > 0:
+            batch_size = owner.creations_max(batch_size)
             template = last_good.pod_template(replica_set.spec.template, replica_set)
             return owner.create_pods(template, batch_size), batch_size < missing
         if missing == 0:

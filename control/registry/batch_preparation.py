@@ -2,8 +2,8 @@
 
 Each intent (a requested write) becomes a draft (the store writes that carry it out).
 
-The work is done in time slices, and kinds that are slow to validate are prepared in a thread. Each
-draft is conditional on the revision from which it was prepared.
+The work is done in time slices, and large objects and kinds that are slow to validate are prepared
+in a thread. Each draft is conditional on the revision from which it was prepared.
 
 The caller must pass every draft to `release_reservations`, whatever its outcome. Until then, the
 ClusterIPs, node ports and pod CIDRs that it chose stay reserved.
@@ -21,6 +21,7 @@ from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.errors import ApiError
 from holdfast.api.kinds import is_custom
 from holdfast.control import offload
+from holdfast.control.cache import Cache
 from holdfast.control.cache.served_kinds import by_resource
 from holdfast.control.registry import outcomes
 from holdfast.control.registry.admission.bound_policies import (
@@ -28,14 +29,17 @@ from holdfast.control.registry.admission.bound_policies import (
     VALIDATING_POLICIES,
 )
 from holdfast.control.registry.commit_request import WriteBatch
-from holdfast.control.registry.drafts import Draft, rejected
-from holdfast.control.registry.intents import Intent
-from holdfast.control.registry.preparation import Preparer
+from holdfast.control.registry.drafts import Draft, RegistryView, rejected
+from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.control.registry.preparation import Preparer, needs_own_commit
 from holdfast.control.registry.replicas import ReplicaDrafter, is_replica
+from holdfast.control.registry.spec_cache import PodSpecCache
+from holdfast.control.store.commands import Key
 from holdfast.control.timeslice import SLICE_S
 
 SLOW_RESOURCES = frozenset((CRD_RESOURCE, MUTATING_POLICIES, VALIDATING_POLICIES))
 """The resources that can take seconds to validate, because of large schemas or CEL expressions."""
+_CREATE = IntentVerb.CREATE
 _GATEWAY_API = "gateway.networking.k8s.io"
 
 
@@ -70,13 +74,9 @@ async def prepare(
         try:
             if is_custom(resource):
                 await offload.preload_schema(by_resource(request.context.view, resource))
-            draft = None
-            if resource in SLOW_RESOURCES:
-                # The cache can change while the thread reads it. If that makes the thread fail, the
-                # draft is prepared on the event loop instead.
-                with contextlib.suppress(LookupError, RuntimeError):
-                    draft = await asyncio.to_thread(_prepare_in_thread, position, request)
-            if draft is None:
+            if size := _work_bytes(intent, request.keys[position], request.context.view):
+                draft = await _prepare_offloaded(position, request, size)
+            else:
                 draft = _prepare_one(position, request, preparer)
         except ApiError as error:
             # The error is kept as a result. Its traceback would hold this frame in a reference
@@ -87,6 +87,25 @@ async def prepare(
         drafts.append(draft)
         if _is_repeated(position, request) and is_replica(intent, request.keys[position], draft):
             repeated, replicas = intent, ReplicaDrafter(draft, request.context)
+
+
+def _work_bytes(intent: Intent, key: Key, view: RegistryView) -> int:
+    """Return the size of the objects that an intent works on, or 0 if it needs no thread."""
+    size: int = 0 if intent.message is None else intent.message.ByteSize()
+    if intent.verb is not _CREATE and (entry := view.get(*key)) is not None:
+        size += entry.size
+    if intent.resource in SLOW_RESOURCES:
+        return size + offload.LARGE_BYTES + 1
+    # Addresses are reserved on the event loop.
+    return size if size > offload.LARGE_BYTES and not needs_own_commit(intent) else 0
+
+
+async def _prepare_offloaded(position: int, request: WriteBatch, size: int) -> Draft:
+    # The cache can change while the thread reads it. If that makes the thread fail, the draft is
+    # prepared on the event loop instead.
+    with contextlib.suppress(LookupError, RuntimeError):
+        return await offload.run_offloaded(size, _prepare_in_thread, position, request)
+    return _prepare_one(position, request, Preparer(request.context))
 
 
 def _is_repeated(position: int, request: WriteBatch) -> bool:
@@ -102,7 +121,9 @@ def _prepare_in_thread(position: int, request: WriteBatch) -> Draft:
     For a CRD, this also compiles its schemas, so that the first use of the kind does not have to.
     Those of Gateway API are left out, because every cluster has them and many never use them.
     """
-    preparer = Preparer(replace(request.context, draft_reserved=[]))
+    context = request.context
+    view = context.view.for_thread() if isinstance(context.view, Cache) else context.view
+    preparer = Preparer(replace(context, view=view, spec_cache=PodSpecCache(), draft_reserved=[]))
     draft = _prepare_one(position, request, preparer)
     is_crd = draft.key.resource == CRD_RESOURCE and not draft.key.name.endswith(_GATEWAY_API)
     if is_crd and draft.data and not request.dry_run:

@@ -17,11 +17,17 @@ from collections.abc import Callable, Iterator, Sequence
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects.quotas.names import QUOTAS
+from holdfast.control.cache.tables import NUMEROUS
 from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.registry.preparation import needs_own_commit
 from holdfast.control.store.commands import Key
 
 GROUP_INTENTS_MAX = 2000
+CHANGES_WITH_ID_MAX = 32
+"""The most intents in a commit of a request with an id, if it changes objects that may be large.
+
+A retry must form the same commits, so they cannot depend on the objects' real sizes.
+"""
 Awaits = Callable[[Intent], bool]
 """A synchronous predicate that says whether an intent may have to wait for a webhook."""
 CONCURRENT_COMMITS_MAX = 64
@@ -29,12 +35,15 @@ CONCURRENT_COMMITS_MAX = 64
 
 
 def commit_groups(
-    intents: Sequence[Intent], intent_keys: Sequence[Key], needs_webhook: Awaits | None = None
+    intents: Sequence[Intent],
+    intent_keys: Sequence[Key],
+    needs_webhook: Awaits | None = None,
+    count_max: int = 0,
 ) -> Iterator[list[int]]:
     """Yield the positions of the intents in each commit, in order.
 
     `intent_keys` has the key of each intent. `needs_webhook` says whether an intent may wait for a
-    webhook; None means that none does.
+    webhook; None means that none does. `count_max` replaces GROUP_INTENTS_MAX.
     """
     group: list[int] = []
     keys: set[Key] = set()
@@ -42,7 +51,7 @@ def commit_groups(
         key = intent_keys[position]
         own_commit = needs_own_commit(intent) or intent.resource == QUOTAS
         own_commit = own_commit or (needs_webhook is not None and needs_webhook(intent))
-        if group and (own_commit or key in keys or len(group) >= GROUP_INTENTS_MAX):
+        if group and (own_commit or key in keys or len(group) >= (count_max or GROUP_INTENTS_MAX)):
             yield group
             group, keys = [], set()
         group.append(position)
@@ -56,7 +65,10 @@ def commit_groups(
 
 
 def waves(
-    intents: Sequence[Intent], intent_keys: Sequence[Key], needs_webhook: Awaits | None = None
+    intents: Sequence[Intent],
+    intent_keys: Sequence[Key],
+    needs_webhook: Awaits | None = None,
+    has_id: bool = False,
 ) -> Iterator[list[tuple[int, list[int]]]]:
     """Yield the numbered commit groups in waves. The groups of one wave may run concurrently.
 
@@ -69,7 +81,12 @@ def waves(
     wave: list[tuple[int, list[int]]] = []
     keys: set[Key] = set()
     verb: IntentVerb | None = None
-    for number, group in enumerate(commit_groups(intents, intent_keys, needs_webhook)):
+    may_be_large = has_id and any(
+        intent.verb is not IntentVerb.CREATE and intent.resource not in NUMEROUS
+        for intent in intents
+    )
+    groups = commit_groups(intents, intent_keys, needs_webhook, CHANGES_WITH_ID_MAX * may_be_large)
+    for number, group in enumerate(groups):
         first = intents[group[0]]
         uses_addresses_or_budget = needs_own_commit(first)
         is_independent = (

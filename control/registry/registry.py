@@ -15,7 +15,7 @@ can be committed concurrently form a wave. Waves are committed one after another
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Container, Sequence
+from collections.abc import Callable, Container, Iterable, Sequence
 from dataclasses import replace
 
 from holdfast.api.errors import ApiError, Reason, conflict
@@ -33,18 +33,21 @@ from holdfast.control.registry.admission.conversion import WebhookConverter
 from holdfast.control.registry.admission.history import AdmissionHistory
 from holdfast.control.registry.admission.transport import WebhookTransport
 from holdfast.control.registry.commit_request import WriteBatch
-from holdfast.control.registry.database_quota import DatabaseQuota
+from holdfast.control.registry.database_quota import DatabaseQuota, GrowthQuota
 from holdfast.control.registry.drafts import Draft, RequestContext, probe, rejected
 from holdfast.control.registry.ids import IdGenerator
 from holdfast.control.registry.intents import CREATING, Intent, WriteResult
+from holdfast.control.registry.memory_quota import MemoryQuota
 from holdfast.control.registry.metadata import MANAGER_CHARACTERS_MAX
 from holdfast.control.registry.observers import CommitObserver, ObservedCommit, describe_prepared
 from holdfast.control.registry.outcomes import ATTEMPTS_MAX, WriteOutcome
+from holdfast.control.registry.oversized_workloads import OversizedWorkloads
 from holdfast.control.registry.preparation import key_of, needs_own_commit
 from holdfast.control.registry.quotas.enforcement import QuotaEnforcer, QuotaTicket
 from holdfast.control.registry.spec_cache import PodSpecCache
 from holdfast.control.registry.strategies import classes
 from holdfast.control.registry.submission import submit
+from holdfast.control.sequences import sized_chunks
 from holdfast.control.store import formats
 from holdfast.control.store.commands import (
     ABSENT,
@@ -55,7 +58,7 @@ from holdfast.control.store.commands import (
     StoreWrite,
     StoreWriteOutcome,
 )
-from holdfast.control.store.engine import Engine
+from holdfast.control.store.engine import READ_BYTES, Engine
 from holdfast.control.timeslice import SLICE_S
 
 __all__ = ["CREATED_ONCE", "SLICE_S", "Registry"]
@@ -89,6 +92,8 @@ class Registry:
         self.ranges = ranges or AddressRanges()
         self.quotas = QuotaEnforcer(engine, cache, clock)
         self.database_quota: DatabaseQuota | None = None
+        self.memory_quota: MemoryQuota | None = None
+        self._oversized = OversizedWorkloads(cache, clock)
         self.admission_history = AdmissionHistory(clock)
         self.admission = AdmissionChain(cache, ids.uid, webhooks, self.admission_history)
         self.conversions = WebhookConverter(cache, ids.uid, webhooks)
@@ -162,7 +167,7 @@ class Registry:
     async def _commit_waves(self, request: WriteBatch) -> list[IntentResult]:
         results_by_position: dict[int, IntentResult] = {}
         needs_webhook = self.needs_webhook if self.has_webhooks else None
-        for wave in batches.waves(request.intents, request.keys, needs_webhook):
+        for wave in batches.waves(request.intents, request.keys, needs_webhook, bool(request.id)):
             if len(wave) == 1:
                 await self._commit_tracked(*wave[0], request, results_by_position)
                 continue
@@ -180,9 +185,14 @@ class Registry:
 
     @property
     def is_full(self) -> bool:
-        """Whether the database has reached its quota."""
-        quota = self.database_quota
-        return quota is not None and quota.used_share(self._clock()) >= 1
+        """Whether the database or the control node's memory has reached its quota."""
+        return self._reached_quota() is not None
+
+    def _reached_quota(self) -> GrowthQuota | None:
+        for quota in (self.memory_quota, self.database_quota):
+            if quota is not None and quota.used_share(self._clock()) >= 1:
+                return quota
+        return None
 
     def needs_webhook(self, intent: Intent) -> bool:
         """Return whether an intent may have to wait for a webhook."""
@@ -333,9 +343,19 @@ class Registry:
         """Commit the group at `group_index`, counting its creates as in flight meanwhile."""
         scopes = self._track_creations(request, group)
         try:
-            await self._commit_group(group_index, group, request, answered)
+            for part in self._parts(group, request):
+                await self._commit_group(group_index, part, request, answered)
         finally:
             self._forget_creations(scopes)
+
+    def _parts(self, group: list[int], request: WriteBatch) -> Iterable[list[int]]:
+        """Split a group that changes many large objects. One with an id must stay repeatable."""
+        cache, keys = self._cache, request.keys
+        if len(group) == 1 or request.id:
+            return (group,)
+        if max(map(cache.largest_bytes, {keys[at][0] for at in group})) * len(group) <= READ_BYTES:
+            return (group,)
+        return sized_chunks(group, lambda at: cache.size_of(*keys[at]), READ_BYTES)
 
     async def _commit_group(
         self,
@@ -467,9 +487,10 @@ class Registry:
         denials = await self.admission.validate(
             drafts, request.intents_at(positions), request.context, dry_run=request.dry_run
         )
-        if self.database_quota and self.is_full:
+        denials += await self._oversized.check(drafts, request.context.caller)
+        if quota := self._reached_quota():
             callers = [request.intents[at].caller or request.context.caller for at in positions]
-            denials = [*denials, *self.database_quota.denials(drafts, callers)]
+            denials = [*denials, *quota.denials(drafts, callers)]
         for draft_index, error in denials:
             batch_preparation.release_reservations([drafts[draft_index]], request)
             draft = rejected(drafts[draft_index].key, error)

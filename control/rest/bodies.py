@@ -27,6 +27,8 @@ from holdfast.control.rest.negotiation import MediaEncoding
 
 MAGIC = b"k8s\0"
 """The prefix of every Kubernetes protobuf document."""
+KEPT_BYTES_MAX = 100_000
+"""A larger write may have to queue, and its message would take too much memory meanwhile."""
 _RAW = tag(meta_pb2.Unknown, "raw")
 
 
@@ -46,7 +48,7 @@ class DecodedBody(NamedTuple):
     warnings: tuple[str, ...] = ()
     """One warning for each field that was ignored."""
     message: Any = None
-    """The message that was serialized, or None if the client sent protobuf."""
+    """The message that was serialized, or None if the body is protobuf or large."""
 
 
 def decode_body(
@@ -76,8 +78,9 @@ def decode_body(
         message, causes = codec.decode_as(message_type, tree)
     else:
         message, causes = codec.from_json(message_type, tree)
+    kept = message if len(body) <= KEPT_BYTES_MAX else None
     if not causes and not duplicates:
-        return DecodedBody(message.SerializeToString(), (), message)
+        return DecodedBody(message.SerializeToString(), (), kept)
     errors = [cause for cause in causes if not codec.is_unknown(cause)]
     if errors:
         raise codec.refusal(errors, kind[1], name_in(tree))
@@ -87,7 +90,7 @@ def decode_body(
         text = f"strict decoding error: {', '.join(problems)}"
         raise ApiError(Reason.BAD_REQUEST, text, kind[1], name_in(tree), tuple(causes))
     warnings = problems if validation is FieldValidation.WARN else ()
-    return DecodedBody(message.SerializeToString(), warnings, message)
+    return DecodedBody(message.SerializeToString(), warnings, kept)
 
 
 def load(body: bytes, encoding: MediaEncoding, duplicates: list[str] | None = None) -> Any:

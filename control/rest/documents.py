@@ -71,7 +71,8 @@ def to_protobuf(kind: Kind, data: bytes, is_change: bool = False) -> bytes:
     return _PROTOBUF_CACHE.text(kind, data, is_change)
 
 
-def _encode_protobuf(kind: Kind, data: bytes) -> EncodedObject:
+def protobuf_uncached(kind: Kind, data: bytes) -> EncodedObject:
+    """Like `encode_uncached`, as protobuf."""
     if kind.resource == "pods" and (encoded := pods.encode(data, as_json=False)):
         return EncodedObject(*encoded)
     message: Any = kind.message.FromString(data)
@@ -103,7 +104,7 @@ def encode_uncached(kind: Kind, data: bytes) -> EncodedObject:
 
 def add_to_cache(kind: Kind, data: bytes, text: EncodedObject) -> None:
     """Cache `text`, the result of `encode_uncached` for the large stored object `data`."""
-    _JSON_CACHE.keep(kind, data, text)
+    _JSON_CACHE.keep(kind, data, text, is_lasting=False)
 
 
 def to_tree(kind: Kind, message: Message) -> dict[str, Any]:
@@ -181,13 +182,18 @@ def protobuf_item(data: bytes) -> bytes:
     return _ITEM_TAG + encode_varint(len(data)) + data
 
 
-def protobuf_list(kind: Kind, head: dict[str, Any], items: list[bytes]) -> list[bytes]:
-    """Return a protobuf list document in chunks. `items` come from `protobuf_item`."""
+def protobuf_list(
+    kind: Kind, head: dict[str, Any], items: list[bytes], more_bytes: int = 0
+) -> list[bytes]:
+    """Return a protobuf list document in chunks. `items` come from `protobuf_item`.
+
+    The caller must append further items of `more_bytes`.
+    """
     metadata, _ = codec.from_json(meta_pb2.ListMeta, head["metadata"])
     packed = metadata.SerializeToString()
     pieces = [_METADATA_TAG, encode_varint(len(packed)), packed, *items]
     names = head.get("apiVersion", kind.api_version), head.get("kind", kind.list_kind)
-    return [envelope_prefix(sum(map(len, pieces)), *names), *pieces]
+    return [envelope_prefix(sum(map(len, pieces)) + more_bytes, *names), *pieces]
 
 
 def reencode(data: bytes, encoding: MediaEncoding, *, pretty: bool = False) -> bytes:
@@ -286,4 +292,4 @@ class EncodingCache:
 
 
 _JSON_CACHE = EncodingCache(CACHE_BYTES_MAX)
-_PROTOBUF_CACHE = EncodingCache(PROTOBUF_CACHE_BYTES_MAX, _encode_protobuf)
+_PROTOBUF_CACHE = EncodingCache(PROTOBUF_CACHE_BYTES_MAX, protobuf_uncached)

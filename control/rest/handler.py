@@ -228,7 +228,9 @@ class ApiServerHandler:
             except BaseException:
                 reservation.release()
                 raise
-            if isinstance(response, RestResponse) and _is_large(response.body):
+            if isinstance(response, RestResponse) and (
+                response.is_list or _is_large(response.body)
+            ):
                 return dataclasses.replace(response, close=reservation.release)
             reservation.release()
             if isinstance(response, RestResponse) and response.duration_s:

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Protocol
+from typing import Any, Protocol
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.control.access.request_credentials import RequestCredentials
@@ -32,6 +32,8 @@ class RestRequest:
     """The headers, with case-insensitive lookup."""
     credentials: RequestCredentials
     body: bytes = b""
+    convert: Callable[[Any], Any] | None = None
+    """Converts the JSON of an object or list to the older API version that the client uses."""
 
     def with_body(self, body: bytes) -> RestRequest:
         """Return a copy of the request with its body."""
@@ -114,6 +116,8 @@ class RestResponse:
     The producer may do so only while `body` is being awaited, which keeps the parts in order. Clear
     this if you transform the body.
     """
+    is_list: bool = False
+    """Whether a streamed body is a list, which may be compressed and must be read in time."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -24,9 +24,10 @@ from holdfast.control.offload import LARGE_BYTES, preload_schema, run_offloaded
 from holdfast.control.planning.readiness.waiter import ReadinessWaiter
 from holdfast.control.rest import bodies, negotiation, options, statuses
 from holdfast.control.rest.leader_client import LeaderClient
+from holdfast.control.rest.lists import STREAMED_BYTES_MIN
 from holdfast.control.rest.messages import RestRequest, RestResponse
 from holdfast.control.rest.paths import ResourceTarget, kind_of
-from holdfast.control.rest.responses import ResponseEncoder, encode_json
+from holdfast.control.rest.responses import ResponseEncoder
 from holdfast.control.verbs.pagination import ListPosition, encode_token
 from holdfast.control.verbs.verbs import ApiVerbs
 
@@ -130,7 +131,7 @@ class ObjectHandler:
             await self._verbs.barrier()
             options.check_reached(revision, self._verbs.revision)
             token = encode_token(ListPosition(revision, resource, target.namespace, "", "", -1))
-        reply = await self._verbs.list(
+        selected = await self._verbs.select(
             wire.ListRequest(
                 resource=resource,
                 namespace=target.namespace,
@@ -143,11 +144,13 @@ class ObjectHandler:
             ),
             resource_request.identity,
         )
-        options.check_reached(revision, reply.revision)
-        objects = await self._verbs.in_version(target.kind, reply.objects)
-        if objects is not reply.objects:
-            reply.objects[:] = objects
-        return await self._encoder.list_response(request, target, reply)
+        options.check_reached(revision, selected.revision)
+        convert = partial(self._verbs.in_version, target.kind)
+        if selected.size_bytes >= STREAMED_BYTES_MIN:
+            await convert(selected.objects[:1])  # A webhook that is down still causes a Status.
+            return self._encoder.streamed_list(request, target, selected, convert)
+        selected.objects = await convert(selected.objects)
+        return await self._encoder.list_response(request, target, selected.reply())
 
     async def _create(self, resource_request: ResourceRequest) -> RestResponse:
         request, target, _, _ = resource_request
@@ -237,9 +240,7 @@ class ObjectHandler:
             version=target.kind.version,
         )
         if patch_type == wire.APPLY_PATCH:
-            body = request.body
-            tree = await run_offloaded(len(body), bodies.load, body, negotiation.MediaEncoding.YAML)
-            message.patch = orjson.dumps(tree)
+            message.patch = await run_offloaded(len(request.body), _yaml_to_json, request.body)
             message.options.field_manager = request.parameter("fieldManager")
         reply = await self._on_leader("Patch", self._verbs.patch, message, resource_request)
         status = 201 if reply.created else 200
@@ -296,8 +297,9 @@ class ObjectHandler:
         if target.subresource != "scale" and data:
             if isinstance(kind, CustomKind):
                 (reply.object,) = await self._verbs.in_version(kind, (data,))
-            if len(data) > LARGE_BYTES:  # encode it in a thread, and cache the JSON for the encoder
-                await encode_json(kind, (reply.object,))
+            if (size := len(reply.object)) > LARGE_BYTES:
+                encode = self._encoder.object_response
+                return await run_offloaded(size, encode, request, target, reply, status, warnings)
         return self._encoder.object_response(request, target, reply, status, warnings)
 
     def _on_leader(
@@ -363,6 +365,10 @@ class ObjectHandler:
             kind,
             options.field_validation(request),
         )
+
+
+def _yaml_to_json(body: bytes) -> bytes:
+    return orjson.dumps(bodies.load(body, negotiation.MediaEncoding.YAML))
 
 
 @lru_cache(maxsize=256)  # errors are not cached

@@ -1,15 +1,15 @@
 """Encode objects and lists as REST responses, in the format that the client negotiated.
 
 A response holds the objects themselves, a Table or only their metadata, as JSON, YAML or protobuf.
-Long lists are encoded in time slices, so that other requests are served meanwhile.
+Long lists are streamed, so that they take little memory and other requests are served meanwhile.
+Large objects are encoded in a thread, which must not change the caches of encodings.
 """
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import lru_cache, partial
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import orjson
 
@@ -17,12 +17,14 @@ from holdfast.api import codec, kinds
 from holdfast.api.crd.kind import CustomKind
 from holdfast.api.kinds import Kind
 from holdfast.api.rpc.v1 import resources_pb2 as wire
-from holdfast.control.offload import LARGE_BYTES
+from holdfast.control.offload import LARGE_BYTES, run_offloaded
 from holdfast.control.rest import bodies, documents, negotiation, tables
+from holdfast.control.rest.lists import ConvertObjects, ListEncoder
 from holdfast.control.rest.messages import RestRequest, RestResponse
 from holdfast.control.rest.negotiation import MediaEncoding, ResponseFormat
 from holdfast.control.rest.paths import ResourceTarget, kind_of
-from holdfast.control.timeslice import SERVING_SLICE_S
+from holdfast.control.timeslice import SERVING_SLICE_S, Slices
+from holdfast.control.verbs.read import ObjectList
 
 PARTIAL = "PartialObjectMetadata"
 _OBJECT_FORMS = ("", "Table", PARTIAL)
@@ -81,10 +83,12 @@ class ResponseEncoder:
             names = (
                 (f"{_META}/{form.version}", PARTIAL) if form.as_ else (kind.api_version, kind.kind)
             )
-            data = bodies.wrap_protobuf(_to_protobuf(kind, form, reply.object, is_change), *names)
+            data = bodies.wrap_protobuf(
+                encode_protobuf(kind, form, reply.object, is_change), *names
+            )
             return RestResponse(data, MediaEncoding.PROTOBUF, status, warnings=warnings)
         if not form.as_:
-            data = (documents.written_json if is_change else documents.to_json)(kind, reply.object)
+            data = (documents.written_json if is_change else _to_json)(kind, reply.object)
         elif form.as_ == "Table":
             head = documents.list_head(f"{_META}/{form.version}", "Table", reply.revision)
             rows = [self.row(request, target, reply.object)]
@@ -98,36 +102,55 @@ class ResponseEncoder:
         self, request: RestRequest, target: ResourceTarget, reply: wire.ListReply
     ) -> RestResponse:
         """Return the response for a list of objects."""
-        kind, objects = target.kind, reply.objects
-        has_protobuf, warnings = not isinstance(kind, CustomKind), _deprecation_warnings(kind)
-        form = negotiation.negotiate(
-            request.headers.get("Accept", ""), _LIST_FORMS, protobuf=has_protobuf
+        encoder = self._list_encoder(request, target, reply)
+        items = [item async for chunk in encoder.chunks(reply.objects) for item in chunk]
+        return RestResponse(
+            encoder.document(items), encoder.encoding, warnings=_deprecation_warnings(target.kind)
         )
-        api_version, list_kind = kind.api_version, kind.list_kind
-        if form.as_:
-            api_version, list_kind = f"{_META}/{form.version}", form.as_
-        head = documents.list_head(
-            api_version, list_kind, reply.revision, reply.continue_token, reply.remaining
+
+    def streamed_list(
+        self,
+        request: RestRequest,
+        target: ResourceTarget,
+        selected: ObjectList,
+        convert: ConvertObjects,
+    ) -> RestResponse:
+        """Like `list_response`, but the objects are converted and encoded as the client reads."""
+        encoder = self._list_encoder(request, target, selected, request.convert)
+        body, warnings = (
+            encoder.stream(selected.objects, convert),
+            _deprecation_warnings(target.kind),
         )
-        if form.encoding is MediaEncoding.PROTOBUF:
-            items = await _encode_each(
-                objects, lambda data: documents.protobuf_item(_to_protobuf(kind, form, data))
-            )
-            return RestResponse(documents.protobuf_list(kind, head, items), MediaEncoding.PROTOBUF)
-        key, pretty = "items", _is_pretty(request)
-        if form.as_ == "Table":
+        return RestResponse(body, encoder.encoding, warnings=warnings, is_list=True)
+
+    def _list_encoder(
+        self,
+        request: RestRequest,
+        target: ResourceTarget,
+        page: wire.ListReply | ObjectList,
+        to_older: Callable[[Any], Any] | None = None,
+    ) -> ListEncoder:
+        kind, accept = target.kind, request.headers.get("Accept", "")
+        form = negotiation.negotiate(accept, _LIST_FORMS, protobuf=not isinstance(kind, CustomKind))
+        names = (
+            (f"{_META}/{form.version}", form.as_)
+            if form.as_
+            else (kind.api_version, kind.list_kind)
+        )
+        head = documents.list_head(*names, page.revision, page.continue_token, page.remaining)
+        key, encode = "items", partial(_to_json, kind)
+        if form.encoding is _PROTOBUF:
+            encode = partial(encode_protobuf, kind, form)
+        elif form.as_ == "Table":
+            tables.checked_include(request.parameter("includeObject"))
             key, head["columnDefinitions"] = "rows", tables.column_definitions(kind)
-            items = await _encode_each(objects, partial(self.row, request, target))
+            encode = partial(self.row, request, target)
         elif form.as_:
-            items = await _encode_each(
-                objects, partial(documents.metadata_text, kind, form.version)
-            )
-        else:
-            items = await encode_json(kind, objects)
-        if pretty or form.encoding is MediaEncoding.YAML:
-            items = await _encode_each(items, partial(documents.indent_list_item, form.encoding))
-        pieces = documents.list_chunks(head, key, items, form.encoding, pretty=pretty)
-        return RestResponse(pieces, form.encoding, warnings=warnings)
+            encode = partial(documents.metadata_text, kind, form.version)
+        elif to_older:
+            head["apiVersion"] = to_older(head | {"items": []})["apiVersion"]
+            encode = partial(_to_older_json, kind, to_older)
+        return ListEncoder(kind, head, key, encode, form.encoding, _is_pretty(request))
 
     def row(self, request: RestRequest, target: ResourceTarget, data: bytes) -> bytes:
         """Return an object's Table row as JSON."""
@@ -154,22 +177,36 @@ async def encode_json(kind: Kind, objects: Iterable[bytes], is_change: bool = Fa
 
     `is_change` is as in `EncodingCache.text`.
     """
+    texts, slices = [], Slices(SERVING_SLICE_S)
+    for data in objects:
+        if len(data) <= LARGE_BYTES or documents.is_cached(kind, data):
+            texts.append(documents.to_json(kind, data, is_change))
+        else:  # Another watcher may cache the object while this one waits for the thread.
+            texts.append(await run_offloaded(len(data), documents.written_json, kind, data))
+            if not documents.is_cached(kind, data):
+                documents.add_to_cache(kind, data, documents.EncodedObject(texts[-1], ""))
+        await slices.pause()
+    return texts
 
-    async def cache_in_thread(data: bytes) -> None:
-        if not documents.is_cached(kind, data):
-            text = await asyncio.to_thread(documents.encode_uncached, kind, data)
-            if not documents.is_cached(kind, data):  # another request may have cached it meanwhile
-                documents.add_to_cache(kind, data, text)
 
-    return await _encode_each(
-        objects, partial(documents.to_json, kind, is_change=is_change), cache_in_thread
-    )
+def _to_json(kind: Kind, data: bytes) -> bytes:
+    if len(data) > LARGE_BYTES:
+        return documents.encode_uncached(kind, data).text
+    return documents.to_json(kind, data)
 
 
-def _to_protobuf(kind: Kind, form: ResponseFormat, data: bytes, is_change: bool = False) -> bytes:
+def _to_older_json(kind: Kind, convert: Callable[[Any], Any], data: bytes) -> bytes:
+    return orjson.dumps(convert(orjson.loads(_to_json(kind, data))))
+
+
+def encode_protobuf(
+    kind: Kind, form: ResponseFormat, data: bytes, is_change: bool = False
+) -> bytes:
     """Return the serialized message of an object, or of its metadata if `form` asks for that."""
     if form.as_:
         return documents.metadata_protobuf(kind, data)
+    if len(data) > LARGE_BYTES:
+        return documents.protobuf_uncached(kind, data).text
     return documents.to_protobuf(kind, data, is_change)
 
 
@@ -195,26 +232,3 @@ def _is_pretty(request: RestRequest) -> bool:
 def _deprecation_warnings(kind: Kind) -> tuple[str, ...]:
     """Return the deprecation warning of a custom resource version, if it has one."""
     return (kind.warning,) if isinstance(kind, CustomKind) and kind.warning else ()
-
-
-async def _encode_each(
-    objects: Iterable[bytes],
-    encode: Callable[[bytes], bytes],
-    large: Callable[[bytes], Awaitable[None]] | None = None,
-) -> list[bytes]:
-    """Encode each object, letting other tasks run every few milliseconds.
-
-    `large`, if given, is awaited with each object above LARGE_BYTES before that is encoded, so that
-    it can do the work in a thread and cache the result.
-    """
-    loop = asyncio.get_running_loop()
-    slice_ends_at = loop.time() + SERVING_SLICE_S
-    encoded = []
-    for data in objects:
-        if large is not None and len(data) > LARGE_BYTES:
-            await large(data)
-        encoded.append(encode(data))
-        if loop.time() > slice_ends_at:
-            await asyncio.sleep(0)
-            slice_ends_at = loop.time() + SERVING_SLICE_S
-    return encoded

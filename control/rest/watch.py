@@ -28,13 +28,13 @@ from holdfast.api.rpc.v1 import resources_pb2 as wire
 from holdfast.control.access.long_running import revocation_as_error
 from holdfast.control.cache.events import EventBatch
 from holdfast.control.cache.watcher import DirectOutput, EncodeBatch
-from holdfast.control.offload import LARGE_BYTES
+from holdfast.control.offload import LARGE_BYTES, run_offloaded
 from holdfast.control.rest import bodies, documents, negotiation, options, statuses, tables
 from holdfast.control.rest.messages import JSON, RestRequest, RestResponse
 from holdfast.control.rest.negotiation import MediaEncoding, ResponseFormat
 from holdfast.control.rest.objects import ResourceRequest
 from holdfast.control.rest.paths import ResourceTarget
-from holdfast.control.rest.responses import PARTIAL, ResponseEncoder, encode_json
+from holdfast.control.rest.responses import PARTIAL, ResponseEncoder, encode_json, encode_protobuf
 from holdfast.control.timeslice import SERVING_SLICE_S, Slices
 from holdfast.control.verbs.errors import to_api_error
 from holdfast.control.verbs.verbs import ApiVerbs
@@ -145,9 +145,15 @@ class _EventEncoder:
         """
         slices, lines, size = Slices(SERVING_SLICE_S), [], 0
         for event in wire.WatchReply.FromString(batch).events[:]:
-            if self.whole and len(data := event.object) > LARGE_BYTES:
-                await encode_json(self.kind, (data,), is_change=True)  # caches it from a thread
-            lines.append(line := self._line(event))
+            if len(data := event.object) <= LARGE_BYTES:
+                line = self._line(event)
+            elif self.whole:
+                line = _line(
+                    _TYPE_NAMES[event.type], *await encode_json(self.kind, (data,), is_change=True)
+                )
+            else:
+                line = await run_offloaded(len(data), self._line, event)
+            lines.append(line)
             size += len(line)
             if size >= PORTION_BYTES:
                 yield b"".join(lines)
@@ -206,7 +212,7 @@ class _FrameEncoder(_EventEncoder):
 
     def _event(self, type_: str, data: bytes) -> bytes:
         kind = self.kind
-        data = documents.to_protobuf(kind, data, is_change=True)
+        data = encode_protobuf(kind, self._form, data, is_change=True)
         return _frame(type_, bodies.wrap_protobuf(data, kind.api_version, kind.kind))
 
 

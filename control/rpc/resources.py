@@ -67,9 +67,9 @@ class ResourcesService:
                 ("Get", resources_pb2.GetRequest, verbs.get, one_seat),
                 ("List", resources_pb2.ListRequest, verbs.list, list_seats),
                 ("Kinds", resources_pb2.KindsRequest, partial(_kinds, verbs), one_seat),
-                ("Create", resources_pb2.CreateRequest, verbs.create, one_seat),
-                ("Update", resources_pb2.UpdateRequest, verbs.update, one_seat),
-                ("Patch", resources_pb2.PatchRequest, verbs.patch, one_seat),
+                ("Create", resources_pb2.CreateRequest, verbs.create, _body_seats),
+                ("Update", resources_pb2.UpdateRequest, verbs.update, _body_seats),
+                ("Patch", resources_pb2.PatchRequest, verbs.patch, _body_seats),
                 ("Delete", resources_pb2.DeleteRequest, verbs.delete, one_seat),
                 (
                     "DeleteCollection",
@@ -128,8 +128,12 @@ def _list_seats(verbs: ApiVerbs, request: Any) -> int:
     return verbs.seats(request.resource, request.namespace, request.field_selector, limit)
 
 
+def _body_seats(request: Any) -> int:
+    return costs.body_seats(request.ByteSize())
+
+
 def _batch_seats(request: resources_pb2.BatchRequest) -> int:
-    return costs.seats(len(request.writes))
+    return max(costs.seats(len(request.writes)), _body_seats(request))
 
 
 async def _kinds(

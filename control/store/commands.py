@@ -11,7 +11,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any, NamedTuple
@@ -127,6 +127,20 @@ class Change(NamedTuple):
     """The revision of `previous`, or 0 if the key was absent."""
     end: int
     """The last revision of the commit that made this change."""
+
+
+LARGE_VALUE_BYTES = 16 << 10
+"""A control node keeps only one copy of a value that is larger than this."""
+
+
+class ReloadableValue(bytes):
+    """A large value that its reader need not keep, because the engine has it in another form."""
+
+    reload: Callable[[], bytes]
+    """Returns the same bytes again, in any thread and also after the object has changed."""
+
+    def __reduce__(self) -> tuple[type[bytes], tuple[bytes]]:
+        return bytes, (bytes(self),)  # An API worker gets the plain value.
 
 
 class StoreRow(NamedTuple):

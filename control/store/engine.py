@@ -35,6 +35,13 @@ commits. Atomic commits are never split.
 """
 PART_BYTES_MAX = 512 << 10
 """The size limit of one part of a split batch."""
+READ_BYTES = 4 << 20
+"""About how much one read of a page or of the history brings into memory."""
+
+
+def rows_per_read(largest_bytes: int) -> int:
+    """Return the highest `limit` for `Engine.page` if no object is larger than this."""
+    return 1 + READ_BYTES // max(1, largest_bytes)
 
 
 class EngineStatus(NamedTuple):
@@ -94,7 +101,7 @@ class Engine(Protocol):
         """
 
     async def history(self, after: int, limit: int) -> list[Change]:
-        """Return the changes after revision `after`, in order.
+        """Return up to `limit` changes after revision `after` in order, or fewer large ones.
 
         Raises ExpiredError if `after` is below the history floor.
         """

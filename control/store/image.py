@@ -22,12 +22,15 @@ snapshot is staged in separate tables until one small transaction renames them.
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Sequence
+from collections.abc import Generator, Sequence
+from contextlib import closing
 
 from holdfast.api import release
+from holdfast.control.sequences import sized_chunks
 from holdfast.control.store import formats, records
 from holdfast.control.store.batches.insertions import insert_changes, insert_retries, placeholders
 from holdfast.control.store.commands import Change, Key, StoreRow
+from holdfast.control.store.engine import READ_BYTES
 from holdfast.control.store.retries import RetryRow
 from holdfast.control.store.write_behind import SavedStateMeta, UnsavedRows
 
@@ -148,11 +151,10 @@ def load_retries(connection: sqlite3.Connection, table: str = "retries") -> list
 def load_rows(
     connection: sqlite3.Connection, after: Key | None, limit: int, table: str = "changes"
 ) -> list[StoreRow]:
-    """Return up to `limit` current objects after the key `after`, in key order."""
-    if after is None:
-        return _newest(connection, ("1", ()), _LAST, limit, table)
-    where = ("(resource, namespace, name) > (?, ?, ?)", after)
-    return _newest(connection, where, _LAST, limit, table)
+    """Return up to `limit` current objects and about READ_BYTES after `after`, in key order."""
+    where = ("(resource, namespace, name) > (?, ?, ?)", after) if after else ("1", ())
+    with closing(_newest(connection, where, _LAST, limit, table)) as rows:
+        return next(sized_chunks(rows, lambda row: len(row.value), READ_BYTES), [])
 
 
 def read_page(
@@ -171,7 +173,7 @@ def read_page(
         where, values = where + " AND name > ?", [*values, after.name]
     elif after:
         where, values = where + " AND (namespace, name) > (?, ?)", [*values, *after[1:]]
-    return _newest(connection, (where, values), revision, limit)
+    return [*_newest(connection, (where, values), revision, limit)]
 
 
 def _newest(
@@ -180,8 +182,8 @@ def _newest(
     revision: int,
     limit: int,
     table: str = "changes",
-) -> list[StoreRow]:
-    """Return each matching key's latest row up to `revision`, omitting deleted keys.
+) -> Generator[StoreRow, None, None]:
+    """Yield each matching key's latest row up to `revision`, omitting deleted keys.
 
     The query walks the key index and stops at the limit. GROUP BY would scan all later keys too.
     """
@@ -195,18 +197,21 @@ def _newest(
         " ORDER BY resource, namespace, name LIMIT ?",
         (*condition[1], revision, limit),
     )
-    return [StoreRow(Key(*row[:3]), *row[3:]) for row in rows]
+    with closing(rows):
+        yield from (StoreRow(Key(*row[:3]), *row[3:]) for row in rows)
 
 
 def read_history(connection: sqlite3.Connection, after: int, limit: int) -> list[Change]:
-    """Return up to `limit` changes after revision `after`, in order."""
+    """Return up to `limit` changes and about READ_BYTES after revision `after`, in order."""
     rows = connection.execute(
         "SELECT c.revision, c.resource, c.namespace, c.name, c.value, p.value, c.created,"
         " c.replaced, c.last FROM changes c LEFT JOIN changes p ON p.revision = c.replaced"
         " WHERE c.revision > ? ORDER BY c.revision LIMIT ?",
         (after, limit),
     )
-    return [Change(row[0], Key(*row[1:4]), *row[4:]) for row in rows]
+    with closing(rows):
+        chunks = sized_chunks(rows, lambda row: len(row[4] or b"") + len(row[5] or b""), READ_BYTES)
+        return [Change(row[0], Key(*row[1:4]), *row[4:]) for row in next(chunks, ())]
 
 
 def sweep(connection: sqlite3.Connection, after: int, upto: int) -> None:

@@ -16,6 +16,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from holdfast.control.sequences import sized_chunks
 from holdfast.control.store.batches import columns, creations
 from holdfast.control.store.batches.checksums import row_checksum
 from holdfast.control.store.commands import (
@@ -32,6 +33,7 @@ from holdfast.control.store.commands import (
     limit_violation,
     new_tuple,
 )
+from holdfast.control.store.engine import PART_BYTES_MAX, PART_WRITES_MAX
 from holdfast.control.store.retries import RetryRow, RetryTable
 
 CHECKSUM_MASK = (1 << 63) - 1
@@ -79,6 +81,14 @@ class RowTables:
         """Yield every object, in no particular order."""
         for table in self._tables.values():
             yield from table.values()
+
+    def as_changes(self) -> Iterator[list[Change]]:
+        """Yield every object as a change, oldest first, in chunks for the engine's listeners."""
+        ordered = sorted(self.all_rows(), key=lambda row: row.revision)
+        for rows in sized_chunks(
+            ordered, lambda row: len(row.value), PART_BYTES_MAX, PART_WRITES_MAX
+        ):
+            yield [Change(r.revision, r.key, r.value, None, r.created, 0, r.revision) for r in rows]
 
 
 class StoreState(RowTables):

@@ -53,12 +53,12 @@ class PatchHandler:
         """Patch an object or subresource."""
         kind = by_resource(self._cache, request.resource, request.version)
         message_type: Any = kinds.subresource_message(kind, request.subresource)
-        patch = codec.load_json(request.patch)
+        patch = await run_offloaded(len(request.patch), codec.load_json, request.patch)
 
         async def attempt(options: resources_pb2.WriteOptions) -> resources_pb2.ObjectReply:
             entry = self._entry(request, identity)
             before = await self._object_to_patch(kind, entry, request.subresource)
-            size = len(before)
+            size = len(before) + len(request.patch)
             patched = await run_offloaded(
                 size, _patch_message, kind, message_type, before, request, patch
             )

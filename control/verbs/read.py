@@ -2,7 +2,8 @@
 
 Reads are served from the cache. Unless the caller accepts stale data, they first wait at a read
 barrier, until this control node has applied every acknowledged write. Later pages of a list come
-from the store's history, at the revision of the first page.
+from the store's history, at the revision of the first page. A page ends at its limit or at
+PAGE_BYTES. A list without a limit only refers to the cached objects, so that it can be streamed.
 """
 
 from __future__ import annotations
@@ -10,6 +11,8 @@ from __future__ import annotations
 import asyncio
 from bisect import bisect_right
 from collections.abc import AsyncIterator, Sequence
+from dataclasses import dataclass
+from operator import attrgetter
 from typing import Any
 
 from holdfast.api import codec, kinds
@@ -25,14 +28,43 @@ from holdfast.control.cache import Cache, CacheEntry
 from holdfast.control.cache.served_kinds import by_resource
 from holdfast.control.registry.admission.conversion import WebhookConverter
 from holdfast.control.registry.subresources import scale_of
+from holdfast.control.sequences import LazySequence, sized_chunks
 from holdfast.control.store.commands import Key
-from holdfast.control.store.engine import Engine, ExpiredError
+from holdfast.control.store.engine import Engine, ExpiredError, rows_per_read
 from holdfast.control.timeslice import SERVING_SLICE_S
 from holdfast.control.verbs.pagination import ListPosition, decode_token, encode_token
 from holdfast.control.verbs.selection import RequestSelection
 
 PAGE_ROWS_MAX = 500
 """How many objects are read from the history, or sent to a conversion webhook, at a time."""
+PAGE_BYTES = 4 << 20
+"""A page ends with the object that makes it reach this size."""
+UNPAGED_BYTES_MAX = 64 << 20
+"""The size limit of a gRPC list without a limit, which has to fit into one message."""
+
+
+@dataclass(slots=True)
+class ObjectList:
+    """The result of a list, with the fields of a ListReply."""
+
+    revision: int
+    objects: Sequence[bytes] = ()
+    size_bytes: int = 0
+    """The stored size of the objects."""
+    continue_token: str = ""
+    remaining: int = 0
+
+    def reply(self) -> resources_pb2.ListReply:
+        """Return a message with a copy of each object. Raises ApiError if they are too large."""
+        if self.size_bytes > UNPAGED_BYTES_MAX:
+            message = f"limit is required, because the list has {self.size_bytes >> 20} MiB"
+            raise ApiError(Reason.BAD_REQUEST, message)
+        return resources_pb2.ListReply(
+            objects=iter(self.objects),
+            revision=self.revision,
+            continue_token=self.continue_token,
+            remaining=self.remaining,
+        )
 
 
 class ReadHandler:
@@ -67,6 +99,10 @@ class ReadHandler:
         self, request: resources_pb2.ListRequest, identity: Identity
     ) -> resources_pb2.ListReply:
         """Handle a List request: return the selected objects at one revision, or a page of them."""
+        return (await self.select(request, identity)).reply()
+
+    async def select(self, request: resources_pb2.ListRequest, identity: Identity) -> ObjectList:
+        """Like `listing`, without copying the objects."""
         selection = RequestSelection(request, self._cache, request.version)
         self.allow(identity, "list", selection)
         if request.limit < 0:
@@ -115,8 +151,7 @@ class ReadHandler:
         kind, fields = selection.kind, selection.converted
         assert isinstance(kind, CustomKind) and fields is not None, "a webhook converts them"
         matching: set[bytes] = set()
-        for start in range(0, len(stored), PAGE_ROWS_MAX):
-            chunk = stored[start : start + PAGE_ROWS_MAX]
+        for chunk in sized_chunks(stored, len, PAGE_BYTES, PAGE_ROWS_MAX):
             converted = await self._conversions.convert(
                 kind, [kind.message.FromString(encoded) for encoded in chunk]
             )
@@ -130,51 +165,56 @@ class ReadHandler:
 
     async def _first_page(
         self, request: resources_pb2.ListRequest, selection: RequestSelection, after: Key | None
-    ) -> resources_pb2.ListReply:
+    ) -> ObjectList:
         """Return a page from the cache, at the current revision, starting after the key `after`."""
         revision = self._cache.revision
         entries = await self.candidates(selection)
         if after is not None:
             entries = entries[bisect_right(entries, after, key=lambda entry: entry.key) :]
-        limit = request.limit or len(entries)
-        reply = resources_pb2.ListReply(revision=revision)
-        last: Key | None = None
+        limit, selected = request.limit, list[CacheEntry]()
+        reply = ObjectList(revision, LazySequence(selected, attrgetter("wire")))
+        if selection.whole and not limit:
+            selected += entries
+            reply.size_bytes = sum(map(attrgetter("size"), entries))
+            return reply
         async for entry in iterate_in_slices(entries):
             if not selection.selects(entry):
                 continue
-            if len(reply.objects) == limit:
-                assert last is not None
-                remaining = len(entries) - limit if selection.whole else -1
-                _set_continue_token(reply, selection, last, remaining)
+            if limit and (len(selected) == limit or reply.size_bytes >= PAGE_BYTES):
+                remaining = len(entries) - len(selected) if selection.whole else -1
+                _set_continue_token(reply, selection, selected[-1].key, remaining)
                 break
-            reply.objects.append(entry.wire)
-            last = entry.key
+            selected.append(entry)
+            reply.size_bytes += entry.size
         return reply
 
     async def _next_page(
         self, request: resources_pb2.ListRequest, selection: RequestSelection, page: ListPosition
-    ) -> resources_pb2.ListReply:
+    ) -> ObjectList:
         """Return a later page from the store's history, at the revision of the continue token."""
         limit = request.limit or PAGE_ROWS_MAX
-        reply = resources_pb2.ListReply(revision=page.revision)
+        objects: list[bytes] = []
+        reply = ObjectList(page.revision, objects)
         after = Key(request.resource, page.namespace, page.name)
-        rows_per_read = min(limit, PAGE_ROWS_MAX) + 1
+        largest_bytes = self._cache.largest_bytes(request.resource)
+        rows_max = min(limit, PAGE_ROWS_MAX, rows_per_read(largest_bytes)) + 1
         last, decode = after, selection.kind.message.FromString
         while True:
-            rows = await self._rows(selection, page, after, rows_per_read)
+            rows = await self._rows(selection, page, after, rows_max)
             matching = None
             if selection.converted is not None:
                 matching = await self.filter_converted(selection, [row.value for row in rows])
             for row in rows:
                 is_selected = selection.whole or selection.matches(decode(row.value))
                 if is_selected and (matching is None or row.value in matching):
-                    if len(reply.objects) == limit:
-                        remaining = page.remaining - limit if page.remaining >= 0 else -1
+                    if len(objects) == limit or reply.size_bytes >= PAGE_BYTES:
+                        remaining = page.remaining - len(objects) if page.remaining >= 0 else -1
                         _set_continue_token(reply, selection, last, remaining)
                         return reply
-                    reply.objects.append(codec.with_revision(row.value, row.revision))
+                    reply.size_bytes += len(row.value)
+                    objects.append(codec.with_revision(row.value, row.revision))
                 last = row.key
-            if len(rows) < rows_per_read:
+            if len(rows) < rows_max:
                 return reply
             after = rows[-1].key
 
@@ -193,7 +233,7 @@ class ReadHandler:
 
 
 def _set_continue_token(
-    reply: resources_pb2.ListReply, selection: RequestSelection, last: Key, remaining: int
+    reply: ObjectList, selection: RequestSelection, last: Key, remaining: int
 ) -> None:
     """Set a reply's continue token, so that the next page starts after the key `last`.
 
@@ -218,8 +258,8 @@ async def iterate_in_slices(entries: Sequence[CacheEntry]) -> AsyncIterator[Cach
     """Yield the entries, letting other tasks run every few milliseconds."""
     loop = asyncio.get_running_loop()
     slice_ends_at = loop.time() + SERVING_SLICE_S
-    for start in range(0, len(entries), 64):
-        for entry in entries[start : start + 64]:
+    for chunk in sized_chunks(entries, attrgetter("size"), 256 << 10, 64):
+        for entry in chunk:
             yield entry
         if loop.time() > slice_ends_at:
             await asyncio.sleep(0)

@@ -7,7 +7,8 @@ NotLeader with the leader's addresses.
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
-from typing import NamedTuple
+from functools import partial
+from typing import NamedTuple, TypeVar
 
 from google.protobuf.message import Message
 
@@ -30,13 +31,14 @@ from holdfast.control.store.engine import Engine
 from holdfast.control.verbs.flowcontrol import costs
 from holdfast.control.verbs.flowcontrol.controller import FlowController
 from holdfast.control.verbs.patch import ApplyHandler, PatchHandler
-from holdfast.control.verbs.read import ReadHandler
+from holdfast.control.verbs.read import PAGE_BYTES, ObjectList, ReadHandler
 from holdfast.control.verbs.request_stats import RequestStats
 from holdfast.control.verbs.reviews import ReviewHandler
 from holdfast.control.verbs.token_requests import TokenRequestHandler, is_token_request
 from holdfast.control.verbs.watch import WatchHandler
 from holdfast.control.verbs.write import WriteHandler
 
+_Reply = TypeVar("_Reply")
 RequireLeader = Callable[[], Awaitable[None]]
 """Returns on the leader, and raises ApiError NotLeader on any other control node."""
 
@@ -113,7 +115,9 @@ class ApiVerbs:
 
         `fields` is the list's field selector, and `limit` is its page size or 0.
         """
-        return costs.seats(self._cache.count(resource, namespace), fields, limit)
+        sizes = self._cache.sizes(resource)
+        size_bytes = sizes.get(namespace, 0) if namespace else sum(sizes.values())
+        return costs.seats(self._cache.count(resource, namespace), fields, limit, size_bytes)
 
     async def barrier(self) -> None:
         """Wait until this node has applied all writes acknowledged so far. Raises StoreError."""
@@ -162,6 +166,14 @@ class ApiVerbs:
         recording.record_request("list", request)
         return recording.record_response(await self._reader.listing(request, identity))
 
+    async def select(self, request: wire.ListRequest, identity: Identity) -> ObjectList:
+        """Like `list`, for a caller that streams the objects. The audit log omits large results."""
+        recording.record_request("list", request)
+        selected = await self._reader.select(request, identity)
+        if recording.is_open() and selected.size_bytes <= PAGE_BYTES:
+            recording.record_response(selected.reply())
+        return selected
+
     def watch(
         self,
         request: wire.WatchRequest,
@@ -198,21 +210,24 @@ class ApiVerbs:
         await self._require()
         if self._tokens is not None and is_token_request(request):
             return recording.record_response(await self._tokens.create(request, identity))
-        return recording.record_response(await self._writer.create(request, identity, decoded))
+        write = self._by_size(len(request.object), self._writer.create, request, identity, decoded)
+        return recording.record_response(await write)
 
     async def update(self, request: wire.UpdateRequest, identity: Identity) -> wire.ObjectReply:
         """Replace an object or subresource."""
         recording.record_request("update", request)
         await self._require()
-        return recording.record_response(await self._writer.update(request, identity))
+        write = self._by_size(len(request.object), self._writer.update, request, identity)
+        return recording.record_response(await write)
 
     async def patch(self, request: wire.PatchRequest, identity: Identity) -> wire.ObjectReply:
         """Patch an object or subresource, or apply a configuration to it."""
         recording.record_request("patch", request)
         await self._require()
-        if request.type == wire.APPLY_PATCH:
-            return recording.record_response(await self._applier.apply(request, identity))
-        return recording.record_response(await self._patcher.patch(request, identity))
+        patch = self._applier.apply if request.type == wire.APPLY_PATCH else self._patcher.patch
+        stored_bytes = self._cache.size_of(request.resource, request.namespace, request.name)
+        write = self._by_size(max(stored_bytes, len(request.patch)), patch, request, identity)
+        return recording.record_response(await write)
 
     async def delete(self, request: wire.DeleteRequest, identity: Identity) -> wire.ObjectReply:
         """Delete or evict an object, or start its graceful termination."""
@@ -234,6 +249,25 @@ class ApiVerbs:
     async def batch(self, request: wire.BatchRequest, identity: Identity) -> wire.BatchReply:
         """Perform several writes, each with its own outcome."""
         await self._require()
-        return recording.record_batch(
-            request, await self._writer.batch(request, identity), identity
-        )
+        size = 0 if identity.node else request.ByteSize()
+        reply = await self._by_size(size, self._writer.batch, request, identity)
+        return recording.record_batch(request, reply, identity)
+
+    def _by_size(
+        self,
+        size: int,
+        write: Callable[..., Awaitable[_Reply]],
+        request: Message,
+        identity: Identity,
+        *more: object,
+    ) -> Awaitable[_Reply]:
+        """Call `write`, within the limit on large writes if it works on `size` bytes."""
+        if size < costs.BYTES_PER_SEAT:
+            return write(request, identity, *more)
+        return self._write_large(size, identity, partial(write, request, identity, *more))
+
+    async def _write_large(
+        self, size: int, identity: Identity, write: Callable[[], Awaitable[_Reply]]
+    ) -> _Reply:
+        with await self.flow_control.acquire_large_write(identity, costs.body_seats(size)):
+            return await write()

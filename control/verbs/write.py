@@ -37,6 +37,7 @@ from holdfast.control.registry import (
 )
 from holdfast.control.registry.preparation import key_of
 from holdfast.control.store.commands import Key
+from holdfast.control.timeslice import Slices, collect
 from holdfast.control.verbs import requests
 from holdfast.control.verbs.group_commit import GroupCommitter
 from holdfast.control.verbs.read import ReadHandler, iterate_in_slices, serialize_for_subresource
@@ -188,8 +189,7 @@ class WriteHandler:
             raise ApiError(Reason.BAD_REQUEST, message)
         _reject_wait(request.options, "a batch")
         request_id = request.options.request_id
-        is_admin = ADMINS in identity.groups
-        items = [self._authorized_item(write, identity, admin=is_admin) for write in request.writes]
+        items = await self._authorized_items(request, identity)
         rejected = [item for item in items if isinstance(item, ApiError)]
         if request.atomic and rejected:
             answers: Sequence[WriteResult | ApiError] = [rejected[0]] * len(items)
@@ -269,6 +269,17 @@ class WriteHandler:
             dry_run=dry_run,
             field_manager=manager,
         )
+
+    async def _authorized_items(
+        self, request: resources_pb2.BatchRequest, identity: Identity
+    ) -> list[Intent | ApiError]:
+        """Return `_authorized_item` of each write."""
+        authorized = partial(
+            self._authorized_item, identity=identity, admin=ADMINS in identity.groups
+        )
+        if identity.node:
+            return [*map(authorized, request.writes[:])]
+        return await collect(map(authorized, request.writes), Slices())
 
     def _authorized_item(
         self, write: resources_pb2.BatchWrite, identity: Identity, *, admin: bool

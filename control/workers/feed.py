@@ -20,6 +20,7 @@ from itertools import chain
 import structlog
 
 from holdfast.control.cache import Cache, CacheEntry, CacheUpdate
+from holdfast.control.sequences import sized_chunks
 from holdfast.control.store.commands import Change
 from holdfast.control.workers.link import WorkerLink, notification_frame
 from holdfast.control.workers.messages import REVISION_BYTES, ControlNodeState, FeedRow
@@ -155,13 +156,5 @@ class ReplicaFeed:
 
 
 def _parts(entries: Iterable[CacheEntry]) -> Iterator[list[FeedRow]]:
-    rows: list[FeedRow] = []
-    size = 0
-    for entry in entries:
-        rows.append((*entry.key, entry.data, entry.revision, entry.created))
-        size += len(entry.data)
-        if len(rows) >= SNAPSHOT_ROWS_MAX or size >= SNAPSHOT_BYTES_MAX:
-            yield rows
-            rows, size = [], 0
-    if rows:
-        yield rows
+    rows = ((*entry.key, entry.data, entry.revision, entry.created) for entry in entries)
+    return sized_chunks(rows, lambda row: len(row[3] or b""), SNAPSHOT_BYTES_MAX, SNAPSHOT_ROWS_MAX)

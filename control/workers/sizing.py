@@ -25,6 +25,11 @@ def workers_for(cores: float, memory_bytes: float) -> int:
 
 def automatic_count() -> int:
     """Return the number of workers for this process's CPU affinity, cgroups and machine."""
+    return workers_for(*available_resources())
+
+
+def available_resources() -> tuple[float, float]:
+    """Return the cores and the bytes of memory that this process may use."""
     cores = len(os.sched_getaffinity(0))
     memory_bytes = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
     try:
@@ -32,7 +37,7 @@ def automatic_count() -> int:
     except OSError:
         membership = ""
     cores_limit, bytes_limit = cgroup_limits(membership, Path("/sys/fs/cgroup"))
-    return workers_for(min(cores, cores_limit), min(memory_bytes, bytes_limit))
+    return min(cores, cores_limit), min(memory_bytes, bytes_limit)
 
 
 def cgroup_limits(membership: str, root: Path) -> tuple[float, float]:

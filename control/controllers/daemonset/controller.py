@@ -161,7 +161,9 @@ class DaemonSetController:
         used_hashes = {pod.metadata.labels.get(history.LABEL) or "" for pod in _all_pods(snapshot)}
         used_hashes.update(history.hash_of(kept) for kept in (stable, previous) if kept is not None)
         actions += history.prune(revisions, used_hashes, daemon_set.spec.revisionHistoryLimit)
-        has_more = len(actions) >= WRITES_MAX or len(steps.create) > CREATIONS_MAX
+        has_more = len(actions) >= WRITES_MAX or len(steps.create) > owner.creations_max(
+            CREATIONS_MAX
+        )
         status, available_at = compute_status(snapshot)
         set_rollout_condition(status, supervision.condition, now)
         due = [deadline for deadline in (requeue_at, available_at) if deadline is not None]
@@ -239,7 +241,7 @@ class DaemonSetController:
             built = {
                 digest: nodes.build_template(spec, digest) for digest, spec in templates.items()
             }
-            for node in steps.create[:CREATIONS_MAX]:
+            for node in steps.create[: owner.creations_max(CREATIONS_MAX)]:
                 template = built[snapshot.digest_for(node)]
                 actions += owner.create_pods(nodes.pin_to_node(template, node), 1)
         return actions, requeue_at

@@ -200,7 +200,7 @@ class JobController:
         pending_events = _sync_suspended(owner, status, job.spec.suspend, snapshot.now)
         not_before = self._failures.get(key, JobBackoff()).not_before
         can_create = accepts_new_objects(view, job.metadata.namespace)
-        limit = CREATIONS_MAX if snapshot.indexed else WRITES_MAX - 1
+        limit = owner.creations_max(CREATIONS_MAX if snapshot.indexed else WRITES_MAX - 1)
         steps = parallelism.next_steps(snapshot, not_before, limit if can_create else 0)
         actions = [
             _delete_without_counting(view, owner, pod) for pod in steps.delete[: WRITES_MAX - 1]

@@ -130,7 +130,7 @@ def _sync_members(
         steps = rollout.next_steps(snapshot)
         actions = [owner.delete_pod(view, pod.metadata.name) for pod in steps.delete[:WRITES_MAX]]
         if accepts_new_objects(view, stateful_set.metadata.namespace):
-            for ordinal in steps.create[:CREATIONS_MAX]:
+            for ordinal in steps.create[: owner.creations_max(CREATIONS_MAX)]:
                 actions += _create_member(view, owner, snapshot, revisions, ordinal)
             actions += _missing_claims(view, owner, snapshot)
     used = {pod.metadata.labels.get(history.LABEL) or "" for pod in snapshot.pods.values()}

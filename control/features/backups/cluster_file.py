@@ -42,7 +42,9 @@ class ClusterFile:
         revision, objects = engine.revision, engine.status().objects
         resources, encoder = self._cache.resources(), BackupEncoder(formats.current(engine.row))
         yield encoder.begin(self._header(revision, self._ca.keyring_pem if with_key else b""))
-        async with aclosing(read_chunks(engine, revision, resources)) as chunks:
+        async with aclosing(
+            read_chunks(engine, revision, resources, self._cache.largest_bytes)
+        ) as chunks:
             async for resource, rows in chunks:
                 for piece in encoder.objects(resource, list(map(_object, rows))):
                     yield piece

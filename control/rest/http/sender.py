@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import zlib
 from collections.abc import AsyncGenerator, Iterator
+from dataclasses import replace
 from email.utils import formatdate
 from functools import lru_cache
 
@@ -55,6 +56,8 @@ async def send(
             await _send_large(
                 connection, incoming, response, [body] if isinstance(body, bytes) else body
             )
+        elif response.is_list:
+            await _stream_list(connection, incoming, response, body)
         else:
             await _stream(connection, incoming, response, body)
     finally:
@@ -121,6 +124,36 @@ def _portions(pieces: list[bytes]) -> Iterator[memoryview]:
 def _compress(pieces: list[bytes]) -> list[bytes]:
     gzip = zlib.compressobj(1, wbits=zlib.MAX_WBITS | 16)
     return [*map(gzip.compress, _portions(pieces)), gzip.flush()]
+
+
+async def _stream_list(
+    connection: ServerConnection,
+    incoming: IncomingRequest,
+    response: RestResponse,
+    parts: AsyncGenerator[bytes, None],
+) -> None:
+    """Send a list as it is encoded. The client may hold it up for RESPONSE_S in all."""
+    gzip = None
+    if "gzip" in incoming.headers.get("Accept-Encoding", ""):
+        gzip = zlib.compressobj(1, wbits=zlib.MAX_WBITS | 16)
+        response = replace(response, headers={**response.headers, "Content-Encoding": "gzip"})
+
+    async def portions() -> AsyncGenerator[bytes, None]:
+        loop, left_s = asyncio.get_running_loop(), RESPONSE_S
+        async for part in parts:
+            data = await asyncio.to_thread(gzip.compress, part) if gzip else part
+            began_at, timer = loop.time(), loop.call_later(left_s, connection.abort)
+            try:
+                for offset in range(0, len(data), 2 * PORTION_BYTES):
+                    yield data[offset : offset + 2 * PORTION_BYTES]
+            finally:
+                timer.cancel()
+            left_s -= loop.time() - began_at
+            await asyncio.sleep(0)
+        yield gzip.flush() if gzip else b""
+
+    async with contextlib.aclosing(parts):
+        await _stream(connection, incoming, response, portions())
 
 
 async def _stream(

@@ -70,7 +70,10 @@ def convert_request(
             raise ApiError(Reason.BAD_REQUEST, message, kind.kind)
         query["fieldValidation"] = ["Strict"]
         body = _convert_patch(body, renamed)
-    return dataclasses.replace(request, path=path, headers=headers, body=body, query=query)
+    convert = partial(_to_older_version, kind, older, conversion(kind, *older).from_stored)
+    return dataclasses.replace(
+        request, path=path, headers=headers, body=body, query=query, convert=convert
+    )
 
 
 def _convert_selector(text: str, renamed: Mapping[str, str]) -> str:
@@ -108,6 +111,8 @@ def convert_response(
 ) -> RestResponse | UpgradeResponse:
     """Convert the response to the version that the client asked for."""
     if isinstance(response, UpgradeResponse) or not response.content_type.startswith(JSON):
+        return response
+    if response.is_list:  # It has used `RestRequest.convert`.
         return response
     convert = partial(_to_older_version, kind, older, conversion(kind, *older).from_stored)
     if isinstance(response.body, bytes | list):

@@ -10,10 +10,10 @@ The history floor is the oldest revision that can still be read.
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Iterable
+from collections.abc import AsyncGenerator, Callable, Iterable
 
 from holdfast.control.store.commands import Key, StoreRow
-from holdfast.control.store.engine import Engine
+from holdfast.control.store.engine import Engine, rows_per_read
 
 SLICE_BYTES = 256 << 10
 """The target size of one chunk, which takes about 2 ms to encode."""
@@ -23,17 +23,23 @@ SLICE_ROWS_MAX = 1_000
 
 
 async def read_chunks(
-    engine: Engine, revision: int, resources: Iterable[str]
+    engine: Engine,
+    revision: int,
+    resources: Iterable[str],
+    largest_bytes: Callable[[str], int] = lambda _: 0,
 ) -> AsyncGenerator[tuple[str, list[StoreRow]], None]:
     """Yield (resource, rows) chunks with every object of `resources` at `revision`, in key order.
 
     The engine must have reached the revision. A chunk has at most SLICE_ROWS_MAX rows and about
     SLICE_BYTES. Raises ExpiredError if the history floor passes the revision before the end.
+    `largest_bytes` returns the size of a resource's largest object.
     """
     limit = SLICE_ROWS_FIRST
     for resource in resources:
         after: Key | None = None
+        rows_max = rows_per_read(largest_bytes(resource))
         while True:
+            limit = min(limit, rows_max)
             rows = await engine.page(resource, "", revision, after, limit)
             if rows:
                 yield resource, rows

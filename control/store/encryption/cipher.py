@@ -16,7 +16,8 @@ from __future__ import annotations
 import contextlib
 import struct
 from collections import OrderedDict
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives import hashes
@@ -24,7 +25,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
-from holdfast.control.store.commands import Key
+from holdfast.control.store.commands import LARGE_VALUE_BYTES, Key, ReloadableValue
 from holdfast.control.store.engine import FatalStoreError
 
 SECRET = frozenset(("secrets", "placedobjects.holdfast.dev", "~signingkeys"))
@@ -119,7 +120,7 @@ class Cipher:
         """
         if not value.startswith(_MARK):
             return value
-        _, number, salt, count = _HEAD.unpack_from(value)
+        number = key_number(value)
         key_path = "/".join(part for part in key if part)
         if number not in self._keys:
             raise FatalStoreError(
@@ -127,8 +128,7 @@ class Cipher:
                 "it from a backup"
             )
         try:
-            sealed = value[_HEAD.size :]
-            return self._aead(number, salt).decrypt(_nonce(count), sealed, _associated_data(key))
+            return self._decryption(key, value)()
         except InvalidTag:
             reason = "is damaged: restore the store from a backup"
             if number == _ROOT:
@@ -137,6 +137,20 @@ class Cipher:
                     "of this cluster back into the data directory"
                 )
             raise FatalStoreError(f"{key_path} {reason}") from None
+
+    def decrypt_reloadable(self, key: Key, value: bytes) -> bytes:
+        """Like `decrypt`, but a large result is a ReloadableValue."""
+        plain = self.decrypt(key, value)
+        if plain is value or len(plain) <= LARGE_VALUE_BYTES:
+            return plain
+        reloadable = ReloadableValue(plain)
+        reloadable.reload = self._decryption(key, value)
+        return reloadable
+
+    def _decryption(self, key: Key, value: bytes) -> Callable[[], bytes]:
+        _, number, salt, count = _HEAD.unpack_from(value)
+        decrypt, sealed = self._aead(number, salt).decrypt, memoryview(value)[_HEAD.size :]
+        return partial(decrypt, _nonce(count), sealed, _associated_data(key))
 
     def _aead(self, number: int, salt: bytes) -> AESGCM:
         cipher = self._derived.get((number, salt))

@@ -11,6 +11,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Callable, Iterable, Sequence
 
+from holdfast.control.sequences import LazySequence
 from holdfast.control.store.commands import Change, Commit, CommitResult, Key, StoreRow
 from holdfast.control.store.encryption.cipher import KEYS, SECRET, Cipher
 from holdfast.control.store.engine import Engine, EngineStatus, Listener, Reset
@@ -46,7 +47,7 @@ class EncryptingEngine:
             for row in rows:
                 if row.key.resource == KEYS:
                     self.cipher.load_key(row.key.name, row.value)
-            return await reset(self._decrypt_rows(rows))
+            return await reset(LazySequence(rows, self._decrypt_row))
 
         self.inner.on_reset(decrypt_and_reset)
 
@@ -129,8 +130,8 @@ class EncryptingEngine:
         if key.resource not in SECRET:
             return change
         return change._replace(
-            value=self._decrypt_value(key, change.value),
-            previous=self._decrypt_value(key, change.previous),
+            value=change.value and self.cipher.decrypt_reloadable(key, change.value),
+            previous=change.previous and self.cipher.decrypt(key, change.previous),
         )
 
     def _decrypt_rows(self, rows: Iterable[StoreRow]) -> list[StoreRow]:
@@ -141,8 +142,4 @@ class EncryptingEngine:
         """Return the row with its value decrypted."""
         if row.key.resource not in SECRET:
             return row
-        return row._replace(value=self.cipher.decrypt(row.key, row.value))
-
-    def _decrypt_value(self, key: Key, value: bytes | None) -> bytes | None:
-        """Return a decrypted value, or None for None."""
-        return None if value is None else self.cipher.decrypt(key, value)
+        return row._replace(value=self.cipher.decrypt_reloadable(row.key, row.value))

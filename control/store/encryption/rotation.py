@@ -158,7 +158,13 @@ class DataKeyManager:
 
 async def _stale_rows(engine: EncryptingEngine, revision: int) -> AsyncIterator[list[StoreRow]]:
     """Yield the stored sensitive rows at `revision` that do not use the newest key."""
-    async with aclosing(read_chunks(engine.inner, revision, sorted(SECRET))) as chunks:
+
+    def largest_bytes(resource: str) -> int:
+        return max((len(row.value) for row in engine.inner.rows(resource)), default=0)
+
+    async with aclosing(
+        read_chunks(engine.inner, revision, sorted(SECRET), largest_bytes)
+    ) as chunks:
         async for _, rows in chunks:
             if stale := [row for row in rows if key_number(row.value) != engine.cipher.newest]:
                 yield stale

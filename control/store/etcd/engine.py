@@ -43,7 +43,7 @@ from holdfast.control.store.etcd.election import EtcdElection
 from holdfast.control.store.etcd.history import EtcdHistoryCache, EtcdHistoryReader
 from holdfast.control.store.etcd.layout import EtcdLayout
 from holdfast.control.store.etcd.target import EtcdTarget
-from holdfast.control.store.etcd.transactions import PART_WRITES_MAX, split
+from holdfast.control.store.etcd.transactions import split
 from holdfast.control.store.etcd.values import ControlNodeList, ControlNodeRecord
 from holdfast.control.store.etcd.writer import EtcdWriter
 from holdfast.control.store.group_commit import add_all, join
@@ -148,12 +148,8 @@ class EtcdEngine:
 
     async def _notify_loaded(self) -> None:
         """Pass every loaded object to the listeners as a change, oldest first."""
-        loaded = sorted(self._replica.state.all_rows(), key=lambda row: row.revision)
-        for start in range(0, len(loaded), PART_WRITES_MAX):
-            rows = loaded[start : start + PART_WRITES_MAX]
-            self._notify(
-                [Change(r.revision, r.key, r.value, None, r.created, 0, r.revision) for r in rows]
-            )
+        for changes in self._replica.state.as_changes():
+            self._notify(changes)
             await asyncio.sleep(0)
 
     async def _begin(self) -> None:

@@ -142,12 +142,16 @@ async def load_meta(disk: Disk, connection: DatabaseConnection) -> tuple[SavedSt
 
 
 async def load_state(
-    connection: DatabaseConnection, name: str, meta: SavedStateMeta, suffix: str = ""
+    connection: DatabaseConnection,
+    name: str,
+    meta: SavedStateMeta,
+    suffix: str = "",
+    old: StoreState | None = None,
 ) -> StoreState:
     """Load a saved state's objects and retry table, from the tables whose names end in `suffix`.
 
     `name` identifies the database in errors. Raises FatalStoreError if a commit result is malformed
-    or the objects fail their checksum.
+    or the objects fail their checksum. Objects that `old` has too are shared with it.
     """
     try:
         retries = await connection.run(image.load_retries, f"retries{suffix}")
@@ -156,7 +160,10 @@ async def load_state(
     state = StoreState(RetryTable(retries, meta.last_retry))
     after: Key | None = None
     while rows := await connection.run(image.load_rows, after, LOAD_ROWS, f"changes{suffix}"):
-        state.load(rows)
+        state.load(
+            kept if old is not None and (kept := old.row(row.key)) and kept == row else row
+            for row in rows
+        )
         after = rows[-1].key
     if state.position.checksum != meta.checksum:
         raise CorruptStoreError(

@@ -17,7 +17,6 @@ from holdfast.control.raft.shell.interfaces import MemberState
 from holdfast.control.store import image
 from holdfast.control.store.commands import Change, CommitResult, Key, StoreRow
 from holdfast.control.store.engine import (
-    PART_WRITES_MAX,
     EngineStatus,
     ExpiredError,
     StoreError,
@@ -45,10 +44,7 @@ def status(store: OpenStore, view: MemberState, file_bytes: int) -> EngineStatus
 
 def loaded_changes(store: OpenStore) -> Iterator[list[Change]]:
     """Yield every object as a change, oldest first, in chunks for the engine's change listeners."""
-    sorted_rows = sorted(store.state.all_rows(), key=lambda row: row.revision)
-    for start in range(0, len(sorted_rows), PART_WRITES_MAX):
-        rows = sorted_rows[start : start + PART_WRITES_MAX]
-        yield [Change(r.revision, r.key, r.value, None, r.created, 0, r.revision) for r in rows]
+    return store.state.as_changes()
 
 
 async def read_page(
@@ -71,13 +67,15 @@ async def read_history(store: OpenStore, after: int, limit: int) -> list[Change]
     """Return up to `limit` changes after revision `after`. This implements `Engine.history`."""
     check_floor(store, after)
     tail = store.write_behind.tail
+    base = tail.base
     newer = tail.after(max(after, tail.base), limit)
     if after >= tail.base:
         return newer
     changes = await store.reader.run(image.read_history, after, limit)
     check_floor(store, after)
     last = changes[-1].revision if changes else after
-    changes += [change for change in newer if change.revision > last]
+    if last >= base or not changes:  # Otherwise the read has stopped at a limit.
+        changes += [change for change in newer if change.revision > last]
     return changes[:limit]
 
 

@@ -115,7 +115,9 @@ class SnapshotReceiver:
             raise SnapshotLostError("received a snapshot without its state")
         meta = _meta(position, self._store.member)
         try:
-            state = await load_state(writer, "the snapshot", meta, snapshot_tables.SUFFIX)
+            state = await load_state(
+                writer, "the snapshot", meta, snapshot_tables.SUFFIX, self._store.state
+            )
         except FatalStoreError as error:
             raise SnapshotLostError(f"received an incomplete snapshot: {error}") from error
         return StagedSnapshot(meta, position.swept, state)

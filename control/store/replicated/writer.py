@@ -42,6 +42,8 @@ class LogRetention:
     """The upper limit in entries."""
     bytes: int = 64 << 20
     """The upper limit in bytes of data."""
+    usual_bytes: int = 8 << 20
+    """The limit in bytes while no peer lags."""
 
 
 class LogNeeds(NamedTuple):
@@ -142,7 +144,10 @@ class StoreWriter:
         anchor_max = max(log.anchor, min(applied, needs.core, log.last_index()))
         if needs.peers is None:
             return anchor_max
-        wanted = max(min(applied - retention.entries, needs.peers), applied - retention.entries_max)
+        usual = applied - retention.entries
+        if log.bytes > retention.usual_bytes:
+            usual = max(usual, (log.anchor + applied) // 2)
+        wanted = max(min(usual, needs.peers), applied - retention.entries_max)
         # `anchor_within` returns `wanted`, or a later index if too many bytes would be retained.
         return min(log.anchor_within(wanted, retention.bytes), anchor_max)
 

@@ -2,7 +2,7 @@
 
 It implements API Priority and Fairness, in which a seat is the unit of concurrency. Administrators,
 control nodes (the group `MEMBERS`) and nodes are exempt, because they must get through when users
-overload the server.
+overload the server. Only the limit on large writes, which bounds their memory, applies to everyone.
 """
 
 from __future__ import annotations
@@ -31,6 +31,8 @@ LONG_RUNNING_PER_USER_MAX = 4_096
 The limit is high because the pods of a DaemonSet, one on every node, may share one user.
 """
 LONG_RUNNING_MAX = 16_384  # the same limit for all users together
+LARGE_WRITES = FlowLimits(seats=48, seats_per_user=16, waiting=128, waiting_per_user=64)
+"""The limits of writes that take several seats. They apply in addition to the priority levels."""
 _EXEMPT_GROUPS = frozenset((ADMINS, MEMBERS, NODES))
 _QUEUE_FULL, _TIME_OUT = "queue-full", "time-out"
 
@@ -84,6 +86,7 @@ class FlowController:
         self._limits = limits or FlowLimits()
         self._levels: dict[str, _Level] = {flowschemas.DEFAULT_LEVEL: FairQueues(self._limits)}
         self._draining: list[_Level] = []  # queues with outdated limits that still have requests
+        self._large_writes: _Level = FairQueues(LARGE_WRITES)
         self._schemas: list[Any] = []
         self._level_uids: dict[str, str] = {}  # by name
         self.has_schemas = False
@@ -162,6 +165,13 @@ class FlowController:
             await self._wait(level, queues, flow, seats)
         self.dispatched[level] = self.dispatched.get(level, 0) + 1
         return SeatReservation(partial(_release_seats, queues, flow, seats))
+
+    async def acquire_large_write(self, identity: Identity, seats: int) -> SeatReservation:
+        """Wait until a large write may be decoded. Raises ApiError TooManyRequests."""
+        queues, user = self._large_writes, identity.name
+        if not queues.enter(user, seats):
+            await self._wait("large-writes", queues, user, seats)
+        return SeatReservation(partial(_release_seats, queues, user, seats))
 
     def matched_uids(
         self, identity: Identity, request: AccessAttributes

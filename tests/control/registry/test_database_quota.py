@@ -10,6 +10,7 @@ from holdfast.control.controllers.replicaset import ReplicaSetController
 from holdfast.control.planning.overview.survey import ProblemSurveyor
 from holdfast.control.planning.planner import Planner, PlannerHooks
 from holdfast.control.registry.database_quota import DatabaseQuota
+from holdfast.control.registry.memory_quota import MemoryQuota
 from tests.control.controllers.world import World, pod, replica_set
 from tests.control.planning.test_plan import dependencies
 
@@ -37,4 +38,25 @@ async def test_a_full_database_takes_deletions_edits_and_repairs_only() -> None:
     assert len(world.all("pods")) == 3
 
     size_mib, world.now = 70, world.now + 1
+    await world.create("pods", pod("new"))
+
+
+async def test_full_memory_names_its_largest_user_and_ends_with_a_larger_limit() -> None:
+    world, available = await World().boot(), 1000 << 20
+    await world.create(
+        "configmaps",
+        {"metadata": {"name": "big", "namespace": "default"}, "data": {"a": "b" * 10**6}},
+    )
+    world.registry.memory_quota = quota = MemoryQuota(
+        lambda: available, lambda _: 700 << 20, world.cache
+    )
+    planner = Planner(
+        world.cache, dependencies(world), hooks=PlannerHooks(live_data=[lambda: quota])
+    )
+    survey = await ProblemSurveyor(world.cache, planner, lambda: world.now).survey()
+    assert "1 configmaps in default (1.0 MiB)" in str(survey.problems)
+    with pytest.raises(ApiError, match="memory quota of 700 MiB"):
+        await world.create("pods", pod("new"))
+    await world.delete("configmaps", "big")
+    available, world.now = 2000 << 20, world.now + 10
     await world.create("pods", pod("new"))

@@ -292,8 +292,7 @@ MUTANTS = (
         (
             Edit(
                 "control/store/replicated/writer.py",
-                "        wanted = max(min(applied - retention.entries, needs.peers), "
-                "applied - retention.entries_max)\n",
+                "        wanted = max(min(usual, needs.peers), applied - retention.entries_max)\n",
                 "        wanted = applied\n",
             ),
         ),
