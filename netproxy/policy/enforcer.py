@@ -165,6 +165,7 @@ class PolicyEnforcer:
             self._state.bind_veths(ports)
 
     async def _write(self) -> None:
+        is_replacement = self._ruleset is None
         ruleset = self._ruleset or PolicyRuleset(other_table(self._table or ""))
         self._ruleset, now = None, time.monotonic()
         transactions = ruleset.sync(self._state, lambda key: self._admitted.elements(key, now))
@@ -181,6 +182,8 @@ class PolicyEnforcer:
         self._ruleset, self._table, self._domains = ruleset, ruleset.table, set(ruleset.domains)
         self._is_inherited = False
         self._admitted.retain(self._domains)
+        if is_replacement:
+            await self._nftables.run("\n".join(delete_commands(other_table(ruleset.table))))
 
     async def _deactivate(self) -> None:
         self._state.take_changes()

@@ -5,7 +5,11 @@ their size needs; no packet can reach them yet. The commit is a single transacti
 everything else. Each packet therefore meets either the old rules or the new ones.
 
 A new `PolicyRuleset` stages whole tables in this way. Their base chains are added by the commit,
-which also deletes the previous tables. Those have the other name in `TABLES`.
+which also flushes the rules of the previous tables. Those have the other name in `TABLES`, and the
+caller deletes them afterwards.
+
+The kernel does not switch rules and set elements at the same instant. A commit that also filled the
+new sets, or deleted the previous tables, would therefore reject some allowed connections.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -94,9 +98,8 @@ class PolicyRuleset:
         if is_new:
             creation = [f"add table {family} {self.table}" for family in TABLE_FAMILIES]
             staging = [*delete_commands(self.table), *creation, *staging]
-            commit += delete_commands(other_table(self.table))
-        transactions = _split_transactions(staging)
-        transactions[-1] += commit
+            commit += _table_commands("flush", other_table(self.table))
+        transactions = [*_split_transactions(staging), commit]
         return ["\n".join(commands) for commands in transactions if commands]
 
     def _count_elements(
@@ -193,9 +196,11 @@ def other_table(table: str) -> str:
 
 def delete_commands(table: str) -> list[str]:
     """Return the commands that delete the tables of a name, whether or not they exist."""
-    return [
-        f"{verb} table {family} {table}" for family in TABLE_FAMILIES for verb in ("add", "delete")
-    ]
+    return _table_commands("delete", table)
+
+
+def _table_commands(verb: str, table: str) -> list[str]:
+    return [f"{each} table {family} {table}" for family in TABLE_FAMILIES for each in ("add", verb)]
 
 
 def element_commands(

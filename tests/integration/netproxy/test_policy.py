@@ -10,12 +10,14 @@ import asyncio
 import random
 import socket
 import struct
+import sys
 import time
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from itertools import product
 from pathlib import Path
+from subprocess import PIPE
 from typing import Any
 
 import grpc
@@ -309,7 +311,8 @@ async def test_rules_and_admitted_names_survive_restarts_and_flushes(
     assert not (tmp_path / checkpoint.FILE_NAME).exists()
 
 
-async def test_policies_stay_in_effect_while_large_tables_are_replaced(lab: PolicyLab) -> None:
+async def replace_large_tables(lab: PolicyLab) -> None:
+    """Write the tables as a restarted agent does. They let A and 12,000 others reach B."""
     other_clients = [f"10.244.{100 + index // 250}.{index % 250}" for index in range(12_000)]
     complete = update(
         complete=True,
@@ -317,15 +320,45 @@ async def test_policies_stay_in_effect_while_large_tables_are_replaced(lab: Poli
         pods=[pod("a", A), pod("b", B, "default/b"), pod("c", C)],
         groups=[group("clients", [*other_clients, *A])],
     )
-    await lab.apply(complete)
     lab.state = PolicyState()
     lab.state.set_site(SITE)
     lab.enforcer = PolicyEnforcer(lab.state)
+    await lab.apply(complete)
+
+
+async def test_policies_stay_in_effect_while_large_tables_are_replaced(lab: PolicyLab) -> None:
+    await replace_large_tables(lab)
     async with asyncio.TaskGroup() as tasks:
-        replacement = tasks.create_task(lab.apply(complete))
+        replacement = tasks.create_task(replace_large_tables(lab))
         while not replacement.done():
             assert await lab.allowed(probes(A + C, B)) == probes(A, B)
     assert lab.node.call(lambda: [bool(netlink.count_rules(name)) for name in TABLES]) == [0, 1]
+
+
+COUNT_REJECTIONS = """
+import select, socket, sys
+print(flush=True)
+rejected = 0
+while not select.select([0], [], [], 0)[0]:
+    with socket.socket(type=socket.SOCK_DGRAM) as client:
+        client.connect((sys.argv[1], 80))
+        client.send(b"?")
+        rejected += bool(client.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR))
+print(rejected)
+"""
+
+
+async def test_replacing_tables_rejects_no_allowed_connection(lab: PolicyLab) -> None:
+    await replace_large_tables(lab)
+    argv = "ip", "netns", "exec", lab.homes[A[0]].name, sys.executable, "-c", COUNT_REJECTIONS, B[0]
+    client = await asyncio.create_subprocess_exec(*argv, stdin=PIPE, stdout=PIPE)
+    try:
+        await client.stdout.readline()
+        for _ in range(6):
+            await replace_large_tables(lab)
+    finally:
+        rejected, _ = await client.communicate(b"stop")
+    assert int(rejected) == 0
 
 
 class FakePoliciesService(policies_pb2_grpc.PoliciesServicer):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from itertools import chain
 
 import pytest
 
@@ -99,6 +100,7 @@ def test_a_large_group_is_staged_before_anything_refers_to_it() -> None:
     assert max(len("".join(batch)) for batch in staging) < 1.2 * PORTION_CHARACTERS
     assert all(" group-large-" in command for batch in staging for command in batch)
     assert "add rule policy-ingress-n_web ip saddr @group-large-ip accept" in commit
+    assert not [command for command in commit if command.startswith("add element")]
 
 
 def test_text_cannot_inject_commands() -> None:
@@ -110,13 +112,13 @@ def test_text_cannot_inject_commands() -> None:
         pods=[pod(text, [f"fe80::1%{text}", "10.244.1.9"], text, **{text: 80})],
         groups=[group(text, [text, f"fe80::1%{text}"])],
     )
-    (commands,) = transactions(change)
+    commands = chain(*transactions(change))
     assert not [command for command in commands if "flush ruleset" in command or "#" in command]
 
 
 def test_a_rule_whose_ports_are_all_invalid_allows_nothing() -> None:
     rule = NodePolicyRule(any_peer=True, ports=[PolicyPort(protocol="TCP", port=70_000)])
-    (commands,) = transactions(update(policies=[ingress("n/web", rule)]))
+    commands = chain(*transactions(update(policies=[ingress("n/web", rule)])))
     assert [line for line in commands if "add rule" in line] == [
         "add rule policy-ingress-n_web jump ports"
     ]
