@@ -29,6 +29,8 @@ CHECKOUTS_MAX = 3
 """How many checkouts stay in the cache. The least recently used ones are deleted."""
 SAME_WITHIN = 0.02
 """Results that differ by less than this share are reported as the same."""
+_PORTABLE = "instructions"
+"""This benchmark is copied into the other tree, because counts need exactly the same load."""
 _INSTALLED = ".installed"
 """The file that marks a checkout as complete. It is locked while the checkout is in use."""
 
@@ -50,7 +52,7 @@ def shared_names(commit: str, names: Sequence[str], *, are_required: bool) -> li
     """Return those of the benchmarks that the commit has. Raises UsageError."""
     argv = ["git", "ls-tree", "--name-only", commit, "bench/"]
     paths = subprocess.check_output(argv, cwd=ROOT, text=True).splitlines()
-    present = {Path(path).stem for path in paths}
+    present = {Path(path).stem for path in paths} | {_PORTABLE}
     shared = [name for name in names if name in present]
     if not shared or (are_required and len(shared) < len(names)):
         missing = ", ".join(name for name in names if name not in present)
@@ -62,6 +64,8 @@ def compare(commit: str, names: Sequence[str], arguments: Sequence[str], rounds:
     """Print a table for each benchmark. Return 1 if one failed in either tree, and otherwise 0."""
     has_failed = False
     with checkout(commit) as folder:
+        if _PORTABLE in names:
+            shutil.copy(ROOT / f"bench/{_PORTABLE}.py", folder / "bench")
         trees = {
             commit[:7]: (folder, str(folder / ".venv/bin/python")),
             "this tree": (ROOT, sys.executable),

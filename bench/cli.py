@@ -1,7 +1,8 @@
 """Compare `holdfast get pods` with `kubectl get pods`, from the start of the process to its exit.
 
 They take turns on one cluster with ten pods, after a run that fills kubectl's discovery cache and
-Python's bytecode cache. `$HOLDFAST_KUBECTL` names another kubectl than the one on the PATH.
+Python's bytecode cache. `$HOLDFAST_KUBECTL` names another kubectl than the one on the PATH. Use it
+if that is a wrapper, such as the Google Cloud CLI's, which first asks the server for its version.
 """
 
 from __future__ import annotations
@@ -42,6 +43,8 @@ def main() -> None:
     ours, theirs = Path(sys.executable).with_name("holdfast"), kubectl.host_program()
     if theirs is None:
         raise SystemExit("this benchmark needs kubectl on the PATH or in HOLDFAST_KUBECTL")
+    if any(theirs.resolve().parent.glob(f"{theirs.name}.1.*")):
+        raise SystemExit(f"{theirs} only starts another kubectl: name that in HOLDFAST_KUBECTL")
     with cluster.hollow(1) as local_cluster:
         environment = {
             "PATH": os.environ["PATH"],

@@ -1,7 +1,7 @@
-"""Measure the gateway with 3,000 routes, beside Traefik and a bare HAProxy.
+"""Measure the gateway with 3,000 routes, beside Traefik, nginx and a bare HAProxy.
 
-It needs root, HAProxy, wrk and Traefik, and runs in its own network namespace, with a real control
-node and a real `holdfast gateway`. Clients connect to the node ports directly, so no packet rules
+It needs root, HAProxy, nginx, wrk and Traefik, and runs in its own network namespace, with a real
+control node and gateway. Clients connect to the node ports directly, so no packet rules
 are involved. The last part uses `holdfast up`. bench/README.md describes each measurement.
 """
 
@@ -284,7 +284,7 @@ def measure_throughput(
     for name in proxies:
         emit(f"gateway.throughput.{name}.requests_per_s", rates[name], "req/s")
         emit(f"gateway.throughput.{name}.cpu_us", cpu_us[name], "µs")
-    for name in ("traefik", "bare_haproxy"):
+    for name in ("traefik", "nginx", "bare_haproxy"):
         pairs = zip(rates["holdfast"], rates[name], strict=True)
         emit(f"gateway.throughput.ratio_to_{name}", [ours / theirs for ours, theirs in pairs], "x")
 
@@ -313,11 +313,14 @@ async def compare(folder: Path, routes: int, rounds: int, traefik_path: str) -> 
         await measure_changes(rig, middle)
         bare = await stack.enter_async_context(servers.bare_haproxy(folder, threads))
         traefik = await stack.enter_async_context(servers.traefik(traefik_path))
+        nginx = await stack.enter_async_context(servers.nginx(folder))
         await time_traefik(routes)
+        await wait_for(servers.NGINX_PORT, host(middle))
         await wait_for(servers.BARE_PORT, host(middle))
         proxies = {
             "holdfast": (port, rig.processes()),
             "traefik": (servers.TRAEFIK_PORT, [traefik]),
+            "nginx": (servers.NGINX_PORT, [nginx]),
             "bare_haproxy": (servers.BARE_PORT, [bare]),
         }
         await asyncio.to_thread(measure_throughput, proxies, host(middle), rounds)
@@ -334,8 +337,8 @@ async def compare(folder: Path, routes: int, rounds: int, traefik_path: str) -> 
 @click.option("--wakeups", type=click.IntRange(0), default=3, help="Starts from zero pods.")
 @click.option("--traefik", envvar="TRAEFIK", default="traefik", help="Traefik's executable.")
 def main(routes: int, rounds: int, wakeups: int, traefik: str) -> None:
-    if not (shutil.which("wrk") and shutil.which(installed_programs.find_haproxy())):
-        raise SystemExit(f"this benchmark needs HAProxy and wrk: {INSTALL_COMMAND} haproxy wrk")
+    if not all(map(shutil.which, ("wrk", "nginx", installed_programs.find_haproxy()))):
+        raise SystemExit(f"this benchmark needs more programs: {INSTALL_COMMAND} haproxy nginx wrk")
     if not shutil.which(traefik):
         raise SystemExit(
             "this benchmark needs Traefik in PATH or in the variable TRAEFIK. To get it, run "

@@ -1,4 +1,4 @@
-"""The other servers of the `gateway` benchmark: the backend, a bare HAProxy and Traefik."""
+"""The other servers of the `gateway` benchmark: the backend, a bare HAProxy, nginx and Traefik."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ from holdfast.api.installed_programs import find_haproxy
 BACKENDS = ("10.99.0.2", "10.99.0.3")
 """Two addresses of the backend, which responds with the address on which it was reached."""
 BACKEND_PORT, BARE_PORT, TRAEFIK_PORT, TRAEFIK_API_PORT = 8080, 8081, 8082, 8083
+NGINX_PORT = 8084
 
 _HAPROXY = """\
 global
@@ -34,6 +35,43 @@ defaults
 listen main
     bind :{port}
     {rule}
+"""
+
+
+_NGINX = """\
+daemon off;
+master_process off;
+error_log stderr;
+pid nginx.pid;
+events {{}}
+http {{
+    log_format timed '$upstream_addr $status $request_time $bytes_sent $remote_addr '
+                     '$request_method $host $request_id $uri';
+    access_log nginx.log timed buffer=64k;
+    client_body_temp_path temp; proxy_temp_path temp;
+    fastcgi_temp_path temp; uwsgi_temp_path temp; scgi_temp_path temp;
+    keepalive_requests 1000000;
+    map $http_x_request_id $id {{ "" $request_id; default $http_x_request_id; }}
+    map $request_id $span {{ "~(.{{16}})$" $1; }}
+    upstream site {{ server {backend}; keepalive 64; keepalive_requests 1000000; }}
+    server {{
+        listen {port};
+        location / {{
+            proxy_pass http://site;
+            proxy_http_version 1.1;
+            proxy_set_header connection "";
+            proxy_set_header host $http_host;
+            proxy_set_header x-forwarded-for $remote_addr;
+            proxy_set_header x-real-ip $remote_addr;
+            proxy_set_header x-forwarded-host $http_host;
+            proxy_set_header x-forwarded-proto $scheme;
+            proxy_set_header x-forwarded-port 80;
+            proxy_set_header x-request-id $id;
+            proxy_set_header traceparent 00-$request_id-$span-01;
+            proxy_set_header b3 $request_id-$span;
+        }}
+    }}
+}}
 """
 
 
@@ -64,6 +102,13 @@ def backend(folder: Path, threads: int) -> AbstractAsyncContextManager[psutil.Pr
 def bare_haproxy(folder: Path, threads: int) -> AbstractAsyncContextManager[psutil.Process]:
     """Run an HAProxy that forwards everything to the backend, without rules or a log."""
     return _haproxy(folder, BARE_PORT, threads, f"server backend {BACKENDS[0]}:{BACKEND_PORT}")
+
+
+def nginx(folder: Path) -> AbstractAsyncContextManager[psutil.Process]:
+    """Run one nginx process that logs each request and sets the gateway's headers."""
+    config = folder / "nginx.conf"
+    config.write_text(_NGINX.format(backend=f"{BACKENDS[0]}:{BACKEND_PORT}", port=NGINX_PORT))
+    return _running("nginx", "-p", str(folder), "-c", str(config))
 
 
 def traefik(executable: str) -> AbstractAsyncContextManager[psutil.Process]:

@@ -8,7 +8,18 @@ import time
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-COST_UNITS = {"s", "ms", "us", "µs", "MB", "us/write", "us/event", "% of a core", "x per pod"}
+COST_UNITS = {
+    "s",
+    "ms",
+    "us",
+    "µs",
+    "MB",
+    "us/write",
+    "us/event",
+    "% of a core",
+    "x per pod",
+    "instructions",
+}
 """The units in which less is better."""
 
 

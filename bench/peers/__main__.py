@@ -17,7 +17,7 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 
 from bench import results
-from bench.peers import control_planes, rows
+from bench.peers import control_planes, large_objects, rows
 from bench.peers.rows import COMPARISONS, ROWS, Samples, Sizes
 from bench.programs import enter_new_network_namespace, run_ip
 from holdfast.api.outside_programs import INSTALL_COMMAND
@@ -66,13 +66,20 @@ def measure(system: str, selected: Sequence[str], sizes: Sizes) -> Samples:
             for name in request_rows:
                 print(f"{system}: {name}", file=sys.stderr, flush=True)
                 samples |= rows.REQUEST_ROWS[name](control_plane, sizes)
+    for name, row in large_objects.ROWS.items():
+        if name in selected:
+            print(f"{system}: {name}", file=sys.stderr, flush=True)
+            with start(1) as control_plane:
+                samples |= row(control_plane, sizes)
     return {key: values for key, values in samples.items() if key[0] in selected}
 
 
 def ratios(ours: Samples, theirs: Samples) -> dict[str, float]:
     """Return how many times better Holdfast is in each row that both systems have."""
     by_row = {}
-    for name, row in COMPARISONS.items():
+    for name, row in sorted(
+        COMPARISONS.items(), key=lambda item: [*ROWS].index(_sample_key(item[0])[0])
+    ):
         if (key := _sample_key(name)) in ours and key in theirs:
             medians = statistics.median(ours[key]), statistics.median(theirs[key])
             by_row[name] = results.advantage(*medians, rows.UNITS[row.result]) or 0.0
@@ -96,8 +103,8 @@ def table(samples: Mapping[str, Samples]) -> str:
 
 def main(words: Sequence[str]) -> None:
     systems, selected, sizes = parse(words)
-    if {"get", "create"} & set(selected) and not shutil.which("wrk"):
-        raise SystemExit(f"the rows get and create need wrk: {INSTALL_COMMAND} wrk")
+    if {"get", "create", "custom"} & set(selected) and not shutil.which("wrk"):
+        raise SystemExit(f"the rows get, create and custom need wrk: {INSTALL_COMMAND} wrk")
     if "kubernetes" in systems:
         control_planes.build_kubernetes()  # Go downloads modules, so this needs the network.
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # Stop the clusters, as on Ctrl-C.

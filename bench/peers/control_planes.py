@@ -228,10 +228,6 @@ def _prepare(
 ) -> ControlPlane:
     """Wait until pods can be scheduled on all nodes, and create the clients' credentials."""
 
-    def create(path: str, fields: dict[str, Any]) -> Any:
-        body = orjson.dumps({"metadata": {"name": "bench"}, **fields})
-        return orjson.loads(call(admin, "POST", path, body))
-
     def are_nodes_usable() -> bool:
         items = orjson.loads(call(admin, "GET", "/api/v1/nodes"))["items"]
         return sum(not node["spec"].get("taints") for node in items) == nodes
@@ -239,17 +235,27 @@ def _prepare(
     processes = (*roots, *others)
     _wait_until("the default account", lambda: call(admin, "GET", f"{ACCOUNTS}/default"), processes)
     _wait_until("the nodes", are_nodes_usable, processes)
-    create(ACCOUNTS, {})
-    role = {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "cluster-admin"}
-    subject = {"kind": "ServiceAccount", "namespace": "default", "name": "bench"}
-    bindings = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings"
-    create(bindings, {"roleRef": role, "subjects": [subject]})
-    token = create(f"{ACCOUNTS}/bench/token", {"spec": {}})["status"]["token"]
-    client = Server(admin.port, _unverified_tls(), admin.process, token)
-    _wait_until("the binding", lambda: call(client, "GET", ACCOUNTS), processes)
-    control_plane = ControlPlane(client, roots)
+    control_plane = ControlPlane(new_user(admin, "bench"), roots)
     control_plane.settle()
     return control_plane
+
+
+def new_user(admin: Server, name: str) -> Server:
+    """Create a ServiceAccount that may do everything, and return the server as it sees it."""
+
+    def create(path: str, fields: dict[str, Any]) -> Any:
+        body = orjson.dumps({"metadata": {"name": name}, **fields})
+        return orjson.loads(call(admin, "POST", path, body))
+
+    create(ACCOUNTS, {})
+    role = {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "cluster-admin"}
+    subject = {"kind": "ServiceAccount", "namespace": "default", "name": name}
+    bindings = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings"
+    create(bindings, {"roleRef": role, "subjects": [subject]})
+    token = create(f"{ACCOUNTS}/{name}/token", {"spec": {}})["status"]["token"]
+    client = Server(admin.port, _unverified_tls(), admin.process, token)
+    _wait_until("the binding", lambda: call(client, "GET", ACCOUNTS), (admin.process,))
+    return client
 
 
 def _wait_until(

@@ -44,6 +44,7 @@ class Sizes(NamedTuple):
     """How often a row other than `pods` and `memory` is measured."""
     api_workers: int = 0
     """The number of Holdfast's API workers. With 0, it has as many as by default."""
+    secrets: int = 1500
 
 
 class Row(NamedTuple):
@@ -61,18 +62,25 @@ ROWS = {
     "create": Row("Create a ConfigMap of 1 kB", "per_s"),
     "watch": Row("A change reaches the watchers, p99", "p99_ms"),
     "list": Row("The first list of all pods, as JSON", "took_s"),
+    "secrets": Row("Peak memory during three lists of large Secrets", "control_mb"),
+    "custom": Row("Server-side apply of a 1 MB custom resource", "took_s"),
 }
 COMPARISONS = {
     **ROWS,
     "list.size": Row("Its size", "size_mb"),
     "list.protobuf": Row("The first list as protobuf", "protobuf_took_s"),
     "list.protobuf_size": Row("Its size", "protobuf_size_mb"),
+    "secrets.read": Row("A bystander's reads, p99", "read_p99_ms"),
+    "secrets.write": Row("A bystander's writes, p99", "write_p99_ms"),
+    "custom.create": Row("Create a custom resource of 1 kB", "per_s"),
 }
 """The lines of the table. A name starts with that of the row that measures it."""
 UNITS = {
     "per_s": "/s",
     "control_mb": "MB",
     "p99_ms": "ms",
+    "read_p99_ms": "ms",
+    "write_p99_ms": "ms",
     "took_s": "s",
     "size_mb": "MB",
     "cpu_us": "us",
@@ -141,15 +149,15 @@ async def _until_running(server: Server, count: int) -> None:
 def gets(control_plane: ControlPlane, sizes: Sizes) -> Samples:
     """Measure reads of one pod."""
     call(control_plane.server, "POST", PODS_PATH, codec.to_json_bytes(rest.gated_pod("read")))
-    return _load("get", control_plane, sizes, f"{PODS_PATH}/read", "")
+    return load("get", control_plane, sizes, f"{PODS_PATH}/read", "")
 
 
 def creates(control_plane: ControlPlane, sizes: Sizes) -> Samples:
     """Measure creates of ConfigMaps, each with a name of its own."""
-    return _load("create", control_plane, sizes, MAPS, rest.config_map("NAME").decode())
+    return load("create", control_plane, sizes, MAPS, rest.config_map("NAME").decode())
 
 
-def _load(row: str, control_plane: ControlPlane, sizes: Sizes, path: str, body: str) -> Samples:
+def load(row: str, control_plane: ControlPlane, sizes: Sizes, path: str, body: str) -> Samples:
     """Run wrk once to warm the server up, and then `sizes.runs` times."""
     server, rates, costs_us = control_plane.server, [], []
     for number, seconds in enumerate((WARM_UP_S, *[sizes.seconds] * sizes.runs)):

@@ -5,13 +5,13 @@ from __future__ import annotations
 import pytest
 
 from bench.peers import __main__ as peers
-from bench.peers import rows
+from bench.peers import large_objects, rows
 
 
 def test_default_is_all_rows_of_both_systems_at_full_size() -> None:
     systems, selected, sizes = peers.parse([])
     assert systems == ["holdfast", "kubernetes"]
-    assert selected == ["pods", "memory", "get", "create", "watch", "list"]
+    assert selected == ["pods", "memory", "get", "create", "watch", "list", "secrets", "custom"]
     assert (sizes.pods, sizes.nodes, sizes.watchers) == (5000, 1000, 1000)
 
 
@@ -38,7 +38,7 @@ def test_wrong_command_line_is_explained(
 
 
 def test_every_row_has_a_measurement() -> None:
-    assert rows.ROWS.keys() == {"pods", "memory", "list", *rows.REQUEST_ROWS}
+    assert rows.ROWS.keys() == {"pods", "memory", "list", *rows.REQUEST_ROWS, *large_objects.ROWS}
 
 
 def test_ratio_is_above_one_where_holdfast_is_better() -> None:
