@@ -11,6 +11,7 @@ import ssl
 import subprocess
 import sys
 import tempfile
+import threading
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from functools import partial
@@ -24,8 +25,16 @@ from aiohttp import web
 from bench.transport import certify
 
 BACKLOG = 1024
-_BUFFER = memoryview(bytearray(256 << 10))
-"""The receive buffer. All connections share it, because each copies its data out immediately."""
+
+
+class _Receiving(threading.local):
+    """The buffer that the connections of one thread share."""
+
+    def __init__(self) -> None:
+        self.buffer = memoryview(bytearray(256 << 10))
+
+
+_RECEIVING = _Receiving()
 
 
 class Server(NamedTuple):
@@ -86,10 +95,10 @@ class Connection(asyncio.BufferedProtocol):
             self._response.set_exception(exc or ConnectionError("the server closed the connection"))
 
     def get_buffer(self, _wanted: int) -> memoryview:
-        return _BUFFER
+        return _RECEIVING.buffer
 
     def buffer_updated(self, nbytes: int) -> None:
-        data, offset = self._unread + _BUFFER[:nbytes], 0
+        data, offset = self._unread + _RECEIVING.buffer[:nbytes], 0
         while offset < len(data):
             step = (
                 self._consume_body
