@@ -22,7 +22,7 @@ import gc
 import time
 
 INTERVAL_S = 0.1
-IDLE_INTERVAL_S = 0.5
+IDLE_INTERVAL_S = 1.0
 """The interval while the event loop is idle, in which it creates few objects."""
 IDLE_CPU_SHARE = 0.02
 """The event loop is idle while it uses less than this share of a core."""

@@ -27,7 +27,7 @@ def command(name: str) -> click.Command:
     )
     @click.argument("arguments", metavar="[ARG...]", nargs=-1, type=click.UNPROCESSED)
     def exec_program(arguments: tuple[str, ...]) -> NoReturn:
-        os.execv(sys.executable, program_argv(name, arguments))
+        os.execve(sys.executable, program_argv(name, arguments), program_environment())
 
     return exec_program
 
@@ -35,6 +35,12 @@ def command(name: str) -> click.Command:
 def program_argv(name: str, arguments: tuple[str, ...]) -> list[str]:
     """Return the argument vector that runs the program `holdfast.<name>`."""
     return module_argv(f"holdfast.{name}", arguments)
+
+
+def program_environment() -> dict[str, str]:
+    """Return the environment of a long-running program."""
+    # The columns of each instruction take megabytes, and only underline words in tracebacks.
+    return {"PYTHONNODEBUGRANGES": "1", **os.environ}
 
 
 def module_argv(module: str, arguments: tuple[str, ...]) -> list[str]:

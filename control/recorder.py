@@ -53,6 +53,7 @@ class EventRecorder:
         self._ids = ids
         self._correlator = EventCorrelator(WAITING_MAX, REMEMBERED_MAX)
         self._identity = identity.for_controller("event-recorder")
+        self._recorded = asyncio.Event()
 
     @property
     def dropped(self) -> int:
@@ -67,6 +68,7 @@ class EventRecorder:
     def record(self, event: RecordedEvent) -> None:
         """Queue an Event. This never blocks and never fails."""
         self._correlator.add(event, self._clock())
+        self._recorded.set()
 
     async def run(self, term: int = 0) -> None:
         """Write Events until cancelled.
@@ -74,6 +76,9 @@ class EventRecorder:
         `term` is the leadership term of this control node. The writes are rejected in any other.
         """
         while True:
+            if not self.waiting:
+                self._recorded.clear()
+                await self._recorded.wait()
             await asyncio.sleep(FLUSH_S)
             try:
                 await self.flush(term)

@@ -21,18 +21,16 @@ from pathlib import Path
 
 import structlog
 
-from holdfast.api import proxy_variables, ready
+from holdfast.api import inotify, proxy_variables, ready
 from holdfast.api.errors import ApiError, Reason
 from holdfast.cli.cluster import log_rotation, plan, startup_timeout
 from holdfast.cli.cluster.plan import ProcessSpec
 from holdfast.cli.cluster.settings import LocalClusterSettings
 from holdfast.cli.program_table import CONTROL, RUNTIME
-from holdfast.cli.programs import program_argv
+from holdfast.cli.programs import program_argv, program_environment
 
 LOG_BYTES_MAX = 10 << 20
 STOP_TIMEOUT_S = 10.0
-DEMAND_POLL_S = 0.25
-"""The interval between checks whether an on-demand process is needed."""
 FAILURES_AT_START_MAX = 3
 """How many quick exits in a row make the supervisor give up on a process that was never ready."""
 TokenSource = Callable[[bool], Awaitable[str]]
@@ -144,8 +142,8 @@ class ProcessSupervisor:
             await self._ready[name].wait()
         failures = 0
         while True:
-            while process.demand_marker and not process.demand_marker.exists():  # noqa: ASYNC110
-                await asyncio.sleep(DEMAND_POLL_S)
+            if process.demand_marker:
+                await inotify.wait_for_path(process.demand_marker)
             started = time.monotonic()
             try:
                 exit_detail = f"with code {await self._run_once(process)}"
@@ -180,7 +178,7 @@ class ProcessSupervisor:
                 stdout=output,
                 stderr=output,
                 pass_fds=(write_fd,),
-                env={**os.environ, **proxies, ready.VARIABLE: str(write_fd)},
+                env={**program_environment(), **proxies, ready.VARIABLE: str(write_fd)},
                 start_new_session=True,
             )
         finally:

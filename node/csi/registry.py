@@ -9,8 +9,6 @@ inotify.
 from __future__ import annotations
 
 import asyncio
-import ctypes
-import os
 import stat
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
@@ -18,6 +16,8 @@ from pathlib import Path
 
 import structlog
 
+from holdfast.api import inotify
+from holdfast.api.concurrency import wait_for_event
 from holdfast.api.csi.v1 import csi_pb2 as csi
 from holdfast.api.csi.v1 import registration_pb2 as registration
 from holdfast.node.csi import layout, sockets
@@ -26,7 +26,6 @@ from holdfast.node.csi.sockets import QUERY_S, CsiClient, CsiRpcError
 RETRY_S = 1.0  # the delay between scans while a driver does not respond
 DRIVERS_MAX = 64
 """Sockets beyond this number are ignored."""
-_CHANGES = 0x3C4  # IN_ATTRIB, IN_MOVED_FROM, IN_MOVED_TO, IN_CREATE, IN_DELETE of inotify(7)
 
 log = structlog.get_logger()
 
@@ -87,22 +86,12 @@ class CsiDriverRegistry:
     async def run(self) -> None:
         """Watch the directory until cancelled. Raises OSError if it cannot be created."""
         await asyncio.to_thread(_make_kubelet_root, self._data)
-        loop, folder_changed = asyncio.get_running_loop(), asyncio.Event()
-        watch = _watch(self._folder)
-        loop.add_reader(watch, _drain, watch, folder_changed)
-        try:
+        with inotify.watching(self._folder) as folder_changed:
             while True:
                 folder_changed.clear()
                 all_responded = await self.scan()
                 self.scanned.set()
-                try:
-                    async with asyncio.timeout(None if all_responded else RETRY_S):
-                        await folder_changed.wait()
-                except TimeoutError:
-                    continue
-        finally:
-            loop.remove_reader(watch)
-            os.close(watch)
+                await wait_for_event(folder_changed, None if all_responded else RETRY_S)
 
     async def scan(self) -> bool:
         """Register new sockets and drop removed ones. Return whether all new ones responded."""
@@ -204,11 +193,6 @@ async def _capabilities(driver: CsiClient, method: str, service: str) -> frozens
     )
 
 
-def _drain(watch: int, folder_changed: asyncio.Event) -> None:
-    os.read(watch, 1 << 16)  # The events are discarded, because the directory is rescanned.
-    folder_changed.set()
-
-
 def _make_kubelet_root(data: Path) -> None:
     """Create the node's equivalent of /var/lib/kubelet in the agent's directory `data`."""
     root = layout.kubelet_dir(data)  # Driver manifests expect all three directories to exist.
@@ -227,13 +211,3 @@ def _list_sockets(folder: Path) -> list[tuple[str, int, int]]:
         if stat.S_ISSOCK(status.st_mode):
             sockets.append((path.name, status.st_ino, status.st_ctime_ns))
     return sockets[:DRIVERS_MAX]
-
-
-def _watch(folder: Path) -> int:
-    """Return an inotify descriptor that is readable when the directory changes. Raises OSError."""
-    libc = ctypes.CDLL(None, use_errno=True)
-    watch = int(libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC))
-    if watch < 0 or libc.inotify_add_watch(watch, os.fsencode(folder), _CHANGES) < 0:
-        errno = ctypes.get_errno()
-        raise OSError(errno, os.strerror(errno), str(folder))
-    return watch

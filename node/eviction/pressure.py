@@ -26,8 +26,10 @@ CONDITIONS: Mapping[EvictionSignal, str] = {
 }
 SCARCE = 3
 """Memory is polled faster once less than this multiple of its threshold is available."""
-USUAL_S, SCARCE_S = 1.0, 0.2
-"""The polling interval in normal operation, and while memory is scarce."""
+FILL_BYTES_PER_S = 2 << 30
+"""How fast pods are assumed to take memory between two polls."""
+PLENTIFUL_S, USUAL_S, SCARCE_S = 5.0, 1.0, 0.2
+"""The longest polling interval, the usual one, and the one while memory is scarce."""
 
 
 class SignalObservation(NamedTuple):
@@ -141,12 +143,12 @@ def next_poll_s(
 
     The delay is short while memory is scarce, because memory can run out quickly.
     """
-    for threshold in thresholds:
-        observation = (
-            observed.get(threshold.signal) if CONDITIONS[threshold.signal] == MEMORY else None
-        )
-        if observation is not None and observation.available < SCARCE * threshold.minimum.resolve(
-            observation.capacity
-        ):
-            return SCARCE_S
-    return USUAL_S
+    spare = [
+        observation.available - SCARCE * threshold.minimum.resolve(observation.capacity)
+        for threshold in thresholds
+        if CONDITIONS[threshold.signal] == MEMORY
+        and (observation := observed.get(threshold.signal))
+    ]
+    if (spare_bytes := min(spare, default=0)) < 0:
+        return SCARCE_S
+    return min(max(spare_bytes / FILL_BYTES_PER_S, USUAL_S), PLENTIFUL_S)

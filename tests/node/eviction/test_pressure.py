@@ -111,7 +111,11 @@ def test_conditions_persist_for_the_transition_period():
 
 
 def test_low_memory_is_polled_more_often():
-    for available, wait_s in ((300, pressure.USUAL_S), (299, pressure.SCARCE_S)):
+    for available, wait_s in (
+        (1 << 40, pressure.PLENTIFUL_S),
+        (300, pressure.USUAL_S),
+        (299, pressure.SCARCE_S),
+    ):
         observed = {
             EvictionSignal.MEMORY: SignalObservation(available, 1000),
             EvictionSignal.NODE_DISK: SignalObservation(0, 1),
