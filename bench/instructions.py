@@ -1,7 +1,7 @@
 """Count the instructions of a pod start, a create, a watch delivery and a gateway request.
 
 It needs root and valgrind. The counts are those of the control node or of HAProxy in user space,
-and depend little on the machine's load. The program runs about fifty times slower meanwhile.
+which runs about fifty times slower meanwhile. Its timers count too, so use an idle machine.
 
 `--against` runs this same file in the other commit, so use only helpers that 5717ef38 has.
 """
@@ -32,11 +32,17 @@ from bench.programs import enter_new_network_namespace, run_ip
 from bench.results import emit
 from holdfast.api import gateway_files, installed_programs, kubeconfig
 from holdfast.api.client import Client
-from holdfast.api.outside_programs import INSTALL_COMMAND
 
 PARTS = ("pod", "create", "watch", "gateway")
 NODES, PODS, CREATES, WATCHERS, CHANGES = 20, 400, 960, 200, 20
 START_S = 600
+CONTROL_NODE = """
+import runpy
+from holdfast.control.loop_lag import LoopLag
+LoopLag.start = lambda _: None
+runpy.run_module("holdfast.control", run_name="__main__")
+"""
+"""Under callgrind every step is a stall, and reporting those would be a sixth of the count."""
 
 
 class Callgrind:
@@ -133,6 +139,7 @@ def count_control_node(parts: Sequence[str], folder: Path) -> None:
         argv, nodes = server.process.cmdline(), local.process("node").cmdline()
         down = sys.executable, "-m", "holdfast.cli.main", "down", f"--data-dir={local.data_dir}"
         subprocess.run(down, check=True, stdout=sys.stderr)
+        argv[1:3] = "-c", CONTROL_NODE
         argv += ["--log-level=error", "--node-monitor-grace-period=3600"]
         with contextlib.closing(Callgrind(argv, folder)) as control:
             for _ in range(START_S):
@@ -187,7 +194,7 @@ def main() -> None:
     parser.add_argument("--profiles", type=Path, metavar="DIR", help="keep callgrind's files here")
     options = parser.parse_args()
     if not (shutil.which("valgrind") and shutil.which("wrk")):
-        raise SystemExit(f"this benchmark needs valgrind and wrk: {INSTALL_COMMAND} valgrind wrk")
+        raise SystemExit("this benchmark needs the Debian packages valgrind and wrk")
     enter_new_network_namespace()
     run_ip("link set lo up", *(f"address add {ip}/32 dev lo" for ip in gateway_servers.BACKENDS))
     with tempfile.TemporaryDirectory(prefix="hf-bench-") as scratch:

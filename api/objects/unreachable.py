@@ -53,5 +53,5 @@ def is_marked_unready(pod: core.Pod) -> bool:
 
 def replacing_since(pod: core.Pod) -> int | None:
     """Return when the pod's replacement was requested, in Unix seconds, or None if it was not."""
-    replacing = condition(pod.status.conditions, REPLACING)
+    replacing = condition(pod.status.conditions[:], REPLACING)  # A list ends without an exception.
     return None if replacing is None else int(replacing.lastTransitionTime.seconds)

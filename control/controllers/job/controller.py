@@ -152,7 +152,7 @@ class JobController:
         if is_tracked and update.new is not None and _is_orphaned(view, update.new):
             pod_key = update.new.key
             return (*keys, ReconcileKey(pod_key.namespace, pod_key.name, resource=PODS))
-        job_key = _job_of_restarted_pod(update)
+        job_key = _job_of_restarted_pod(update) if is_tracked else None
         return keys if job_key is None else (*keys, job_key)
 
     def _index_uncounted(self, update: CacheUpdate) -> None:
@@ -246,12 +246,12 @@ def _delete_without_counting(view: ClusterView, owner: PodOwner, pod: core.Pod) 
 
 
 def _job_of_restarted_pod(update: CacheUpdate) -> ReconcileKey | None:
-    """Return the key of the pod's Job if one of its containers has restarted.
+    """Return the key of a tracked pod's Job if one of its containers has restarted.
 
     Restarts count against `backoffLimit`, but they change nothing in the tally.
     """
     old, new = update.old, update.new
-    if old is None or new is None or not pods.is_tracked(new.message):
+    if old is None or new is None:
         return None
     owner = owners.controller_of(new.message.metadata)
     if owner is None or pods.restart_count(new.message) <= pods.restart_count(old.message):
