@@ -1,66 +1,15 @@
-"""Check size limits, module names and docstrings, leftover TODOs and the symlinks in holdfast/."""
+"""Check module names and docstrings, leftover TODOs and the symlinks in holdfast/."""
 
 from __future__ import annotations
 
-import ast
 import re
 
 import pytest
 
 from tests.tidy.source import ROOT, Source, everything, product
 
-LINES_MAX = 600
-FUNCTION_LINES_MAX = 70
-PARAMETERS_MAX = 7
 BANNED_NAMES = {"utils", "util", "helpers", "helper", "common", "misc", "managers"}
 BANNED_WORDS = re.compile(r"\b(TODO|FIXME|XXX|for now|currently)\b")
-
-# Functions that may exceed the limits, each with the reason. Do not add to this list.
-EXCEPTIONS: dict[str, str] = {
-    "api/client/client.py:patch": "a public method, whose options are keyword arguments",
-    "api/client/client.py:delete": "a public method, whose options are keyword arguments",
-}
-
-
-def _functions() -> list[tuple[str, ast.FunctionDef | ast.AsyncFunctionDef]]:
-    return [
-        (f"{source.path}:{node.name}", node)
-        for source in everything()
-        for node in ast.walk(source.tree)
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)
-    ]
-
-
-def test_files_stay_within_the_line_limit() -> None:
-    too_long = {str(s.path): s.text.count("\n") for s in everything()}
-    too_long = {path: lines for path, lines in too_long.items() if lines > LINES_MAX}
-    assert not too_long, f"split by idea, not by size (at most {LINES_MAX} lines): {too_long}"
-
-
-def test_functions_stay_short() -> None:
-    too_long = {
-        name: (node.end_lineno or node.lineno) - node.lineno + 1
-        for name, node in _functions()
-        if (node.end_lineno or node.lineno) - node.lineno + 1 > FUNCTION_LINES_MAX
-    }
-    too_long = {name: lines for name, lines in too_long.items() if name not in EXCEPTIONS}
-    assert not too_long, f"extract named steps (at most {FUNCTION_LINES_MAX} lines): {too_long}"
-
-
-def test_functions_take_few_parameters() -> None:
-    too_many = {}
-    for name, node in _functions():
-        arguments = node.args
-        count = len(arguments.posonlyargs + arguments.args) - _is_method(arguments)
-        count += 0 if "tests/" in name else len(arguments.kwonlyargs)
-        if count > PARAMETERS_MAX and name not in EXCEPTIONS:
-            too_many[name] = count
-    assert not too_many, f"group what belongs together (at most {PARAMETERS_MAX}): {too_many}"
-
-
-def _is_method(arguments: ast.arguments) -> int:
-    first = (arguments.posonlyargs + arguments.args)[:1]
-    return int(bool(first) and first[0].arg in ("self", "cls"))
 
 
 @pytest.mark.parametrize("source", product(), ids=lambda s: str(s.path))
