@@ -15,11 +15,15 @@ from pathlib import Path
 from typing import cast
 
 import structlog
+from dns.flags import Flag
+from dns.rcode import Rcode
 
+from holdfast.api.concurrency import TaskSet, cancel_and_wait
 from holdfast.api.objects.dns_service import PORT, NameServer
 from holdfast.netproxy.dns.answers import HEADER_BYTES, question_end
 
 TRY_TIMEOUT_S = 1.5
+"""The time after which the next try begins. The earlier ones can still succeed."""
 TRIES_MAX = 3
 """The most tries per query. Together they stay under the 5 s after which a client retries."""
 
@@ -93,6 +97,13 @@ def _is_response_to(data: bytes, question: bytes) -> bool:
     return len(data) >= HEADER_BYTES and bool(data[2] & 0x80) and same
 
 
+def _is_answer(response: bytes) -> bool:
+    """Return False for the responses after which glibc asks the next server."""
+    flags, code = int.from_bytes(response[2:4]), response[3] & 0xF
+    is_referral = not (code or any(response[6:8]) or flags & (Flag.AA | Flag.RA | Flag.TC))
+    return code not in (Rcode.SERVFAIL, Rcode.NOTIMP, Rcode.REFUSED) and not is_referral
+
+
 class UpstreamResolver:
     """Forwards queries to the first upstream server, and moves one that fails to the end."""
 
@@ -129,20 +140,47 @@ class UpstreamResolver:
         if self._in_flight >= IN_FLIGHT_MAX or not self._servers:
             return None
         self._in_flight += 1
+        tries = TaskSet()
         try:
-            for _attempt in range(TRIES_MAX):
-                if not self._servers:
-                    break
-                server = self._servers[0]
-                try:
-                    async with asyncio.timeout(TRY_TIMEOUT_S):
-                        answer = await (self._tcp(server, wire) if tcp else self._udp(server, wire))
-                        return wire[:2] + answer[2:]
-                except (OSError, TimeoutError, asyncio.IncompleteReadError) as error:
-                    self._failed(server, error)
-            return None
+            answer = await self._ask_in_turn(wire, tries, tcp=tcp)
+            return answer and wire[:2] + answer[2:]
         finally:
             self._in_flight -= 1
+            await cancel_and_wait(*tries)
+
+    async def _ask_in_turn(self, wire: bytes, tries: TaskSet, *, tcp: bool) -> bytes | None:
+        """Return the first answer, or else the last response of a server that has none."""
+        results = asyncio.Queue[tuple[NameServer, bytes | None]]()
+
+        async def attempt(server: NameServer) -> None:
+            results.put_nowait((server, await self._try(server, wire, tcp=tcp)))
+
+        loop, rejection, awaited = asyncio.get_running_loop(), None, 0
+        deadline = loop.time() + TRIES_MAX * TRY_TIMEOUT_S
+        unasked = (self._servers * TRIES_MAX)[:TRIES_MAX]
+        while (unasked or awaited) and loop.time() < deadline:
+            if unasked:
+                tries.spawn(attempt(latest := unasked.pop(0)))
+                awaited += 1
+            try:
+                async with asyncio.timeout_at(min(loop.time() + TRY_TIMEOUT_S, deadline)):
+                    server, response = await results.get()
+            except TimeoutError as error:
+                self._failed(latest, error)
+                continue
+            awaited -= 1
+            if response and _is_answer(response):
+                return response
+            if response:  # It may have failed for this name alone, so it keeps its place.
+                rejection, unasked = response, [each for each in unasked if each != server]
+        return rejection
+
+    async def _try(self, server: NameServer, wire: bytes, *, tcp: bool) -> bytes | None:
+        try:
+            return await (self._tcp(server, wire) if tcp else self._udp(server, wire))
+        except (OSError, asyncio.IncompleteReadError) as error:
+            self._failed(server, error)
+            return None
 
     def _failed(self, server: NameServer, error: Exception) -> None:
         log.debug("upstream dns failed", server=server, why=str(error) or "no answer in time")
