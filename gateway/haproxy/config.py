@@ -40,6 +40,7 @@ INTERNAL_CERTIFICATE = "internal.pem"
 _REWRITE_BYTES = 4096
 _DESCRIPTORS_MAX = 65536
 _MIRROR_TIMEOUT_MS = 10_000
+_TIMEOUT_MS_MAX = 2_000_000_000
 _DRAWS = 1_000_000
 """The resolution of the share of requests that are traced."""
 
@@ -318,11 +319,15 @@ frontend to_{VERIFIER} from tcp_frontend
 
 # A filter costs time on every request of its section, so only bodies of unknown size come here.
 backend counter from internal
-    # HTTP/2 would turn the request into a tunnel.
+    # Only this stage measures silence, because what a filter passes on renews no timeout.
+    timeout server 60s
+    http-request set-timeout server {_TIMEOUT} if {{{{ {_TIMEOUT} -m len 1: }}}}
+    # An upgrade would turn the request into a tunnel.
     http-request del-header upgrade
     http-request set-header x-holdfast-limit %[var(txn.body_bytes_max)]
 {_TO_FILTER}\
-    server next unix@counted.sock proto h2
+    # Over HTTP/2, HAProxy 2.6 would pass a body that was cut off on as complete.
+    server next unix@counted.sock
 
 backend copier from internal
     http-request set-header x-holdfast-mirrors %[var(txn.mirrors)]
@@ -332,10 +337,11 @@ backend copier from internal
 frontend counted from http_frontend
     bind unix@counted.sock {{private}}
     filter lua.count_body
-    http-request set-var(txn.body_bytes_max) req.hdr_val(x-holdfast-limit)
+    http-request set-var(txn.body_bytes_max) req.fhdr(x-holdfast-limit)
     http-request del-header x-holdfast-limit
     http-error status 400
     http-after-response set-status 413 if {{{{ var(txn.body_too_large) -m found }}}}
+    http-request replace-header x-holdfast-route ^(.*[|]) \\1{_TIMEOUT_MS_MAX}
 {_FROM_ROUTER}
 frontend copied from http_frontend
     bind unix@copied.sock {{private}}

@@ -15,9 +15,9 @@ end
 
 function BodyCounter:http_payload(txn, message)
   self.bytes = self.bytes + #(message:body() or "")
-  if self.bytes > txn:get_var("txn.body_bytes_max") then
+  if self.bytes > tonumber(txn:get_var("txn.body_bytes_max")) then
     txn:set_var("txn.body_too_large", 1)
-    return filter.ERROR
+    error("the body is too large", 0) -- HAProxy 2.6 takes filter.ERROR for a length.
   end
 end
 
