@@ -86,6 +86,8 @@ def create_plugin(arguments: dict[str, Any], notification: AlertNotification) ->
     elif scheme in ("mailto", "mailtos"):
         arguments["headers"]["X-Holdfast-Notification"] = notification.id
         arguments["cto"] = TIMEOUT_S  # For mail, it also limits each answer.
+        if arguments.get("port") == 465:  # It begins with TLS (RFC 8314), and would never greet.
+            arguments["secure_mode"] = arguments.get("secure_mode") or "ssl"
     elif scheme == "slack":
         arguments["format"] = "text"
     elif scheme in ("discord", "mmost", "mmosts"):
