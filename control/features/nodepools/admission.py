@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from holdfast.api import quantity
 from holdfast.api.errors import ApiError, Cause, Reason, invalid
 from holdfast.api.features.nodepools import pools
 from holdfast.api.identity import ADMINS
@@ -98,10 +99,17 @@ def _validate_script(new: NodePool, old: NodePool | None, _context: RequestConte
 
 
 def _warnings(new: NodePool) -> tuple[str, ...]:
-    if not new.spec.provider.HasField("hetzner") or new.spec.provider.hetzner.sshKeys:
-        return ()
-    effect = "Hetzner gives each server a root password, and sends it by email"
-    return (f"spec.provider.hetzner.sshKeys is empty, so {effect}",)
+    warnings, provider = [], new.spec.provider
+    for name in ("memory", "ephemeral-storage"):
+        amount = new.spec.allocatable.get(name)
+        if amount is not None and quantity.to_int(amount.string) < 1 << 20:
+            warnings.append(
+                f"spec.allocatable[{name}] is {amount.string} bytes: add a unit, such as Gi"
+            )
+    if provider.HasField("hetzner") and not provider.hetzner.sshKeys:
+        effect = "Hetzner gives each server a root password, and sends it by email"
+        warnings.append(f"spec.provider.hetzner.sshKeys is empty, so {effect}")
+    return tuple(warnings)
 
 
 def apply_claim(node: Node, claim: NodeClaim) -> None:

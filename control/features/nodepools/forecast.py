@@ -39,7 +39,8 @@ if TYPE_CHECKING:
     from holdfast.control.scheduler.table import NodeTable
 
 ARCHITECTURE = "kubernetes.io/arch"
-_DEFAULT_AMOUNTS = {requests.PODS: "110", requests.STORAGE: "10Gi"}
+_DEFAULT_AMOUNTS = {requests.PODS: "110", requests.STORAGE: "1Pi"}
+"""An unknown disk rules out no pod. The pool learns its size from the first machine."""
 
 
 class ExpectedMachine(NamedTuple):
