@@ -28,6 +28,8 @@ nav:
       - guides/cli.md
   - Deploy:
       - guides/apply.md
+      - guides/deploy.md
+      - guides/users.md
       - guides/compose.md
       - guides/workloads.md
       - guides/images.md

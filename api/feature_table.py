@@ -27,6 +27,7 @@ FEATURES = (
     "operations",
     "federation",
     "volumes",
+    "images",
     "backups",
     "upgrades",
     "machines",
@@ -43,6 +44,7 @@ FEATURES = (
     "storagepool",
     "nodepools",
     "builtin_objects",
+    "users",
 )
 """The features, in the order in which they register."""
 

@@ -250,6 +250,19 @@ def no_upward(text: str) -> str:
     return "must not contain '..'" if ".." in text.split("/") else ""
 
 
+STORED_IMAGES = "holdfast.internal/"
+"""The start of the name of an image that the cluster keeps in a pod's own namespace."""
+
+
+def image_on_node(namespace: str, image: str) -> str:
+    """Return the runtime's name for a pod's image. A stored image's includes the namespace."""
+    if not image.startswith(STORED_IMAGES):
+        return image
+    name = image_name(image).removeprefix(STORED_IMAGES)
+    # A node gets only its own platform's manifest, which may have another digest.
+    return f"{STORED_IMAGES}{namespace}/{name.replace('@sha256:', ':_')}"
+
+
 def image_repository(image: str) -> str:
     """Return an image's full name without tag or digest: docker.io/library/nginx for "nginx:1"."""
     name = image.partition("@")[0]

@@ -29,3 +29,12 @@ def truncate(text: str, bytes_max: int) -> str:
     """Shorten a text to at most `bytes_max` of UTF-8, including the ellipsis that then ends it."""
     data = text.encode()
     return text if len(data) <= bytes_max else data[: bytes_max - 3].decode(errors="ignore") + "…"
+
+
+def size_text(size: float) -> str:
+    """Format a number of bytes, such as "512B" or "1.5Gi"."""
+    for unit in ("B", "Ki", "Mi", "Gi"):
+        if size < 1024:
+            return f"{size:.{unit != 'B':d}f}{unit}"
+        size /= 1024
+    return f"{size:.1f}Ti"

@@ -22,7 +22,7 @@ from click.shell_completion import CompletionItem
 
 from holdfast import import_hook
 from holdfast.api.feature_table import register_features
-from holdfast.cli import GC_THRESHOLD, programs, session
+from holdfast.cli import GC_THRESHOLD, help_sections, programs, session
 from holdfast.cli.extensions import CommandTable, ExtensibleCommand
 from holdfast.cli.input import discovery, pflag
 from holdfast.cli.output import terminal_guard
@@ -83,7 +83,7 @@ _COMMANDS: CommandTable = {
     "get": ("holdfast.cli.commands.get", "Display resources."),
     "image": (
         "holdfast.cli.commands.image",
-        "Import images into nodes, or manage this machine's images.",
+        "Push or import images, or manage this machine's.",
     ),
     "label": ("holdfast.cli.commands.label:label", "Set or remove labels."),
     "logs": ("holdfast.cli.commands.logs", "Print the logs of containers."),
@@ -149,8 +149,10 @@ class LazyCommandGroup(click.Group):
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:  # noqa: ARG002
         """Write the list of commands without importing any of them."""
-        with formatter.section("Commands"):
-            formatter.write_dl(sorted(_summaries().items()))
+        summaries = _summaries()
+        for title, names in help_sections.group(summaries).items():
+            with formatter.section(title):
+                formatter.write_dl([(name, summaries[name]) for name in names])
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:  # noqa: ARG002
         """Complete a command name without importing any command."""
@@ -212,6 +214,14 @@ def _summaries() -> dict[str, str]:
     return verbs | {name: program.summary for name, program in PROGRAMS.items()}
 
 
+def _print_version(context: click.Context, _option: click.Parameter, is_given: bool) -> None:
+    if is_given and not context.resilient_parsing:
+        from holdfast.api import build_info
+
+        click.echo(f"holdfast {build_info.version()}")
+        context.exit()
+
+
 @click.command(
     cls=LazyCommandGroup,
     context_settings={
@@ -221,6 +231,14 @@ def _summaries() -> dict[str, str]:
     no_args_is_help=True,
 )
 @session.options
+@click.option(
+    "--version",
+    is_flag=True,
+    is_eager=True,
+    expose_value=False,
+    callback=_print_version,
+    help="Print the client's version.",
+)
 def cli(**_options: str | None) -> None:
     """Holdfast runs containers across many machines. Start a local cluster with `holdfast up`."""
 

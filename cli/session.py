@@ -15,7 +15,7 @@ import functools
 import os
 import time
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -33,13 +33,23 @@ from holdfast.cli.progress import StatusLine
 if TYPE_CHECKING:
     from google.protobuf.message import Message
 
-    from holdfast.api.client import Client
+    from holdfast.api.client import Client, Endpoint
+    from holdfast.api.kubeconfig import Config
 
 _Reply = TypeVar("_Reply", bound="Message")
 _Result = TypeVar("_Result")
 
 SELF_SUBJECT_REVIEWS = "selfsubjectreviews.authentication.k8s.io"
-_OPTIONS = ("namespace_", "context_", "kubeconfig_", "as_user_", "as_group_", "as_uid_")
+_OPTIONS = (
+    "namespace_",
+    "context_",
+    "kubeconfig_",
+    "as_user_",
+    "as_group_",
+    "as_uid_",
+    "server_",
+    "token_",
+)
 _SELDOM_USED = (
     "grpc",  # The client needs these two only when a call fails or streams.
     "holdfast.api.grpc_status",
@@ -66,6 +76,29 @@ class ClusterTarget:
     namespace_flag: str | None
     impersonation: tuple[tuple[str, str], ...] = ()
     """The impersonation metadata from --as, --as-group and --as-uid."""
+    server: str | None = None
+    token: str | None = field(default=None, repr=False)
+
+    @property
+    def config(self) -> Config:
+        """Return the kubeconfig with the flags applied to the context. Raises ApiError."""
+        with deferring(*_SELDOM_USED):
+            from holdfast.api import kubeconfig
+            from holdfast.api.kubeconfig import resolution
+
+        if "" in (self.server, self.token):  # as from a variable that is not set
+            raise ApiError(Reason.BAD_REQUEST, "--server and --token must not be empty")
+        config = kubeconfig.read(self.files)
+        return resolution.resolve(config, self.context, self.server or "", self.token or "")
+
+    @property
+    def endpoint(self) -> Endpoint:
+        """Return the addresses and the identity to connect with. Raises ApiError."""
+        config = self.config
+        from holdfast.api import kubeconfig
+
+        found = kubeconfig.endpoint(config, self.context)
+        return replace(found, impersonation=self.impersonation or found.impersonation)
 
     @property
     def files(self) -> tuple[Path, ...]:
@@ -98,7 +131,7 @@ class ClusterTarget:
 
 
 def options(function: Callable[..., None]) -> Callable[..., None]:
-    """Add -n, --context, --kubeconfig and the impersonation flags to a command.
+    """Add the flags for the namespace, cluster and identity to a command.
 
     Subcommands use `flags`, which also passes the values on as `target`. The root command has these
     flags too, so they may precede the subcommand, as in `holdfast -n kube-system get pods`.
@@ -122,7 +155,13 @@ def options(function: Callable[..., None]) -> Callable[..., None]:
         "--as-group", "as_group_", multiple=True, help="Group to impersonate. May be repeated."
     )
     uid = click.option("--as-uid", "as_uid_", help="UID to impersonate.")
-    return namespace(context(file(user(group(uid(function))))))
+    server = click.option(
+        "--server", "server_", help="URL of the REST API, instead of the context's."
+    )
+    token = click.option(
+        "--token", "token_", help="Bearer token to use. Other users of this machine can see it."
+    )
+    return namespace(context(file(server(token(user(group(uid(function))))))))
 
 
 def flags(function: Callable[..., None]) -> Callable[..., None]:
@@ -162,8 +201,9 @@ def target_of(context: click.Context) -> ClusterTarget:
     def flag_value(name: str) -> Any:
         current: click.Context | None = context
         while current is not None:
-            if current.params.get(name):
-                return current.params[name]
+            value = current.params.get(name)
+            if value or (value == "" and name in ("server_", "token_")):
+                return value
             current = current.parent
         return None
 
@@ -173,7 +213,12 @@ def target_of(context: click.Context) -> ClusterTarget:
     if any(not (value.isascii() and value.isprintable()) for _, value in headers):
         raise click.UsageError("--as takes names of printable ASCII characters only")
     return ClusterTarget(
-        flag_value("kubeconfig_"), flag_value("context_"), flag_value("namespace_"), headers
+        flag_value("kubeconfig_"),
+        flag_value("context_"),
+        flag_value("namespace_"),
+        headers,
+        flag_value("server_"),
+        flag_value("token_"),
     )
 
 
@@ -185,21 +230,21 @@ def run(
     `manager` is the field manager of the writes, such as "kubectl-edit".
     """
     with deferring(*_SELDOM_USED):
-        from holdfast.api import kubeconfig, traceparent
+        from holdfast.api import traceparent
         from holdfast.api.client import Client
 
     # Silence gRPC's own logging: errors are reported as one message.
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")
 
     async def with_client() -> _Result:
-        endpoint = kubeconfig.load(target.files, target.context)
+        endpoint = target.endpoint
         _warn_of_expiry(endpoint.certificate_pem or b"")
         parent = traceparent.parse(os.environ.get("TRACEPARENT", ""))
-        metadata = (*target.impersonation, parent.header) if parent else target.impersonation
+        metadata = (parent.header,) if parent else ()
         async with Client.connect(endpoint, manager, metadata) as client:
             client.warned = WarningPrinter().warn
             async with in_background(show_connecting(client)):
-                if target.impersonation:
+                if endpoint.impersonation:
                     await review_self(client)  # Fails on servers that would ignore impersonation.
                 return await work(client)
 

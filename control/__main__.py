@@ -253,7 +253,9 @@ def _config(
         if join or not server:
             raise ValueError("--join-file needs --server HOST[:PORT], and no --join")
         # A missing file is not an error, because the control node may have joined already.
-        join = f"{join_file.read_text().strip()}@{server}" if join_file.exists() else ""
+        from holdfast.api.tls import tokens
+
+        join = f"{tokens.from_file(join_file.read_bytes())}@{server}" if join_file.exists() else ""
     if store == RAFT_STORE:
         store = ""
     else:

@@ -529,6 +529,7 @@ class ControlNode:
             ),
             metrics=partial(metrics.render, self._collector(manager, verbs, leader)),
             state_metrics=state.respond if config.state_metrics else None,
+            mounts=manager.hooks.http_mounts,
         )
         meter = RestRequestMeter(verbs.request_stats, verbs.find_custom_kind, time.monotonic)
         server = RestServer(

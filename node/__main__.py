@@ -383,7 +383,9 @@ def _join_target(options: SimpleNamespace) -> str:
         raise ValueError("--join-file needs --server HOST[:PORT]")
     if not options.join_file.exists():
         return ""
-    return f"{options.join_file.read_text().strip()}@{options.server}"
+    from holdfast.api.tls import tokens
+
+    return f"{tokens.from_file(options.join_file.read_bytes())}@{options.server}"
 
 
 def parse_config(arguments: list[str]) -> tuple[NodeConfig, str]:

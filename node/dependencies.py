@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
+from holdfast.api.core.v1.core_pb2 import Pod
 from holdfast.node.cgroups import CgroupManager
 from holdfast.node.csi.publisher import CsiPublisher
 from holdfast.node.csi.registry import CsiDriverRegistry
@@ -17,6 +19,12 @@ from holdfast.node.volumemanager.mounter import VolumeSources
 from holdfast.runtime import traits
 from holdfast.runtime.interface import Runtime, RuntimeEvent
 from holdfast.runtime.runtime_config import RuntimeConfig
+
+StoredImageSource = Callable[[Pod, str], Awaitable[Callable[[], Awaitable[None]]]]
+"""Finds a pod's image among those that the cluster keeps, and returns what pulls it.
+
+Both steps raise ApiError.
+"""
 
 
 class ContainerOwner(NamedTuple):
@@ -89,6 +97,7 @@ class NodeDependencies:
     """The device manager, or None if device plugins are not served."""
     log_retention: ArchiveBudget = field(default_factory=lambda: ArchiveBudget(0, 0))
     """The budget of the log archive. By default nothing is archived."""
+    stored_images: StoredImageSource | None = field(default=None, init=False)
     log_archive: LogArchive = field(init=False)
     drivers: CsiPublisher = field(init=False)
     """Mounts and unmounts volumes through the node's CSI drivers."""

@@ -14,7 +14,7 @@ import contextlib
 import re
 import socket
 import time
-from collections.abc import AsyncIterator, Awaitable
+from collections.abc import AsyncIterator, Awaitable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar, cast
@@ -53,7 +53,7 @@ from holdfast.runtime.interface import (
 )
 from holdfast.runtime.leftovers import sweep
 from holdfast.runtime.polling import EventPoller
-from holdfast.runtime.processes import TaskService
+from holdfast.runtime.processes import NAMESPACE, TaskService
 from holdfast.runtime.runtime_config import RuntimeConfig
 
 _Reply = TypeVar("_Reply")
@@ -492,6 +492,18 @@ class CriRuntime:
 
         config = await crio.read_config(self._socket)
         await skopeo.import_stream(crio.image_store(config), Path(config["root"]), archive)
+
+    async def cached_blobs(self, digests: Sequence[str]) -> set[str]:
+        """Return those of the layers that an archive for `import_images` may leave out."""
+        from holdfast.api.containerd.v1 import content_pb2, content_pb2_grpc
+
+        stub, cached = content_pb2_grpc.ContentStub(self._channel), set()
+        for digest in digests:
+            with contextlib.suppress(ContainerRuntimeError):  # Only containerd has this service.
+                request = content_pb2.ContentDigest(digest=digest)
+                await self._call(stub.Info(request, metadata=NAMESPACE, timeout=CALL_TIMEOUT_S))
+                cached.add(digest)
+        return cached
 
     async def list_images(self) -> list[RuntimeImage]:
         """Return all images on the node."""

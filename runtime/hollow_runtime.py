@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import random
 import socket
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Sequence
 from pathlib import Path
 
 from holdfast.runtime import hollow_processes
@@ -270,6 +270,10 @@ class HollowRuntime:
         raise ContainerRuntimeError(
             RuntimeErrorCode.NOT_SUPPORTED, "a hollow runtime cannot import images"
         )
+
+    async def cached_blobs(self, digests: Sequence[str]) -> set[str]:  # noqa: ARG002
+        """Return those of the layers that an archive for `import_images` may leave out."""
+        return set()
 
     async def list_images(self) -> list[RuntimeImage]:
         """Return the images that were preloaded by name or pulled."""

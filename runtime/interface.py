@@ -7,7 +7,7 @@ implement the interface, and every failure is a ContainerRuntimeError.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Mapping, Sequence
 from enum import StrEnum
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeAlias
@@ -409,6 +409,9 @@ class Runtime(Protocol):
 
     async def import_images(self, archive: AsyncIterator[bytes]) -> None:
         """Import the images of a streamed OCI or Docker archive."""
+
+    async def cached_blobs(self, digests: Sequence[str]) -> set[str]:
+        """Return those of the layers that an archive for `import_images` may leave out."""
 
     async def list_images(self) -> list[RuntimeImage]:
         """Return all images on the node."""

@@ -323,6 +323,14 @@ SUITES = (
         packages=("buildah:buildah",),
     ),
     LongSuite(
+        "deploys",
+        25,
+        "a folder's way to HTTPS, OCI's tests of the registry, and the gateway beside nginx",
+        tests=("tests/integration/deploys",),
+        packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS, "buildah:buildah", "nginx:nginx"),
+        needs_go=True,
+    ),
+    LongSuite(
         "observability",
         10,
         "Prometheus, usage, logs, traces, changes and the causes of failures on real pods",

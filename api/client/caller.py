@@ -66,6 +66,8 @@ class Caller:
         """
         token = endpoint.token
         bearer = (lambda: f"Bearer {token}") if token else None
+        if not any(key.startswith("impersonate-") for key, _ in others):
+            others = (*endpoint.impersonation, *others)
         return cls(Channels(endpoint), bearer, manager, others)
 
     def acting_as(self, authorization: Callable[[], str], others: Metadata = ()) -> Self:

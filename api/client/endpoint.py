@@ -44,6 +44,8 @@ class Endpoint:
     newer ID. It is false when a control node is the client, because control nodes accept only their
     own cluster.
     """
+    impersonation: tuple[tuple[str, str], ...] = ()
+    """The metadata with which every call acts as another user."""
 
     @property
     def on_token_listener(self) -> bool:

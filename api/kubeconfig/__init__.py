@@ -29,6 +29,7 @@ from typing import Any
 
 from holdfast.api.client.endpoint import Endpoint, token_listener
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.kubeconfig import identities
 from holdfast.api.kubeconfig.edits import use_context
 from holdfast.api.kubeconfig.files import (
     FILE_BYTES_MAX,
@@ -131,20 +132,46 @@ def endpoint(config: Config, context: str | None = None) -> Endpoint:
     cluster = entry_of(config, "clusters", cluster_name, f'context "{name}" names an unknown')
     user = entry_of(config, "users", user_name, f'context "{name}" names an unknown')
     origin = config.sources["clusters", cluster_name]
-    ca_pem = _read_pem(cluster, "certificate-authority", f'cluster "{cluster_name}"', origin)
-    if not ca_pem:
-        message = f'cluster "{cluster_name}" in {origin} has no certificate-authority-data'
-        raise ApiError(Reason.BAD_REQUEST, message)
+    ca_pem = read_ca(cluster, f'cluster "{cluster_name}"', origin)
     origin_of_user = config.sources["users", user_name]
-    addresses, owner = _endpoints(cluster, cluster_name, origin), f'user "{user_name}"'
+    listeners, owner = _endpoints(cluster, cluster_name, origin), f'user "{user_name}"'
     certificate_pem = _read_pem(user, "client-certificate", owner, origin_of_user)
-    token = str(user.get("token") or "") if certificate_pem is None else ""
-    cluster_id = str(_grpc_extension(cluster).get("cluster-id") or "")
+    token = identities.token_of(user, f"{owner} in {origin_of_user}", origin_of_user.parent)
+    found = Endpoint(
+        listeners,
+        ca_pem,
+        cluster_id=str(_grpc_extension(cluster).get("cluster-id") or ""),
+        impersonation=identities.impersonation_of(user, f"{owner} in {origin_of_user}"),
+    )
+    if token and certificate_pem:
+        message = f"{owner} in {origin_of_user} has both a certificate and a token: remove one"
+        raise ApiError(Reason.BAD_REQUEST, message)
     if token:
-        listeners = tuple(map(token_listener, addresses))
-        return Endpoint(listeners, ca_pem, token=token, cluster_id=cluster_id)
+        return replace(found, addresses=tuple(map(token_listener, listeners)), token=token)
     key_pem = _read_pem(user, "client-key", owner, origin_of_user)
-    return Endpoint(addresses, ca_pem, certificate_pem, key_pem, cluster_id=cluster_id)
+    return replace(found, certificate_pem=certificate_pem, key_pem=key_pem)
+
+
+def read_ca(cluster: Mapping[str, Any], owner: str, origin: Path) -> bytes:
+    """Return the CA certificates of the cluster entry `owner` of a file. Raises ApiError."""
+    if ca_pem := _read_pem(cluster, "certificate-authority", owner, origin):
+        return ca_pem
+    message = (
+        f"{owner} in {origin} has no certificate-authority-data, without which `holdfast` cannot"
+        f" verify the server"
+    )
+    raise ApiError(Reason.BAD_REQUEST, message)
+
+
+def has_endpoints(cluster: Mapping[str, Any]) -> bool:
+    """Return whether a cluster entry has the extension `EXTENSION`."""
+    return any(item.get("name") == EXTENSION for item in _extensions(cluster))
+
+
+def addresses(config: Config, context: str | None = None) -> tuple[str, ...]:
+    """Return the mutual-TLS listeners of a context that `endpoint` has accepted."""
+    name = str(config.contexts[context or config.current]["cluster"])
+    return _endpoints(config.clusters[name], name, config.sources["clusters", name])
 
 
 def server_url(config: Config, context: str | None = None) -> str:
@@ -186,25 +213,41 @@ def ours(credentials: Endpoint, server: str) -> dict[str, Any]:
     """
     assert credentials.certificate_pem is not None, "a kubeconfig without a certificate"
     assert credentials.key_pem is not None, "a kubeconfig without a key"
-    extension: dict[str, Any] = {"endpoints": list(credentials.addresses)}
-    if credentials.cluster_id:
-        extension["cluster-id"] = credentials.cluster_id
-    cluster = {
-        "server": server,
-        "certificate-authority-data": _base64(credentials.ca_pem),
-        "extensions": [{"name": EXTENSION, "extension": extension}],
-    }
     user = {
         "client-certificate-data": _base64(credentials.certificate_pem),
         "client-key-data": _base64(credentials.key_pem),
     }
+    return _tree(cluster_entry(credentials, server), NAME, user, "")
+
+
+def for_token(cluster: Mapping[str, Any], user: str, token: str, namespace: str) -> dict[str, Any]:
+    """Return a new kubeconfig tree for a user with a token, given the `cluster_entry`."""
+    return _tree(cluster, user, {"token": token}, namespace)
+
+
+def cluster_entry(cluster: Endpoint, server: str) -> dict[str, Any]:
+    """Return the entry for a cluster's CA and mutual-TLS listeners, and the URL of its REST API."""
+    extension: dict[str, Any] = {"endpoints": list(cluster.addresses)}
+    if cluster.cluster_id:
+        extension["cluster-id"] = cluster.cluster_id
+    return {
+        "server": server,
+        "certificate-authority-data": _base64(cluster.ca_pem),
+        "extensions": [{"name": EXTENSION, "extension": extension}],
+    }
+
+
+def _tree(
+    cluster: Mapping[str, Any], name: str, user: Mapping[str, str], namespace: str
+) -> dict[str, Any]:
+    context = {"cluster": NAME, "user": name, **({"namespace": namespace} if namespace else {})}
     return {
         "apiVersion": "v1",
         "kind": "Config",
         "clusters": [{"name": NAME, "cluster": cluster}],
-        "users": [{"name": NAME, "user": user}],
-        "contexts": [{"name": NAME, "context": {"cluster": NAME, "user": NAME}}],
-        "current-context": NAME,
+        "users": [{"name": name, "user": user}],
+        "contexts": [{"name": name, "context": context}],
+        "current-context": name,
         "preferences": {},
     }
 
@@ -354,7 +397,7 @@ def _read_pem(entry: Mapping[str, Any], key: str, owner: str, path: Path) -> byt
     encoded, file = entry.get(f"{key}-data"), entry.get(key)
     if encoded:
         try:
-            return base64.b64decode(encoded, validate=True)
+            return base64.b64decode(str(encoded).replace("\n", ""), validate=True)
         except (binascii.Error, ValueError, TypeError):
             message = f"{owner} in {path}: {key}-data is not base64"
             raise ApiError(Reason.BAD_REQUEST, message) from None

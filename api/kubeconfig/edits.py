@@ -7,13 +7,13 @@ no context "x" in FILE`.
 from __future__ import annotations
 
 import base64
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 from holdfast.api.client.endpoint import Endpoint
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.kubeconfig.files import SECTIONS, Config, entry_of, parse, save
+from holdfast.api.kubeconfig.files import SECTIONS, Config, entry_of, parse, read, save
 
 _REDACTIONS = {
     "certificate-authority-data": "DATA+OMITTED",
@@ -42,16 +42,25 @@ def set_context(config: Config, name: str, fields: Mapping[str, str]) -> bool:
 
     An existing context is updated in its own file. A new one is added to the first file.
     """
-    path = config.sources.get(("contexts", name), config.paths[0])
-    tree = parse(path)
-    items = [dict(item) for item in tree.get("contexts") or []]
-    context_entry = next((item for item in items if item["name"] == name), None)
-    if context_entry is None:
-        context_entry = {"name": name}
-        items.append(context_entry)
-    context_entry["context"] = {**(context_entry.get("context") or {}), **fields}
-    save(path, {**tree, "contexts": items})
+    set_fields(config.paths, "contexts", name, fields)
     return name in config.contexts
+
+
+def set_fields(files: Sequence[Path], section: str, name: str, fields: Mapping[str, Any]) -> None:
+    """Create or change an entry, and remove its fields whose value is None. Raises ApiError.
+
+    A new entry goes into the first file that exists, or else into the last.
+    """
+    existing = tuple(path for path in files if path.exists())
+    path = read(existing).sources.get((section, name), existing[0]) if existing else files[-1]
+    tree: dict[str, Any] = parse(path) if existing else {"apiVersion": "v1", "kind": "Config"}
+    items = [dict(item) for item in tree.get(section) or []]
+    entry = next((item for item in items if item["name"] == name), None)
+    if entry is None:
+        items.append(entry := {"name": name})
+    merged = {**(entry.get(SECTIONS[section]) or {}), **fields}
+    entry[SECTIONS[section]] = {key: value for key, value in merged.items() if value is not None}
+    save(path, {**tree, section: items})
 
 
 def set_credentials(config: Config, context: str, endpoint: Endpoint) -> list[Path]:

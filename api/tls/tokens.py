@@ -127,3 +127,9 @@ def _decode_ca(packed: str) -> bytes:
 
 def _reject(reason: str) -> NoReturn:
     raise ApiError(Reason.BAD_REQUEST, f"this is not a join token: {reason}") from None
+
+
+def from_file(data: bytes) -> str:
+    """Return the text of a token's file, also if a Windows program has written it."""
+    is_utf16 = data.startswith((b"\xff\xfe", b"\xfe\xff"))
+    return data.decode("utf-16" if is_utf16 else "utf-8-sig", errors="replace").strip()

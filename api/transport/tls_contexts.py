@@ -7,9 +7,10 @@ reads it from an anonymous memory file.
 
 from __future__ import annotations
 
+import contextlib
 import os
 import ssl
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 HTTP_2 = "h2"
 HTTP_1 = "http/1.1"
@@ -70,14 +71,26 @@ def certificate_context(
 
 def load(context: ssl.SSLContext, certificate_pem: bytes, key_pem: bytes) -> None:
     """Load a certificate and its key into `context`. Raise ValueError for invalid PEM data."""
-    descriptor = os.memfd_create("tls", os.MFD_CLOEXEC)
     try:
-        os.write(descriptor, certificate_pem + b"\n" + key_pem)
-        context.load_cert_chain(f"/proc/self/fd/{descriptor}")
+        with _private_file(certificate_pem + b"\n" + key_pem) as path:
+            context.load_cert_chain(path)
     except ssl.SSLError as error:
         raise ValueError(f"not a certificate and its key: {error.reason}") from None
-    finally:
-        os.close(descriptor)
+
+
+@contextlib.contextmanager
+def _private_file(data: bytes) -> Iterator[str]:
+    """Yield the path of a file that only this user can read. On Linux it is never on a disk."""
+    if hasattr(os, "memfd_create"):
+        with os.fdopen(os.memfd_create("tls"), "wb", 0) as memory:
+            memory.write(data)
+            yield f"/proc/self/fd/{memory.fileno()}"
+        return
+    import tempfile
+
+    with tempfile.NamedTemporaryFile(buffering=0) as file:
+        file.write(data)
+        yield file.name
 
 
 def _configure(context: ssl.SSLContext, ca_pem: bytes, protocol: str = HTTP_2) -> None:

@@ -106,7 +106,8 @@ _register_decision_command("deny", DENIED, APPROVED, "Deny the named certificate
 @duration_option(
     "--older-than", default="0s", help="Revoke only certificates that are older than this duration."
 )
-def revoke(target: ClusterTarget, identity: str, older_than: float) -> None:
+@click.option("--force", is_flag=True, help="Succeed even if the cluster does not know the name.")
+def revoke(target: ClusterTarget, identity: str, older_than: float, force: bool) -> None:
     """Revoke all certificates issued so far to IDENTITY, a node name or a common name (CN).
 
     A node must then join again with a token. The administrator's identity is holdfast-admin.
@@ -114,13 +115,32 @@ def revoke(target: ClusterTarget, identity: str, older_than: float) -> None:
     from holdfast.api.identity import NODE_PREFIX
     from holdfast.cli import access
 
-    node = identity.removeprefix("node/")
+    node = identity.removeprefix("node/").removeprefix(NODE_PREFIX)
 
     async def work(client: Client) -> None:
         # Use the node's identity if IDENTITY names an existing node or has the prefix "node/".
         existing = await client.list("nodes", fields=f"metadata.name={node}")
         name = NODE_PREFIX + node if existing.objects or node != identity else identity
         await access.revoke_certificates(client, name, int(older_than))
-        click.echo(f"certificates of {name} revoked")
+        if force or existing.objects or await _is_known(client, name):
+            click.echo(f"certificates of {name} revoked")
+        elif name.startswith(NODE_PREFIX):  # Playbooks revoke nodes that they have deleted.
+            session.warn(f"there is no such node, but any certificates of {name} are revoked")
+        else:
+            message = (
+                f'no node or role binding names "{name}", so check the spelling, or use `holdfast'
+                " user remove`; any certificates with exactly this name are revoked"
+            )
+            raise ApiError(Reason.NOT_FOUND, message)
 
     session.run(target, work)
+
+
+async def _is_known(client: Client, name: str) -> bool:
+    from holdfast.api import users
+
+    known = {"holdfast-admin"}
+    for resource in (users.BINDINGS, users.CLUSTER_BINDINGS):
+        for binding in (await client.list(resource)).objects:
+            known.update(subject.name for subject in binding.subjects if subject.kind == "User")
+    return name in known

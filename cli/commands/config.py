@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import base64
+import sys
+from pathlib import Path
 from typing import Any
 
 import click
 
 from holdfast.api import kubeconfig
 from holdfast.api.describe.table import format_table
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.kubeconfig import edits
 from holdfast.cli import completers, session
+from holdfast.cli.input import data_sources
 from holdfast.cli.output import printer
 from holdfast.cli.session import ClusterTarget
 
@@ -80,6 +84,65 @@ def set_context(
     opts = {"cluster": cluster, "user": user, "namespace": target.namespace_flag}
     existed = edits.set_context(config, name, {k: v for k, v in opts.items() if v is not None})
     click.echo(f'Context "{name}" {"modified" if existed else "created"}.')
+
+
+_PEM_FILE = click.Path(exists=True, dir_okay=False, resolve_path=True, path_type=Path)
+_embed_flag = click.option(
+    "--embed-certs", is_flag=True, help="Copy the files into the kubeconfig."
+)
+
+
+@command.command("set-cluster")
+@click.argument("name")
+@session.flags
+@click.option("--certificate-authority", "ca", type=_PEM_FILE, help="File with the cluster's CA.")
+@_embed_flag
+def set_cluster(target: ClusterTarget, name: str, ca: Path | None, embed_certs: bool) -> None:
+    """Set the --server or the CA of the cluster NAME, creating it if necessary."""
+    fields = _pem_fields("certificate-authority", ca, embed_certs)
+    if ca:
+        fields["insecure-skip-tls-verify"] = None
+    if target.server:
+        fields["server"] = target.server
+        with tolerating(Reason.NOT_FOUND):
+            before = kubeconfig.read(target.files).clusters.get(name, {})
+            if kubeconfig.has_endpoints(before) and before.get("server") != target.server:
+                others = [x for x in before["extensions"] if x.get("name") != kubeconfig.EXTENSION]
+                fields["extensions"] = others or None  # The endpoints belong to the old address.
+    edits.set_fields(target.files, "clusters", name, fields)
+    click.echo(f'Cluster "{name}" set.')
+
+
+@command.command("set-credentials")
+@click.argument("name")
+@session.flags
+@click.option(
+    "--client-certificate", "certificate", type=_PEM_FILE, help="File with the certificate."
+)
+@click.option("--client-key", "key", type=_PEM_FILE, help="File with its private key.")
+@_embed_flag
+def set_credentials(
+    target: ClusterTarget, name: str, certificate: Path | None, key: Path | None, embed_certs: bool
+) -> None:
+    """Set the --token or the certificate of the user NAME, creating it if necessary.
+
+    With `--token -`, the token is read from standard input. An empty one removes it.
+    """
+    fields = _pem_fields("client-certificate", certificate, embed_certs)
+    fields |= _pem_fields("client-key", key, embed_certs)
+    if target.token is not None:
+        token = sys.stdin.readline().strip() if target.token == "-" else target.token  # noqa: S105
+        fields |= {"token": token or None, "tokenFile": None}
+    edits.set_fields(target.files, "users", name, fields)
+    click.echo(f'User "{name}" set.')
+
+
+def _pem_fields(key: str, path: Path | None, embeds: bool) -> dict[str, Any]:
+    if path is None:
+        return {}
+    if embeds:
+        return {key: None, f"{key}-data": base64.b64encode(data_sources.read_file(path)).decode()}
+    return {key: str(path), f"{key}-data": None}
 
 
 @command.command("rename-context")

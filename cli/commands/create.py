@@ -8,7 +8,7 @@ import click
 from click.core import ParameterSource
 
 from holdfast.cli import creation, session
-from holdfast.cli.commands import create_from_flags
+from holdfast.cli.commands import create_access, create_from_flags
 from holdfast.cli.failures import ErrorCollector
 from holdfast.cli.input import last_applied, manifests
 from holdfast.cli.input.pflag import KindGroup
@@ -36,5 +36,5 @@ def command(context: click.Context, /, target: ClusterTarget, **opts: Any) -> No
 
 
 # Register the subcommands, such as `create configmap`.
-for made in create_from_flags.COMMANDS:
+for made in (*create_from_flags.COMMANDS, *create_access.COMMANDS):
     command.add_command(made)

@@ -71,7 +71,7 @@ def command(
         raise click.UsageError("--duration must be from 1m to 720h")
 
     async def work(client: Client) -> None:
-        config = kubeconfig.read(target.files)
+        config = target.config
         server = kubeconfig.server_url(config, target.context)
         if not proxy:
             if qr and urlsplit(origin or server).hostname in ("127.0.0.1", "::1", "localhost"):

@@ -12,7 +12,7 @@ import os
 import shutil
 import sys
 import tempfile
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn
@@ -21,6 +21,7 @@ import click
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.cli import failures, programs, session
+from holdfast.cli.extensions import ExtensibleGroup
 from holdfast.cli.session import ClusterTarget
 from holdfast.runtime import endpoints
 
@@ -37,7 +38,11 @@ _LOCAL_COMMANDS = {
 }
 
 
-@click.group("image", invoke_without_command=True)
+after_import: list[Callable[[Client, Path], Awaitable[None]]] = []
+"""What the features do with an archive that a node has imported."""
+
+
+@click.group("image", cls=ExtensibleGroup, invoke_without_command=True)
 @click.option(
     *endpoints.FLAGS,
     metavar="SOCKET",
@@ -49,7 +54,7 @@ _LOCAL_COMMANDS = {
 )
 @click.pass_context
 def command(context: click.Context, /, **_options: str | None) -> None:
-    """Import images into the cluster's nodes, or list, pull and prune images on this machine."""
+    """Push or import images into the cluster, or list, pull and prune images on this machine."""
     if context.invoked_subcommand is None:
         click.echo(context.get_help())
 
@@ -87,7 +92,12 @@ for _name, _summary in _LOCAL_COMMANDS.items():
     required=True,
     type=click.Path(exists=True, dir_okay=False, allow_dash=True),
 )
-@click.option("--node", "nodes", multiple=True, help="Import only into this node. May be repeated.")
+@click.option(
+    "--node",
+    "nodes",
+    multiple=True,
+    help="Send it only to this node now. Others get it when they need it. May be repeated.",
+)
 @session.flags
 def import_archives(
     target: ClusterTarget, archives: tuple[str, ...], nodes: tuple[str, ...]
@@ -116,15 +126,18 @@ def import_archives(
         if not names:
             raise ApiError(Reason.NOT_FOUND, "the cluster has no nodes")
         for archive in archives:
-            with _rereadable(archive) as path:
-                errors.count += await import_everywhere(client, archive, path, names)
+            with rereadable(archive) as path:
+                failed = await import_everywhere(client, archive, path, names)
+                errors.count += failed
+                for keep in after_import if failed < len(names) else ():
+                    await keep(client, path)
 
     session.run(target, work)
     errors.exit_if_failed()
 
 
 @contextlib.contextmanager
-def _rereadable(archive: str) -> Iterator[Path]:
+def rereadable(archive: str) -> Iterator[Path]:
     """Yield the archive as a regular file, which unlike a pipe can be read again for each node."""
     if archive != "-" and Path(archive).is_file():
         yield Path(archive)

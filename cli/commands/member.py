@@ -93,11 +93,10 @@ def remove(target: ClusterTarget, member: str) -> None:
     The command fails if the remaining control nodes would have no quorum. Afterwards, stop the
     removed control node and delete its data.
     """
-    from holdfast.api import kubeconfig
     from holdfast.api.errors import ApiError, Reason
     from holdfast.cli import members, quorum
 
-    endpoint = kubeconfig.load(target.files, target.context)
+    endpoint = target.endpoint
 
     async def work(client: Client) -> None:
         if reason := await quorum.check_removal(client, endpoint, member):
@@ -151,14 +150,13 @@ def wait(target: ClusterTarget, names: tuple[str, ...], spare: str, timeout: flo
     With --spare, wait until the cluster can tolerate stopping that control node, for example before
     maintenance.
     """
-    from holdfast.api import kubeconfig
     from holdfast.api.errors import ApiError, Reason
     from holdfast.cli import quorum
     from holdfast.cli.progress import StatusLine
 
     if names and spare:
         raise click.UsageError("name control nodes or give --spare, not both")
-    endpoint = kubeconfig.load(target.files, target.context)
+    endpoint = target.endpoint
 
     async def work(client: Client) -> None:
         loop = asyncio.get_running_loop()

@@ -54,7 +54,7 @@ def read(opts: dict[str, Any]) -> Data:
         else:
             _add(data, {key or path.name: read_file(path)})
     for name in opts["from_env_file"]:
-        _add(data, _parse_env_file(Path(name)))
+        _add(data, parse_env_file(Path(name)))
     return data
 
 
@@ -70,7 +70,7 @@ def read_file(path: Path) -> bytes:
     return data
 
 
-def _parse_env_file(path: Path) -> Data:
+def parse_env_file(path: Path) -> Data:
     """Parse an environment file, skipping empty lines and comments.
 
     A key without a value takes it from this process's environment. As with kubectl, quotes are part
@@ -80,13 +80,13 @@ def _parse_env_file(path: Path) -> Data:
 
     data = read_file(path)
     try:
-        lines = codec.decode_text(data).split("\n")
+        whole = codec.decode_text(data)
     except ApiError as error:
         raise ApiError(error.reason, f"{path}: {error.message}") from None
     variables: Data = {}
     first_lines: dict[str, int] = {}
-    for number, line in enumerate(lines, 1):
-        text = line.lstrip().removesuffix("\r")
+    for number, line in enumerate(re.split("\r\n?|\n", whole), 1):
+        text = line.lstrip()
         if not text or text.startswith("#"):
             continue
         key, equals, value = text.partition("=")

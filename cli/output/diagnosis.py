@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from holdfast.api.client import Client
     from holdfast.api.kinds import Kind
     from holdfast.api.rpc.v1 import planning_pb2 as wire
+    from holdfast.api.rpc.v1.log_search_pb2 import LogSearchRequest
 
 LOG_LINES = 5
 LOG_BYTES_MAX = 16 << 10
@@ -109,7 +110,6 @@ async def fetch_log_excerpts(client: Client, reply: wire.WhyReply) -> LogExcerpt
 
 async def _job_excerpt(client: Client, job: wire.JobLog) -> list[str]:
     from holdfast.api.rpc.v1.log_search_pb2 import LogSearchRequest
-    from holdfast.cli import streams
 
     request = LogSearchRequest(
         namespace=job.namespace,
@@ -118,11 +118,17 @@ async def _job_excerpt(client: Client, job: wire.JobLog) -> list[str]:
         since_time=job.since_time,
         tail_lines=LOG_LINES,
     )
+    return await search_excerpt(client, request, f"job/{job.name}")
+
+
+async def search_excerpt(client: Client, request: LogSearchRequest, arguments: str) -> list[str]:
+    """Return the end of the log of pods that are gone. `arguments` select them in `logs`."""
+    from holdfast.cli import streams
 
     async def read() -> bytes:
         return b"\n".join(line.text for line in await streams.read_matches(client, request))
 
-    command = f"holdfast logs job/{job.name} --search -n {job.namespace}"
+    command = f"holdfast logs {arguments} --search -n {request.namespace}"
     return await _last_lines(read(), command, "its pods are gone, and no log of them was found")
 
 

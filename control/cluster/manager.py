@@ -43,6 +43,7 @@ if TYPE_CHECKING:
     from holdfast.control.planning.readiness.waiter import RouteProgrammer
     from holdfast.control.recorder import EventRecorder
     from holdfast.control.registry import Registry
+    from holdfast.control.rest.handler import MountHandler
     from holdfast.control.rpc.interceptors import Authenticate
     from holdfast.control.rpc.leader_gate import LeaderGate
     from holdfast.control.scheduler.table import NodeTable
@@ -122,6 +123,8 @@ class ControlHooks:
         self.before_handover: list[Hook] = []
         """Called at shutdown, while this control node can still write."""
         self.services: list[Callable[[RpcGuards], Iterable[grpc.GenericRpcHandler]]] = []
+        self.http_mounts: dict[str, MountHandler] = {}
+        """By path prefix, the protocols that share the REST port."""
         self.metrics: list[Callable[[], Iterable[Metric]]] = []
         """Called for each scrape of /metrics, in another thread."""
         self.start_checks: list[PolicyChecker] = []

@@ -7,18 +7,17 @@ applies, or "" for the whole cluster.
 from __future__ import annotations
 
 import asyncio
-import hashlib
-import re
 from collections.abc import Callable
 from typing import Any
 
-from holdfast.api import login_links, names
+from holdfast.api import codec, kubeconfig, login_links, names, users
 from holdfast.api.authentication.v1.authentication_pb2 import TokenRequestSpec
 from holdfast.api.bulk.calls import write_together
+from holdfast.api.client import Endpoint
 from holdfast.api.client.events import Write, WriteVerb
 from holdfast.api.core.v1.core_pb2 import ServiceAccount
 from holdfast.api.errors import Reason, tolerating
-from holdfast.api.rbac.v1.rbac_pb2 import ClusterRole, ClusterRoleBinding, RoleBinding
+from holdfast.api.rbac.v1.rbac_pb2 import ClusterRole
 from holdfast.api.rpc.v1 import cluster_pb2, dashboard_pb2
 from holdfast.control.access import authorize
 from holdfast.control.access.rbac.defaults import BOOTSTRAPPING
@@ -100,13 +99,7 @@ async def _new_binding(viewer: DashboardViewer, subject: SubjectKey, fields: Jso
     role, scope = fields.required_text("role"), fields.text("scope")
     with blaming("role", Reason.NOT_FOUND), tolerating(Reason.FORBIDDEN):
         await viewer.client.get(_CLUSTER_ROLES, role)
-    binding = RoleBinding() if scope else ClusterRoleBinding()
-    words = re.findall(r"[a-z0-9]+", f"{subject.name[:60]} {role[:60]}".lower())
-    digest = hashlib.sha256(repr((*subject, role)).encode()).hexdigest()[:6]
-    binding.metadata.name = "-".join((*words, digest))
-    binding.roleRef.kind, binding.roleRef.name = "ClusterRole", role
-    binding.subjects.add(kind=subject.kind, namespace=subject.namespace or None, name=subject.name)
-    return Write(WriteVerb.CREATE, _BINDINGS if scope else _CLUSTER_BINDINGS, binding, scope)
+    return users.grant(subject, role, scope)
 
 
 async def _grant_role(viewer: DashboardViewer, fields: JsonFields, _send: Send) -> None:
@@ -157,12 +150,12 @@ async def _add_user(viewer: DashboardViewer, fields: JsonFields, send: Send) -> 
         writes.pop()
     with blaming("name", Reason.ALREADY_EXISTS):
         await write_together(viewer.client, writes)
-    await _send_token(viewer, subject, spec, send)
+    await _send_token(viewer, subject, spec, fields, send)
 
 
 async def _create_token(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
     account = SubjectKey(ACCOUNT, fields.required_text("namespace"), fields.required_text("name"))
-    await _send_token(viewer, account, _token_spec(fields), send)
+    await _send_token(viewer, account, _token_spec(fields), fields, send)
 
 
 def _token_spec(fields: JsonFields) -> TokenRequestSpec:
@@ -170,10 +163,40 @@ def _token_spec(fields: JsonFields) -> TokenRequestSpec:
 
 
 async def _send_token(
-    viewer: DashboardViewer, account: SubjectKey, spec: TokenRequestSpec, send: Send
+    viewer: DashboardViewer,
+    account: SubjectKey,
+    spec: TokenRequestSpec,
+    fields: JsonFields,
+    send: Send,
 ) -> None:
     status = await viewer.client.account_token(account.name, account.namespace, spec)
-    await send({"token": status.token, "expiry": status.expirationTimestamp.seconds})
+    scope, warning = fields.text("scope"), ""
+    tree = kubeconfig.for_token(
+        await _cluster_entry(viewer, fields.text("host")), account.name, status.token, scope
+    )
+    namespace = viewer.cache.get("namespaces", "", scope)
+    if (
+        namespace
+        and fields.text("role") in users.POD_ROLES
+        and viewer.may("get", "namespaces", scope)
+    ):
+        warning = ". To prevent that, run: ".join(
+            users.root_access(account.name, namespace.message) or ()
+        )
+    expiry, text = status.expirationTimestamp.seconds, codec.dump_yaml(tree)
+    await send({"token": status.token, "expiry": expiry, "kubeconfig": text, "warning": warning})
+
+
+async def _cluster_entry(viewer: DashboardViewer, host: str) -> dict[str, Any]:
+    """Return a kubeconfig's cluster. The address that the browser uses comes first."""
+    status = await viewer.client.status()
+    addresses = [address for member in status.members for address in member.endpoints]
+    addresses.sort(key=lambda address: not address.startswith(f"{host}:"))
+    published = viewer.cache.get("configmaps", users.HOME, "kube-root-ca.crt")
+    ca_pem = published.message.data.get("ca.crt", "").encode() if published else b""
+    first, _, port = addresses[0].rpartition(":")
+    endpoint = Endpoint(tuple(addresses), ca_pem, cluster_id=status.cluster_id)
+    return kubeconfig.cluster_entry(endpoint, f"https://{first}:{int(port) - 1}")
 
 
 async def _revoke(viewer: DashboardViewer, fields: JsonFields, _send: Send) -> None:

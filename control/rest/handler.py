@@ -13,7 +13,7 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import re
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, NamedTuple
@@ -66,6 +66,7 @@ BodyReader = Callable[[], Awaitable[bytes]]
 _PendingResponse = Awaitable[RestResponse | UpgradeResponse]
 _ResourceHandler = Callable[[ResourceRequest, SeatReservation], _PendingResponse]
 DashboardHandler = Callable[[RestRequest, BodyReader], _PendingResponse]
+MountHandler = Callable[["HandlerDependencies", RestRequest, BodyReader], _PendingResponse]
 
 
 async def empty_body() -> bytes:
@@ -104,6 +105,8 @@ class HandlerDependencies:
     """Serves DASHBOARD and the paths below it, and does its own authentication."""
     state_metrics: Callable[[RestRequest], RestResponse] | None = None
     """Responds with the metrics of the cluster's objects, or is None if they are disabled."""
+    mounts: Mapping[str, MountHandler] = dataclasses.field(default_factory=dict)
+    """By path prefix, other protocols, which authenticate, authorize and limit their requests."""
 
 
 class ResourceRoute(NamedTuple):
@@ -211,8 +214,10 @@ class ApiServerHandler:
                 if public is _version and flow_control.has_schemas:
                     return await self._classified_version(request)
                 return public(request)
-            if self._deps.dashboard and (to_dashboard := _to_dashboard(request)) is not None:
-                return await self._deps.dashboard(to_dashboard, read)
+            if not request.path.startswith("/api") and (
+                other := self._other_protocol(request, read)
+            ):
+                return await other
             identity = await self._deps.authenticate(request.credentials)
             if flow_control.has_schemas:
                 matched = flow_control.matched_uids(identity, paths.request_attributes(request))
@@ -242,6 +247,14 @@ class ApiServerHandler:
             api_error = to_api_error(f"REST {request.method}", error)
             recording.record_error(api_error)
             return flow_headers.add(statuses.error_response(api_error, group), matched)
+
+    def _other_protocol(self, request: RestRequest, read: BodyReader) -> _PendingResponse | None:
+        if self._deps.dashboard and (to_dashboard := _to_dashboard(request)) is not None:
+            return self._deps.dashboard(to_dashboard, read)
+        for prefix, handler in self._deps.mounts.items():
+            if request.path.startswith(prefix):
+                return handler(self._deps, request, read)
+        return None
 
     async def _classified_version(self, request: RestRequest) -> RestResponse:
         """Handle /version, with the caller's FlowSchema. It needs neither credentials nor seats."""

@@ -34,6 +34,8 @@ class RestRequest:
     body: bytes = b""
     convert: Callable[[Any], Any] | None = None
     """Converts the JSON of an object or list to the older API version that the client uses."""
+    stream: Callable[[], AsyncGenerator[bytes, None]] | None = None
+    """Yields a body of any size. It is None if the whole body came with the headers."""
 
     def with_body(self, body: bytes) -> RestRequest:
         """Return a copy of the request with its body."""
@@ -118,6 +120,8 @@ class RestResponse:
     """
     is_list: bool = False
     """Whether a streamed body is a list, which may be compressed and must be read in time."""
+    length: int | None = None
+    """The Content-Length of a streamed body, of which no more is sent."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -243,6 +243,8 @@ class RestServer:
                 self._monitored[connection] = self._access.open(partial(self._cancel, connection))
         has_body = incoming.body or not incoming.is_complete
         read_body = partial(connection.body, incoming) if has_body else empty_body
+        if not incoming.is_complete:
+            request.stream = partial(connection.stream, incoming)
         if traceparent.HEADER in request.headers:
             with continue_trace(request.headers[traceparent.HEADER]):
                 return await self._handler.handle(request, read_body)

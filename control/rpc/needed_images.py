@@ -63,37 +63,39 @@ class NeededImagesService:
             raise ApiError(Reason.BAD_REQUEST, f"names must have at most {NAMES_MAX} items")
         async with self._scanning:
             if not 0 <= self._clock() - self._scanned_at < FRESH_S:
-                self._needed = await self._scan()
+                written = {image for _, image in await scan(self._cache)}
+                self._needed = written.union(map(names.image_name, written))
                 self._scanned_at = self._clock()
         return ImageNames(names=[name for name in request.names if name in self._needed])
 
-    async def _scan(self) -> set[str]:
-        """Return all images that objects name, both as written and as a runtime lists them."""
-        custom = filter(kinds.is_custom, self._cache.resources())
-        slices = Slices()
-        needed: set[str] = set()
-        for resource in (*_TEMPLATES, _REVISIONS, "pods", *custom):
-            for entry in self._cache.list(resource):
-                for image in _images_of(entry):
-                    if image and image not in needed:
-                        needed.update((image, names.image_name(image)))
-                await slices.pause()
-        return needed
+
+async def scan(cache: Cache) -> set[tuple[str, str]]:
+    """Return all images that objects name, as they are written, each after its namespace."""
+    custom = filter(kinds.is_custom, cache.resources())
+    slices = Slices()
+    needed: set[tuple[str, str]] = set()
+    for resource in (*_TEMPLATES, _REVISIONS, "pods", *custom):
+        for entry in cache.list(resource):
+            needed.update((entry.key.namespace, image) for image in _images_of(entry) if image)
+            await slices.pause()
+    return needed
 
 
 def _images_of(entry: CacheEntry) -> list[str]:
     resource, message = entry.key.resource, entry.message
     if resource == "pods":
         has_finished = message.status.phase in ("Succeeded", "Failed")
-        return [] if has_finished else _images_in(message.spec)
+        return [] if has_finished else images_in(message.spec)
     if resource in _TEMPLATES:
-        return _images_in(_TEMPLATES[resource](message).spec)
+        return images_in(_TEMPLATES[resource](message).spec)
     text = message.data.raw if resource == _REVISIONS else message.json
     return [image.decode() for image in _IMAGE_FIELD.findall(text)]
 
 
-def _images_in(spec: PodSpec) -> list[str]:
+def images_in(spec: PodSpec) -> list[str]:
+    """Return the images of a pod's containers and volumes, and "" for other volumes."""
     return [
+        *(item.ephemeralContainerCommon.image for item in spec.ephemeralContainers),
         *(container.image for container in (*spec.initContainers, *spec.containers)),
         *(volume.volumeSource.image.reference for volume in spec.volumes),
     ]

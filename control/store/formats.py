@@ -37,6 +37,8 @@ REPLICATED_VOLUMES = 9
 """The first format whose releases all know the storage pool."""
 NODE_POOLS = 10
 """The first format whose releases all know node pools, and join tokens for one name."""
+STORED_IMAGES = 11
+"""The first format whose releases all keep images."""
 
 
 class RowLookup(Protocol):

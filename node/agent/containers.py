@@ -13,6 +13,7 @@ from pathlib import Path
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
+from holdfast.api.names import image_on_node
 from holdfast.api.objects.pods import mirrors
 from holdfast.node import checkpoints, userns
 from holdfast.node.agent import log_rotation
@@ -79,7 +80,9 @@ async def start(
         return events.ContainerFailed(name, attempt, reason, message)
 
     try:
-        image = await deps.runtime.image_status(instruction.container.image)
+        image = await deps.runtime.image_status(
+            image_on_node(pod.metadata.namespace, instruction.container.image)
+        )
         if image is None:
             return failed("CreateContainerError", f'image "{instruction.container.image}" is gone')
         await mounter.remount_missing(pod, directory, deps.volume_sources)

@@ -89,7 +89,10 @@ class InstructionExecutor:
         self._policies = policies
         self._check_fencing = check_fencing
         self.images = ImagePuller(
-            deps.runtime, deps.objects, deps.node_context.data / pull_records.FILE
+            deps.runtime,
+            deps.objects,
+            deps.node_context.data / pull_records.FILE,
+            deps.stored_images,
         )
         self.steps = StepReporter()
         self._dependencies = DependencyGate(policies.send) if policies else None

@@ -10,6 +10,7 @@ from pathlib import Path
 import structlog
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.names import image_on_node
 from holdfast.node.images import gc_policy, image_volumes
 from holdfast.node.images.gc_policy import ImageDisk, ImageGcPolicy, ImageRecord
 from holdfast.node.images.retention import ImportedImageRetention
@@ -107,15 +108,14 @@ class ImageGarbageCollector:
         pods = tuple(pods)
         used = usage.image_references(await self._runtime.list_containers())
         names = {
-            container.image
+            image_on_node(pod.metadata.namespace, name)
             for pod in pods
-            for container in (*pod.spec.initContainers, *pod.spec.containers)
-        } | {
-            ephemeral.ephemeralContainerCommon.image
-            for pod in pods
-            for ephemeral in pod.spec.ephemeralContainers
+            for name in (
+                *(item.image for item in (*pod.spec.initContainers, *pod.spec.containers)),
+                *(item.ephemeralContainerCommon.image for item in pod.spec.ephemeralContainers),
+                *image_volumes.referenced_images(pod),
+            )
         }
-        names = names.union(*map(image_volumes.referenced_images, pods))
         for name in names - used:
             image = await self._runtime.image_status(name)
             if image is not None:

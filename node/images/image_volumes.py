@@ -11,6 +11,7 @@ import asyncio
 from pathlib import Path
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.names import image_on_node
 from holdfast.node.images.puller import ImagePuller, RecordEvent
 from holdfast.node.machine import events
 from holdfast.node.volumes import mountpoints
@@ -50,7 +51,8 @@ async def mount(
     await asyncio.to_thread(path.mkdir, parents=True, exist_ok=True)
     try:
         image_mount = await runtime.view_image(
-            source.reference, _key(pod.metadata.uid, volume.name)
+            image_on_node(pod.metadata.namespace, source.reference),
+            _key(pod.metadata.uid, volume.name),
         )
     except ContainerRuntimeError as failure:
         raise VolumeError(failure.message) from None

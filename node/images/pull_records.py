@@ -98,6 +98,11 @@ class PullRecords:
         granted = self._granted.get(image.id, {})
         return bool(granted) and all(names.image_repository(tag) in granted for tag in image.tags)
 
+    def is_imported(self, image: RuntimeImage) -> bool:
+        """Return whether an image has no record, and a name that belongs to no namespace."""
+        is_shared = not all(tag.startswith(names.STORED_IMAGES) for tag in image.tags)
+        return is_shared and image.id not in self._granted
+
     async def begin(self, image: str) -> None:
         """Record an authenticated pull before it starts.
 

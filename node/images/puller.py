@@ -12,13 +12,16 @@ from __future__ import annotations
 import asyncio
 import re
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Coroutine
+from functools import partial
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
+from holdfast.api.names import STORED_IMAGES, image_on_node
 from holdfast.api.times import duration_text
+from holdfast.node.dependencies import StoredImageSource
 from holdfast.node.images import keyring, pull_records
 from holdfast.node.images.pull_records import PullRecords
 from holdfast.node.machine import events
@@ -51,11 +54,16 @@ class ImagePuller:
     """Pulls images and merges concurrent requests for the same one."""
 
     def __init__(
-        self, runtime: Runtime, objects: NodeObjectCache, records: Path | None = None
+        self,
+        runtime: Runtime,
+        objects: NodeObjectCache,
+        records: Path | None = None,
+        stored: StoredImageSource | None = None,
     ) -> None:
         """`records` is the file that stores the pull records. With None they stay in memory."""
         self._runtime = runtime
         self._objects = objects
+        self._stored = stored
         self._records = PullRecords(records)
         self._pull_slots = asyncio.Semaphore(PULLS_MAX)
         self.pulled = 0  # Pulls and imports since the agent started.
@@ -77,20 +85,22 @@ class ImagePuller:
         unreachable.
         """
         name, image = container.name, container.image
+        local = image_on_node(pod.metadata.namespace, image)
+        owner = [f"namespace:{pod.metadata.namespace}"] if local != image else []
         policy = container.imagePullPolicy or "IfNotPresent"
         already_present = events.ImageReady(
             name, f'Container image "{image}" already present on machine', False
         )
         try:
-            image_status = None if policy == "Always" else await self._runtime.image_status(image)
+            image_status = None if policy == "Always" else await self._runtime.image_status(local)
             if image_status and (
                 used in (image_status.id, *image_status.digests)
-                or self._records.allows(image_status, image)
+                or self._records.allows(image_status, local, owner)
             ):
                 return already_present
             secrets = await self._secrets(pod, report) if image_status or policy != "Never" else []
             if image_status and self._records.allows(
-                image_status, image, pull_records.credential_ids(image, secrets)
+                image_status, local, pull_records.credential_ids(image, secrets)
             ):
                 return already_present
             if policy == "Never":
@@ -99,7 +109,13 @@ class ImagePuller:
             credentials = keyring.credentials_for(image, secrets)
             report("Normal", "Pulling", f'Pulling image "{image}"')
             started_at = time.monotonic()
-            pulled = await self._pull(image, credentials, secrets)
+            pull = partial(self._pull_once, image, credentials, secrets)
+            if download := await self._find_stored(pod, image, policy):
+                pull = partial(self._download, local, download, owner)
+            pulled = await self._share((local, credentials), pull)
+        except ApiError as error:
+            failed = ContainerRuntimeError(RuntimeErrorCode.FAILED, error.message)
+            return _pull_failed_event(name, image, failed)
         except ContainerRuntimeError as failure:
             return _pull_failed_event(name, image, failure)
         except (ValueError, OSError) as error:  # A Secret is malformed, or the disk is full.
@@ -132,13 +148,51 @@ class ImagePuller:
             report("Warning", "FailedToRetrieveImagePullSecret", message)
         return secrets
 
-    async def _pull(
-        self, image: str, credentials: tuple[RegistryCredentials, ...], secrets: list[core.Secret]
+    async def _find_stored(
+        self, pod: core.Pod, image: str, policy: str
+    ) -> Callable[[], Awaitable[None]] | None:
+        """Return what pulls an image from the cluster, or None if it is to come from a registry."""
+        is_stored = image.startswith(STORED_IMAGES)
+        if self._stored is None or (policy == "Always" and not is_stored):
+            return None
+        try:
+            return await self._stored(pod, image)
+        except ApiError:
+            if is_stored:
+                raise
+            return None
+
+    async def _download(
+        self, image: str, download: Callable[[], Awaitable[None]], owner: list[str]
     ) -> PullResult:
-        key = (image, credentials)
+        """Pull from the cluster. With an `owner`, no other pod can then use the image by its ID."""
+        async with self._pull_slots:
+            started_at = time.monotonic()
+            await self._records.forget_removed(self._runtime)
+            await self._records.begin(image)
+            try:
+                await download()
+                status = await self._runtime.image_status(image)
+            except (ApiError, ContainerRuntimeError, ValueError):
+                await self._records.abandon(image)
+                raise
+            self.pulled += 1
+            if status is None or self._records.is_imported(status):
+                await self._records.abandon(image)  # A team's copy must not make it private.
+            else:
+                await self._records.grant(
+                    status.id, image, owner or [pull_records.PUBLIC], intended=True
+                )
+            return PullResult(time.monotonic() - started_at, status.size_bytes if status else 0)
+
+    async def _share(
+        self,
+        key: tuple[str, tuple[RegistryCredentials, ...]],
+        pull: Callable[[], Coroutine[Any, Any, PullResult]],
+    ) -> PullResult:
         task = self._pulling.get(key)
         if task is None:
-            task = asyncio.create_task(self._pull_once(image, credentials, secrets))
+            task = asyncio.create_task(pull())
             self._pulling[key] = task
             task.add_done_callback(lambda _: self._pulling.pop(key, None))
         return await asyncio.shield(task)

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.names import image_on_node
 from holdfast.api.objects.pods import bandwidth
 from holdfast.api.objects.requests import is_sidecar
 from holdfast.node.specs import environment, limits, mounts, pod_dns, security, slices
@@ -172,7 +173,7 @@ def container(
     return ContainerSpec(
         name=wanted.name,
         attempt=attempt,
-        image=wanted.image,
+        image=image_on_node(pod.metadata.namespace, wanted.image),
         command=environment.expand_all(wanted.command, variables),
         args=environment.expand_all(wanted.args, variables),
         working_dir=wanted.workingDir,

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from holdfast.api import names
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.names import image_on_node
 from holdfast.api.objects.pods import mirrors
 from holdfast.api.objects.storage import tokens
 from holdfast.node.specs import logpaths
@@ -112,7 +113,7 @@ def delegate_images(
 ) -> tuple[ContainerSpec, tuple[SubPath, ...]]:
     """Leave a container's image volumes to the runtime. Return its spec and remaining subPaths."""
     images = {
-        volume.name: volume.volumeSource.image.reference
+        volume.name: image_on_node(pod.metadata.namespace, volume.volumeSource.image.reference)
         for volume in pod.spec.volumes
         if volume.volumeSource.HasField("image")
     }

@@ -7,6 +7,7 @@ ValueError with one sentence that names the problem.
 
 from __future__ import annotations
 
+import base64
 import contextlib
 import json
 import re
@@ -16,10 +17,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import urlsplit
 
-import yaml
-
-from holdfast.api import atomic_files
+from holdfast.api import atomic_files, codec
 from holdfast.api.atomic_files import Durability
+from holdfast.api.errors import ApiError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -29,8 +29,9 @@ HOSTS_FILE = "hosts.toml"
 CA_FILE = "holdfast-ca.pem"
 DEFAULT_DIRECTORY = Path("/etc/containerd/certs.d")
 FILE_BYTES_MAX = 1 << 20
-_FIELDS = ("mirrors", "plain_http", "ca", "ca_file")
+_FIELDS = ("mirrors", "plain_http", "ca", "ca_file", "login_file")
 _HOST = re.compile(r"[A-Za-z0-9]([A-Za-z0-9.-]{0,251}[A-Za-z0-9])?(:[0-9]{1,5})?")
+_AUTHORIZATION = "authorization = "
 _URL_PATH = re.compile(r"[A-Za-z0-9._/-]*")
 _CRI_PLUGINS = {1: "cri", 2: "io.containerd.grpc.v1.cri"}
 """The plugin that pulls images, by the version of containerd's configuration."""
@@ -52,15 +53,41 @@ class RegistrySettings(NamedTuple):
 def load(path: Path) -> dict[str, RegistrySettings]:
     """Read a settings file: a YAML map from a registry's host to its fields."""
     try:
-        tree = yaml.safe_load(_text(path))
-    except (yaml.YAMLError, RecursionError) as error:
-        raise ValueError(f"{path} is not YAML: {' '.join(str(error).split())}") from None
-    if not isinstance(tree, dict | None):
+        tree, *others = [each.tree for each in codec.load_yaml(_text(path))] or [None]
+    except ApiError as error:
+        raise ValueError(f"{path} is not YAML: {error.message}") from None
+    if others or not isinstance(tree, dict | None):
         raise ValueError(f"{path} must map the hosts of registries to their settings")
     try:
-        return {host: _registry(host, fields, path.parent) for host, fields in (tree or {}).items()}
+        found = {
+            host: _registry(host, fields, path.parent) for host, fields in (tree or {}).items()
+        }
+        return _with_logins(found, tree or {}, path.parent)
     except ValueError as error:
         raise ValueError(f"{path}: {error}") from None
+
+
+class _Mirror(str):
+    """A mirror's URL, with the Authorization header that it needs, which no repr shows."""
+
+    __slots__ = ("authorization",)
+    authorization: str
+
+
+def _with_logins(
+    registries: dict[str, RegistrySettings], tree: Mapping[str, Any], base_directory: Path
+) -> dict[str, RegistrySettings]:
+    mirrors = [url for settings in registries.values() for url in settings.mirrors]
+    for host in (host for host in tree if "login_file" in tree[host]):
+        own = [url for url in mirrors if isinstance(url, _Mirror) and urlsplit(url).netloc == host]
+        if not own:
+            raise ValueError(f"{host}: login_file is for mirrors; pods use imagePullSecrets")
+        login = _text(base_directory / str(tree[host]["login_file"])).strip()
+        if ":" not in login or not login.isprintable():
+            raise ValueError(f"{host}: login_file must hold one line with USER:PASSWORD")
+        for url in own:
+            url.authorization = f"Basic {base64.b64encode(login.encode()).decode()}"
+    return registries
 
 
 def _text(path: Path) -> str:
@@ -71,6 +98,8 @@ def _text(path: Path) -> str:
         raise ValueError(f"cannot read {path}: {error.strerror}") from None
     if len(data) > FILE_BYTES_MAX:
         raise ValueError(f"{path} is larger than {FILE_BYTES_MAX} bytes")
+    with contextlib.suppress(ApiError):
+        return codec.decode_text(data)
     return data.decode(errors="replace")
 
 
@@ -99,7 +128,7 @@ def _mirror(url: Any, field: str) -> str:
     host, _, path = rest.partition("/")
     if scheme not in ("http", "https") or not (_HOST.fullmatch(host) and _URL_PATH.fullmatch(path)):
         raise ValueError(f"{field} must be a URL such as https://HOST[:PORT], without credentials")
-    return str(url).rstrip("/")
+    return _Mirror(url.rstrip("/"))
 
 
 def _ca(host: str, fields: Mapping[str, Any], base_directory: Path) -> str:
@@ -140,6 +169,8 @@ def hosts_toml(host: str, registries: Mapping[str, RegistrySettings], directory:
         lines += ca_line(parts.netloc)
         if parts.path.startswith("/v2/"):  # Otherwise containerd appends /v2 to the path.
             lines.append("override_path = true")
+        if header := getattr(url, "authorization", ""):
+            lines += [f"[host.{_quote(url)}.header]", f"{_AUTHORIZATION}{_quote(header)}"]
     if not registries[host].mirrors:
         lines += ["", "[host]"]  # containerd 1.6 ignores a file without this table.
     return HEADER + "".join(f"{line}\n" for line in lines)
@@ -184,7 +215,9 @@ def _is_ours(path: Path) -> bool:
 def _replace(path: Path, text: str) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     mode = path.stat().st_mode & 0o777 if path.exists() else 0o644
-    atomic_files.write(path, text.encode(), Durability.NONE, mode)
+    atomic_files.write(
+        path, text.encode(), Durability.NONE, 0o600 if _AUTHORIZATION in text else mode
+    )
 
 
 def enable_hosts_directory(config_file: Path) -> tuple[Path, bool]:

@@ -43,6 +43,9 @@ sections:
       share-challenges-with: Ingress, Gateway | The members of the federation that [serve its hosts too](../guides/certificates.md#in-a-federation), and may get certificates for them.
       share-hosts-with: Ingress | The namespaces that may also use [its hosts](../guides/ingress.md#who-owns-a-host).
       sidecars: CSIDriver | The [sidecars](../guides/storage.md) that the driver brings, or `none`.
+      backup-repository: Namespace | The repository to which its team [can take backups](../guides/users.md#letting-a-team-take-backups).
+      image-quota image-retention: Namespace | The [limits of its images](../guides/images.md#copies-quota-and-retention).
+      source-namespace: StoredImage | The namespace whose backups have its layers. A restore sets it.
       source-claim: Claim | The claim in a backup to [restore](../guides/restore.md), as `NAMESPACE/NAME`.
 
   - title: ingress-nginx's annotations
@@ -157,6 +160,7 @@ sections:
       autoscaling.alpha.kubernetes.io/metrics autoscaling.alpha.kubernetes.io/behavior autoscaling.alpha.kubernetes.io/current-metrics autoscaling.alpha.kubernetes.io/conditions: HorizontalPodAutoscaler | The fields that `autoscaling/v1` lacks.
       batch.kubernetes.io/cronjob-scheduled-timestamp: Job | The time for which it was scheduled.
       batch.kubernetes.io/job-completion-index batch.kubernetes.io/job-index-failure-count batch.kubernetes.io/job-index-ignored-failure-count: Pod | Its index in a Job, and that index's earlier failures.
+      compose.holdfast.dev/ports: Deployment | The ports of a Compose service, for `expose --host`.
       compose.holdfast.dev/digest: Job, pod template | The digest of the Compose definitions with which it restarts.
       control-plane.alpha.kubernetes.io/leader endpoints.kubernetes.io/over-capacity: Endpoints | It serves a leader election, or it is truncated.
       csi.alpha.kubernetes.io/node-id: VolumeAttachment | The driver's name for the node.
@@ -190,6 +194,7 @@ others: >
   cronjob.kubernetes.io/instantiate
   batch.kubernetes.io/job-name batch.kubernetes.io/job-tracking bootstrap.kubernetes.io/token
   compose.holdfast.dev/project compose.holdfast.dev/service containerd.io/gc.root
+  containerd.io/uncompressed guest.compose.holdfast.dev/ holdfast.dev/backup-of holdfast.dev/user
   csi.storage.k8s.io/* endpoints.kubernetes.io/managed-by endpointslice.kubernetes.io/managed-by
   endpointslice.kubernetes.io/skip-mirror external-provisioner.volume.kubernetes.io/finalizer
   failure-domain.* helm.sh/chart holdfast.dev/ holdfast.dev/[A-Z]* holdfast.dev/backup-data

@@ -51,7 +51,7 @@ def commands_text() -> str:
         *("# Commands", SOURCE, introduction, ", ".join(map(_link, verbs))),
         "## Global flags",
         "Every command that connects to a cluster accepts these flags, before or after the verb.",
-        _table(_flags(root)),
+        _table([flag for flag in _flags(root) if "--version" not in flag.name]),
         "## Common flags",
         "Each command below names the common flags that it accepts.",
         _table(common),

@@ -1,4 +1,4 @@
-"""Only runtime/ and the installers name a container runtime, in code, messages or comments."""
+"""Only runtime/, the installers and the image store name a container runtime, even in comments."""
 
 from __future__ import annotations
 
@@ -17,6 +17,10 @@ INSTALLERS = (
     "cli/commands/down.py",
     "cli/commands/up.py",
 )
+IMAGE_STORE = (
+    "control/features/images/engine.py",  # It stores blobs, whichever runtime the nodes have.
+    "api/features/images/oci.py",  # Annotations of the archive format.
+)
 RELEASED_NAMES = {
     "cli/checks/collectors/cluster.py": r"\bCONTAINERD\b",
     "cli/checks/evaluators/versions.py": r"\b(CONTAINERD|CONTAINERD_MIN|is_old_containerd)\b",
@@ -29,7 +33,7 @@ def test_only_the_runtime_package_names_a_runtime() -> None:
     found = [
         f"{source.path}: {match[0]}"
         for source in product()
-        if not str(source.path).startswith(("runtime/", *INSTALLERS))
+        if not str(source.path).startswith(("runtime/", *INSTALLERS, *IMAGE_STORE))
         for match in NAME.finditer(
             re.sub(RELEASED_NAMES.get(str(source.path), r"\A"), "", source.text)
         )

@@ -15,12 +15,16 @@ import time
 from collections.abc import Callable
 from enum import Flag, auto
 from functools import partial
+from pathlib import Path
 from typing import Any, NamedTuple
 
+from tests.busybox import static_busybox
 from tests.machines.light.clusters import HOLDFAST, haproxy_pids
+from tests.machines.light.layered_images import write_image
 from tests.machines.light.waiting import until
 from tests.year import checkers, pool_operations
-from tests.year.teams import APPLY_SITE, COMMAND_S, TIMEOUT, RecoveryPoint, YearTeam
+from tests.year.load import request
+from tests.year.teams import APPLY_SITE, COMMAND_S, TIMEOUT, NamespaceUser, RecoveryPoint, YearTeam
 
 KEPT = 2
 """How many backups, and how many snapshots, a team keeps."""
@@ -73,6 +77,18 @@ def configure_postgres(team: YearTeam) -> None:
 
 def configure_redis(team: YearTeam) -> None:
     team.compose("up", "--wait", clients=100 + team.number())
+
+
+def deploy_image(team: YearTeam) -> None:
+    """Push an image and serve it. Later steps drain, kill and restore the site's pods."""
+    text, host = f"release-{team.number()}", f"blog.{team.namespace}.example"
+    image = f"holdfast.internal/blog:{text}"
+    files = {"busybox": Path(static_busybox()).read_bytes(), "index.html": text.encode()}
+    command = ["/busybox", "sh", "-c", "trap exit TERM; /busybox httpd -f -p 8080 -h / & wait"]
+    archive = write_image(team.config.with_suffix(".tar"), image, files, command=command)
+    team.holdfast("image", "push", str(archive))
+    team.holdfast("deploy", f"--image={image}", "--port=8080", f"--host={host}", "--issuer=none")
+    assert request(team.gateway, host) == text
 
 
 def undo_with_helm(team: YearTeam) -> None:
@@ -132,6 +148,7 @@ def uninstall_copy(team: YearTeam) -> None:
         checkers.eventually(lambda: checkers.copy_matches_its_backup(team))
     team.copy.helm("uninstall", "shop", "db")
     team.copy.compose("down", "--volumes")
+    team.copy.holdfast("delete", "deployment,service,ingress,secret", "-l", "app=blog")
     nothing = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "nothing"}}
     team.copy.holdfast(*APPLY_SITE, stdin=json.dumps(nothing))
     for resource in ("pods", "persistentvolumeclaims"):
@@ -254,6 +271,23 @@ def set_wrong_policy(rules: dict[str, Any], team: YearTeam) -> None:
 
 def revoke(kind: str, team: YearTeam) -> None:
     """Delete the user's RoleBinding or ServiceAccount, which must end all of the user's streams."""
+    _ends_streams(team, partial(team.admin.holdfast, "delete", kind, "developer"))
+    if kind == "rolebinding":
+        team.grant_role()
+    else:
+        team.admin.holdfast("create", "serviceaccount", "developer")
+        team.sign_in()
+
+
+def remove_colleague(team: YearTeam) -> None:
+    name = f"colleague-{team.namespace}-{team.number()}"
+    colleague = NamespaceUser(team.lab, team.config.with_stem(name), team.namespace)
+    team.admin.holdfast("user", "add", name, f"--file={colleague.config}")
+    _ends_streams(colleague, partial(team.admin.holdfast, "user", "remove", name))
+    assert team.lab.attempt(*colleague.command("get", "pods")).returncode == 1
+
+
+def _ends_streams(user: NamespaceUser, action: Callable[[], object]) -> None:
     commands = (
         ("get", "secrets", "--watch"),
         ("logs", "db-0", "--follow", "--tail=1"),
@@ -262,20 +296,15 @@ def revoke(kind: str, team: YearTeam) -> None:
     with contextlib.ExitStack() as stack:
         streams = []
         for arguments in commands:
-            command = team.command(*arguments)
+            command = user.command(*arguments)
             stream = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
             streams.append(stack.enter_context(stream))
             stack.callback(stream.kill)
         for stream in streams:
             assert stream.stdout.readline() and stream.poll() is None, f"{stream.args} ended early"
-        team.admin.holdfast("delete", kind, "developer")
+        action()
         for stream in streams:
             stream.communicate(timeout=checkers.SETTLE_S)
-    if kind == "rolebinding":
-        team.grant_role()
-    else:
-        team.admin.holdfast("create", "serviceaccount", "developer")
-        team.sign_in()
 
 
 def rotate(command: str, team: YearTeam) -> None:
@@ -331,7 +360,10 @@ _ALL_REQUESTS = MayAffect.REQUESTS | MayAffect.BOTH_TEAMS
 _REPLICATE = pool_operations.replicate_postgres
 
 OPERATIONS: dict[str, dict[str, OperationVariant]] = {
-    "release": {"helm": OperationVariant(release, MayAffect.ROLLOUT)},
+    "release": {
+        "helm": OperationVariant(release, MayAffect.ROLLOUT),
+        "deploy": OperationVariant(deploy_image, MayAffect.ROLLOUT),
+    },
     "bad-release": {
         "crash": OperationVariant(partial(release_badly, "crash"), MayAffect.ROLLOUT),
         "errors": OperationVariant(partial(release_badly, "errors"), _ANYTHING),
@@ -390,6 +422,7 @@ OPERATIONS: dict[str, dict[str, OperationVariant]] = {
     "revoke": {
         "role": OperationVariant(partial(revoke, "rolebinding"), MayAffect.OBJECTS),
         "account": OperationVariant(partial(revoke, "serviceaccount")),
+        "user": OperationVariant(remove_colleague),
     },
     "rotate": {
         "ca": OperationVariant(partial(rotate, "rotate-ca"), MayAffect.CREDENTIALS),

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from holdfast.api import phrases, times
 from holdfast.api.identity import Identity
 from holdfast.api.objects import conditions
+from holdfast.api.phrases import size_text as size_text
 
 if TYPE_CHECKING:
     from holdfast.api.authentication.v1.authentication_pb2 import UserInfo
@@ -281,12 +282,3 @@ def summary(backup: Backup) -> str:
     texts = warnings(backup)
     more = f" (and {len(texts) - 1} more warnings)" if len(texts) > 1 else ""
     return texts[0] + more if texts else ""
-
-
-def size_text(size: float) -> str:
-    """Format a number of bytes, such as "512B" or "1.5Gi"."""
-    for unit in ("B", "Ki", "Mi", "Gi"):
-        if size < 1024:
-            return f"{size:.{unit != 'B':d}f}{unit}"
-        size /= 1024
-    return f"{size:.1f}Ti"

@@ -141,11 +141,12 @@ def with_cluster(scope: CheckScope, target: ClusterTarget) -> CheckScope:
     is_configured = (
         target.kubeconfig
         or target.context
+        or (target.server, target.token, target.impersonation) != (None, None, ())
         or os.environ.get("KUBECONFIG")
         or LOCAL_KUBECONFIG in files
     )
     try:
-        endpoint = kubeconfig.load(files or target.files, target.context)
+        endpoint = target.endpoint if is_configured else kubeconfig.load(files or target.files)
     except ApiError:
         if is_configured:
             raise

@@ -192,7 +192,7 @@ def create(
     if from_schedule and spec.ListFields():
         raise click.UsageError("--from-schedule cannot be combined with flags that select contents")
 
-    async def work(client: Client) -> None:
+    async def create_object(client: Client) -> Backup:
         if from_schedule:
             spec.CopyFrom((await client.get(backups.SCHEDULES, from_schedule)).spec.template)
             spec.schedule = from_schedule
@@ -204,7 +204,16 @@ def create(
         else:
             now = time.strftime("%Y%m%d-%H%M%S", time.gmtime())
             backup.metadata.generateName = f"{from_schedule or 'manual'}-{now}-"
-        backup = await client.create(backups.BACKUPS, backup)
+        return await client.create(backups.BACKUPS, backup)
+
+    async def work(client: Client) -> None:
+        try:
+            backup = await create_object(client)
+        except ApiError as error:
+            if error.reason is not Reason.FORBIDDEN or name or from_schedule:
+                raise
+            method = "/holdfast.api.rpc.v1.Backups/CreateForTeam"
+            backup = await session.call(client, method, spec, Backup, "backup create -n")
         click.echo(f"backup.holdfast.dev/{backup.metadata.name} created")
         await specs.warn_of_missing_claims(client, spec)
         if wait:
@@ -216,8 +225,9 @@ def create(
 def _print_result(backup: Backup) -> None:
     status = backup.status
     added = backups.size_text(sum(volume.addedBytes for volume in status.volumes))
+    objects = format_count(status.objects, "object") if status.objects else "the objects"
     click.echo(
-        f"saved {format_count(status.objects, 'object')} "
+        f"saved {objects} "
         f"and {format_count(len(status.volumes), 'claim')} "
         f"with {backups.size_text(backups.size_bytes(backup))} of files, "
         f"which added {added} to the repository"

@@ -6,8 +6,9 @@ import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.errors import ApiError, Reason, not_found, tolerating
 from holdfast.api.features.backups import backups
+from holdfast.api.features.backups.client import list_backups
 from holdfast.cli.progress import StatusLine
 
 if TYPE_CHECKING:
@@ -45,6 +46,15 @@ def _has_reason(backup: Backup, *reasons: str) -> bool:
     return any(condition.reason in reasons for condition in backup.status.conditions)
 
 
+async def _read(client: Client, name: str) -> Backup:
+    """Return a backup, or as much of it as a team may see. Raises ApiError."""
+    with tolerating(Reason.FORBIDDEN):
+        return await client.get(backups.BACKUPS, name)
+    for backup in await list_backups(client, name):
+        return backup
+    raise not_found(backups.BACKUPS, name)
+
+
 async def _follow(
     client: Client, backup: Backup, is_done: Callable[[Backup], bool]
 ) -> Backup | None:
@@ -53,7 +63,7 @@ async def _follow(
     async with StatusLine(f"backup {name}") as line:
         while True:
             try:
-                latest: Backup = await client.get(backups.BACKUPS, name)
+                latest = await _read(client, name)
             except ApiError as error:
                 if error.reason is Reason.NOT_FOUND:
                     return None

@@ -8,19 +8,17 @@ builder in its environment, because any user can read a process's arguments.
 from __future__ import annotations
 
 import asyncio
-import os
 import re
-import shutil
-import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from holdfast.cli.features.compose import containers, names
-from holdfast.cli.features.compose.errors import invalid
+from holdfast.cli.features.compose.errors import invalid, located
 from holdfast.cli.features.compose.projects import ComposeProject
+from holdfast.cli.features.images import builders
 
-BUILDERS = ("buildah", "podman", "docker")
+BUILDERS = builders.BUILDERS
 _BUILDER_VARIABLE = re.compile(
     r"PATH|HOME|USER|TMPDIR|GODEBUG|(LD|XDG|DOCKER|BUILDAH|BUILDKIT|BUILDX|_?CONTAINERS?|PODMAN"
     r"|REGISTRY_AUTH|REGISTRIES|STORAGE|SSH_AUTH|SSL_CERT)_.*"
@@ -44,19 +42,13 @@ class BuiltImage(NamedTuple):
 
 def find_builder(preferred: str | None, services: Sequence[str]) -> str:
     """Return the builder to use. Raises ApiError, naming the services, if none is installed."""
-    for builder in (preferred,) if preferred else BUILDERS:
-        if shutil.which(builder):
-            return builder
-    wanted = preferred or "buildah, podman or docker"
-    reason = f"building {', '.join(services)} needs {wanted}: install it, or pass --no-build"
-    raise invalid("", reason)
+    return builders.find(preferred, ", ".join(services), "--no-build")
 
 
 def build_command(builder: str, project: ComposeProject, name: str, scratch: Path) -> BuildCommand:
     """Return the command that builds a service, and writes the image's ID to `scratch`/id."""
     build: dict[str, Any] = project.services[name]["build"]
-    arguments = [builder, "build", f"--iidfile={scratch / 'id'}"]
-    arguments += ["--layers"] if builder == "buildah" else []  # Without a cache, every ID is new.
+    arguments = builders.build_arguments(builder, scratch)
     if "dockerfile_inline" in build:
         arguments.append(f"--file={scratch / 'Dockerfile'}")
     elif build["context"].startswith("/"):
@@ -106,18 +98,11 @@ async def build_image(
     """Build a service's image, and save it in the new directory `scratch`. Raises ApiError."""
     key, build = f"services.{name}.build", project.services[name]["build"]
     await asyncio.to_thread(_prepare, key, build, scratch)
-    await _run(key, *build_command(builder, project, name, scratch))
-    image_id = (await asyncio.to_thread((scratch / "id").read_text)).strip().removeprefix("sha256:")
-    image = f"{names.BUILT_IMAGE_PREFIX}{names.object_name(project.name, name)}:{image_id[:12]}"
-    archive = scratch / "image.tar"
-    if builder == "buildah":
-        destination = f"docker-archive:{archive}:{image}"
-        await _run(key, [builder, "push", "--quiet", image_id, destination], {})
-    else:
-        await _run(key, [builder, "tag", image_id, image], {})
-        await _run(key, [builder, "save", f"--output={archive}", image], {})
-        await _run(key, [builder, "rmi", image], {})  # The tag of the build keeps the image.
-    return BuiltImage(image, archive)
+    command = build_command(builder, project, name, scratch)
+    repository = names.BUILT_IMAGE_PREFIX + names.object_name(project.name, name)
+    with located(key):
+        await builders.run(*command)
+        return BuiltImage(*await builders.save(builder, scratch, repository))
 
 
 def _prepare(key: str, build: dict[str, Any], scratch: Path) -> None:
@@ -126,21 +111,3 @@ def _prepare(key: str, build: dict[str, Any], scratch: Path) -> None:
     scratch.mkdir()
     if "dockerfile_inline" in build:
         (scratch / "Dockerfile").write_text(build["dockerfile_inline"], encoding="utf-8")
-
-
-async def _run(key: str, arguments: Sequence[str], environment: Mapping[str, str]) -> None:
-    """Run a builder with its output on standard error. Raises ApiError if it fails."""
-    process = await asyncio.create_subprocess_exec(
-        *arguments,
-        env={**os.environ, **environment},
-        stdin=asyncio.subprocess.DEVNULL,
-        stdout=sys.__stderr__,
-    )
-    try:
-        code = await process.wait()
-    finally:
-        if process.returncode is None:
-            process.terminate()
-            await process.wait()
-    if code:
-        raise invalid(key, f"`{' '.join(arguments[:2])}` failed with exit code {code}")

@@ -29,6 +29,7 @@ from holdfast.cli.features.compose import (
     names,
     placement,
     projects,
+    shared_pods,
     status,
 )
 from holdfast.cli.features.compose.context import ComposeConversion, ConvertOptions
@@ -260,7 +261,7 @@ async def _attach(cluster: ProjectClient, project: ComposeProject, services: Seq
         or (name in shown and conversion.may_complete(project.services[name]))
         for name in services
     )
-    labels = set(map(names.label_value, services))
+    labels = {names.label_value(project.pod_of(name)) for name in services}
     async with in_background(
         printer.follow(WarningPrinter().warn, until_finished=may_end)
     ) as following:
@@ -306,6 +307,10 @@ def down(
         kept = await cluster.lent_claims() if volumes else set()
         if project is not None:
             selected = project.select(services, with_dependencies=False)
+            if others := shared_pods.complete(project, selected)[len(selected) :]:
+                raise click.UsageError(
+                    f"the services share a pod with {', '.join(others)}: name all"
+                )
             chosen = set(map(names.label_value, selected))
             kept |= inventory.spared(live, project, selected)
             if remove_orphans:

@@ -67,6 +67,10 @@ class ComposeConversion:
         labels = {names.PROJECT_LABEL: names.label_value(self.project.name)}
         return labels | ({names.SERVICE_LABEL: names.label_value(service)} if service else {})
 
+    def selector(self, service: str) -> dict[str, str]:
+        """Return the labels of the pods that run a service."""
+        return self.labels(self.project.pod_of(service))
+
     def add(self, origin: str, kind: str, name: str, body: Tree, service: str = "") -> Tree:
         """Add and return an object, or return the one that `origin` added before.
 

@@ -13,9 +13,17 @@ import re
 from collections.abc import Sequence
 
 from holdfast.api.names import qualified
-from holdfast.api.objects import completion, dns_service
+from holdfast.api.objects import completion, dns_service, rollouts
 from holdfast.api.objects.dependencies import DEPENDS_ON
-from holdfast.cli.features.compose import containers, names, networks, placement, support, volumes
+from holdfast.cli.features.compose import (
+    containers,
+    names,
+    networks,
+    placement,
+    shared_pods,
+    support,
+    volumes,
+)
 from holdfast.cli.features.compose.context import (
     ComposeConversion,
     ConvertOptions,
@@ -51,8 +59,11 @@ def convert(
 ) -> ComposeConversion:
     """Convert the selected services. Raises ApiError for what cannot become an object at all."""
     conversion = ComposeConversion(project, options, files)
-    selected = conversion.services = proxy.leave_out(conversion, selected)
+    selected = conversion.services = proxy.leave_out(
+        conversion, shared_pods.complete(project, selected)
+    )
     support.report_ignored_keys(conversion, project.subset(selected))
+    pods = []
     for name in selected:
         service = project.services[name]
         if "provider" in service:
@@ -60,6 +71,7 @@ def convert(
         if service.get("use_api_socket"):
             key = f"{project.source}: services.{name}.use_api_socket"
             raise invalid(key, f"Docker's socket {support.DOCKER_SOCKET}")
+        _check_guest(project, name, selected)
         replicas = project.replicas(name)
         pod = PodDraft(conversion, name, service, replicas, labels=conversion.labels(name))
         pod.container["name"] = names.object_name(name)
@@ -67,7 +79,13 @@ def convert(
         networks.convert(pod)
         volumes.convert(pod)
         placement.tie_to_nodes(pod)
-        _add_workload(pod, selected)
+        pods.append(pod)
+    for pod in pods:
+        if project.pod_of(pod.name) == pod.name:
+            sharing = (each for each in pods if project.pod_of(each.name) == pod.name)
+            _add_workload(
+                pod, [each for each in sharing if each is not pod and each.replicas], selected
+            )
     placement.colocate_claims(conversion)
     ingresses.convert(conversion)
     conversion.objects = dict(
@@ -88,10 +106,12 @@ def portability_warnings(conversion: ComposeConversion) -> list[str]:
         if aliases := tree["metadata"].get("annotations", {}).get(dns_service.ALIASES_ANNOTATION):
             warnings.append(f'{key}: only Holdfast resolves {aliases}; on Kubernetes, use "{name}"')
         spec = tree.get("spec", {}).get("template", {}).get("spec", {})
-        if "initContainers" in spec:
+        if any("restartPolicy" not in item for item in spec.get("initContainers", ())):
             warnings.append(f"{key}.volumes: the image's sh fills them; if it has none, set nocopy")
         variables = [
-            entry["name"] for item in spec.get("containers", ()) for entry in item.get("env", ())
+            entry["name"]
+            for item in (*spec.get("initContainers", ()), *spec.get("containers", ()))
+            for entry in item.get("env", ())
         ]
         if private := [*filter(_PRIVATE_VARIABLE.search, variables)]:
             warnings.append(f"{key}.environment: the output contains {', '.join(private)} as text")
@@ -118,31 +138,70 @@ def may_complete(service: Tree) -> bool:
     return not (has_ports or containers.health_command(service) or proxy.labels_of(service))
 
 
-def _add_workload(pod: PodDraft, selected: Sequence[str]) -> None:
+def _check_guest(project: ComposeProject, name: str, selected: Sequence[str]) -> None:
+    """Raise ApiError if a service names another's network, but cannot run in its pod."""
+    if (owner := project.pod_of(name)) == name:
+        return
+    mode = project.services[owner].get("network_mode", "")
+    obstacles = {
+        f"the gateway replaces {owner}": owner not in selected,
+        f"{owner} has no network of its own": mode == "host" or project.pod_of(owner) != owner,
+        "neither may run to completion": is_job(project, name) or is_job(project, owner),
+        "they must have the same number of replicas": project.replicas(name)
+        not in (0, project.replicas(owner)),
+        f"only {owner} can publish ports": project.services[name].get("ports"),
+    }
+    for obstacle in filter(obstacles.get, obstacles):
+        key = f"{project.source}: services.{name}.network_mode"
+        raise invalid(key, f"it would share a pod with {owner}, but {obstacle}")
+
+
+def _add_workload(pod: PodDraft, guests: Sequence[PodDraft], selected: Sequence[str]) -> None:
     conversion, deploy = pod.conversion, pod.service.get("deploy", {})
     if deploy.get("mode", "replicated") not in ("replicated", "replicated-job"):
         pod.warn("deploy.mode", "ignored: set deploy.replicas instead")
+    members, main_containers = (pod, *guests), shared_pods.merge(pod, guests)
     # Compose containers get no credentials and no variables that describe their neighbors.
     spec = {"automountServiceAccountToken": False, "enableServiceLinks": False, **pod.spec}
     pod_annotations = _annotations(pod, "labels", pod.service.get("labels", {}))
     pod_annotations |= _annotations(pod, "annotations", pod.service.get("annotations", {}))
-    pod_annotations |= compact({names.DIGEST_ANNOTATION: _restart_digest(pod)})
+    pod_annotations |= compact({names.DIGEST_ANNOTATION: "".join(map(_restart_digest, members))})
     template = {
         "metadata": compact({"labels": pod.labels, "annotations": pod_annotations}),
-        "spec": spec | {"containers": [pod.container]},
+        "spec": spec | {"containers": main_containers},
     }
     annotations = _annotations(pod, "deploy.labels", deploy.get("labels", {}))
-    annotations |= compact({DEPENDS_ON: ", ".join(_dependencies(pod, selected))})
+    needed = dict.fromkeys(item for each in members for item in _dependencies(each, selected))
+    annotations |= compact({DEPENDS_ON: ", ".join(needed)})
     if is_job(conversion.project, pod.name):
         kind, workload_spec = "Job", _job_spec(pod, template)
         annotations[names.DIGEST_ANNOTATION] = names.digest(json.dumps(workload_spec))
     else:
         kind, workload_spec = "Deployment", _deployment_spec(pod, template)
+        ports = dict.fromkeys(port for each in members for port in networks.tcp_ports(each.service))
+        annotations |= compact({names.PORTS_ANNOTATION: ",".join(ports)})
+        for member in members:
+            annotations |= _rollback_annotations(member)
         if any(volume.keys() & {"secret", "configMap"} for volume in spec.get("volumes", ())):
             annotations[RELOAD_ANNOTATION] = "true"
     name = names.object_name(pod.name)
     workload = conversion.add(f"services.{pod.name}", kind, name, {"spec": workload_spec}, pod.name)
     workload["metadata"] |= compact({"annotations": annotations})
+
+
+def _rollback_annotations(pod: PodDraft) -> dict[str, str]:
+    """Return what `update_config` asks for. Without it, a failed rollout pauses."""
+    settings = pod.service.get("deploy", {}).get("update_config", {})
+    action = settings.get("failure_action", "pause")
+    if action == "rollback":
+        return compact(
+            {rollouts.AUTO_ROLLBACK: "true", rollouts.ROLLBACK_WINDOW: settings.get("monitor")}
+        )
+    if action != "pause":
+        pod.warn("deploy.update_config.failure_action", "ignored: only pause and rollback work")
+    if "monitor" in settings:
+        pod.warn("deploy.update_config.monitor", "ignored: it needs failure_action: rollback")
+    return {}
 
 
 def _annotations(pod: PodDraft, key: str, labels: dict[str, str]) -> dict[str, str]:
@@ -173,7 +232,8 @@ def _deployment_spec(pod: PodDraft, template: Tree) -> Tree:
     process = [container["image"], *container.get("command", ()), *container.get("args", ())]
     # Annotating a running server would replace its pod, and lose what it keeps outside volumes.
     is_running_server = pod.conversion.options.servers.get(container["name"]) == process
-    if may_complete(pod.service) and not is_running_server:
+    is_alone = template["spec"]["containers"] == [container]
+    if is_alone and may_complete(pod.service) and not is_running_server:
         template["metadata"].setdefault("annotations", {})[completion.MAY_COMPLETE] = "true"
     order = pod.service.get("deploy", {}).get("update_config", {}).get("order")
     if order == "start-first" and pod.is_exclusive:
@@ -204,7 +264,7 @@ def _job_spec(pod: PodDraft, template: Tree) -> Tree:
 def _dependencies(pod: PodDraft, selected: Sequence[str]) -> list[str]:
     project, references = pod.conversion.project, []
     for name, dependency in sorted(pod.service.get("depends_on", {}).items()):
-        if name not in selected:
+        if name not in selected or project.pod_of(name) == project.pod_of(pod.name):
             continue
         other, condition = project.services[name], dependency["condition"]
         if not project.replicas(name):
@@ -218,7 +278,7 @@ def _dependencies(pod: PodDraft, selected: Sequence[str]) -> list[str]:
         if not dependency["required"] and condition != "service_started":
             pod.warn(f"depends_on.{name}.required", "the service waits even if that one fails")
         suffix = ":started" if condition == "service_started" else ""
-        references.append(f"{kind}/{names.object_name(name)}{suffix}")
+        references.append(f"{kind}/{names.object_name(project.pod_of(name))}{suffix}")
     return references
 
 

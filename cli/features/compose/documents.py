@@ -21,6 +21,7 @@ import yaml
 
 from holdfast.api import codec
 from holdfast.api.codec import yaml_scalars
+from holdfast.cli.features.compose import anchors
 from holdfast.cli.features.compose.errors import invalid, located
 from holdfast.cli.features.compose.short_forms import ALL_ADDRESSES
 
@@ -63,8 +64,8 @@ class _NodeLoader(yaml.CSafeLoader):
 
 def parse(data: bytes) -> list[ComposeDocument]:
     """Return the documents of a file. Raises ApiError, with the line, for invalid YAML."""
-    text = codec.decode_text(data)
-    codec.check_yaml_limits(data)
+    text = anchors.simplify(codec.decode_text(data))
+    codec.check_yaml_limits(text.encode())
     try:
         nodes = list(yaml.compose_all(text, Loader=_NodeLoader))
     except yaml.MarkedYAMLError as error:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api import kinds
 from holdfast.api.objects import completion
 from holdfast.api.objects.dependencies import DEPENDS_ON
-from holdfast.cli.features.compose import names, status
+from holdfast.cli.features.compose import names, shared_pods, status
 from holdfast.cli.features.compose.context import Tree
 from holdfast.cli.features.compose.errors import invalid
 from holdfast.cli.features.compose.projects import ComposeProject
@@ -181,8 +181,8 @@ def replaced(live: Sequence[ProjectObject], objects: Sequence[Tree]) -> list[Pro
     """Return the workloads that must go before `objects` are applied.
 
     A Job is immutable. A finished service runs again, as Compose starts an exited container again.
-    A service can also change between a Job and a Deployment. Finally, a patch identifies ports by
-    their number alone, so it cannot change a list in which a number occurs twice.
+    A service can also change between a Job and a Deployment, or move into another's pod. Finally, a
+    patch identifies ports by their number, so it cannot change a list in which one occurs twice.
     """
     wanted = {
         tree["metadata"]["name"]: tree for tree in objects if tree["kind"] in ("Job", "Deployment")
@@ -199,10 +199,18 @@ def replaced(live: Sequence[ProjectObject], objects: Sequence[Tree]) -> list[Pro
             for condition in item.message.status.conditions
         )
 
+    labels = {
+        key for tree in wanted.values() for key in tree["spec"]["template"]["metadata"]["labels"]
+    }
     return [
         item
         for item in live
-        if item.is_workload and item.name in wanted and is_outdated(item, wanted[item.name])
+        if item.is_workload
+        if (
+            is_outdated(item, wanted[item.name])
+            if item.name in wanted
+            else shared_pods.GUEST_PREFIX + item.name in labels
+        )
     ]
 
 
@@ -236,17 +244,21 @@ def has_started(
     ]
     for pod in filter(status.start_failure, own_pods):
         raise invalid(key, f"it cannot start: {status.start_failure(pod)}")
-    return not wanted or any(map(status.has_started, own_pods))
+    waiting = {pod.metadata.name for pod in own_pods if not status.has_started(pod)}
+    return not wanted or any(pod.metadata.name not in waiting for pod in own_pods)
 
 
 def _has_unpatchable_ports(deployment: Deployment, tree: Tree) -> bool:
+    live, wanted = deployment.spec.template.spec, tree["spec"]["template"]["spec"]
     old = [
         (port.containerPort, port.protocol, port.hostIP, port.hostPort)
-        for port in deployment.spec.template.spec.containers[0].ports
+        for container in (*live.initContainers, live.containers[0])
+        for port in container.ports
     ]
     new = [
         (port["containerPort"], port["protocol"], port.get("hostIP", ""), port["hostPort"])
-        for port in tree["spec"]["template"]["spec"]["containers"][0].get("ports", ())
+        for container in (*wanted.get("initContainers", ()), wanted["containers"][0])
+        for port in container.get("ports", ())
     ]
     return old != new and any(len({port[0] for port in ports}) < len(ports) for ports in (old, new))
 

@@ -16,7 +16,7 @@ import click
 from holdfast.api.errors import Reason, tolerating
 from holdfast.api.objects import ownership_labels
 from holdfast.cli.apply.applyset import ID, ApplySet
-from holdfast.cli.features.compose import inventory, names, status
+from holdfast.cli.features.compose import inventory, names, shared_pods, status
 from holdfast.cli.features.compose.inventory import RESOURCES, ProjectObject
 from holdfast.cli.progress import StatusLine
 
@@ -48,9 +48,9 @@ class ProjectClient:
         return (await self.client.list(resource, self.namespace, labels=selector)).objects
 
     async def pods(self) -> list[Pod]:
-        """Return the project's pods, sorted by service and age."""
+        """Return the project's pods by service and age, a shared one once for each service."""
         return sorted(
-            await self.labelled("pods"),
+            (part for pod in await self.labelled("pods") for part in shared_pods.split(pod)),
             key=lambda pod: (status.service_of(pod), pod.metadata.creationTimestamp.seconds),
         )
 

@@ -14,6 +14,8 @@ NETWORK_LABEL_PREFIX = "network.compose.holdfast.dev/"
 ALIAS_LABEL_PREFIX = "alias.compose.holdfast.dev/"
 DIGEST_ANNOTATION = "compose.holdfast.dev/digest"
 """On a Job, the digest of its spec. On a pod template, that of the services it restarts with."""
+PORTS_ANNOTATION = "compose.holdfast.dev/ports"
+"""On a Deployment, the TCP ports of `expose` and `ports`, for `holdfast expose`."""
 BUILT_IMAGE_PREFIX = "localhost/compose/"
 NAME_MAX = 52
 """The longest object name, which leaves room for the suffixes of pods and ReplicaSets."""

@@ -41,6 +41,11 @@ def convert(pod: PodDraft) -> None:
         for key in sorted(pod.service.keys() & {"ports", "hostname"}):
             pod.warn(key, "ignored, because the service uses the host's network")
         return
+    if mode.startswith("service:"):
+        return
+    if mode.startswith("container:"):
+        key = f"{pod.conversion.project.source}: services.{pod.name}.network_mode"
+        raise invalid(key, "it can share only the network of a service: write service:NAME")
     if mode not in ("", "none", "bridge", "default"):
         reason = f'"{mode}" is ignored: the service has its own address, and is not isolated'
         pod.warn("network_mode", reason)
@@ -50,6 +55,15 @@ def convert(pod: PodDraft) -> None:
     elif hostname:
         pod.warn("hostname", "other services can use it, but it is not the pod's own host name")
     _isolate(pod, _publish(pod))
+
+
+def tcp_ports(service: Tree) -> list[str]:
+    """Return the single TCP ports that a service exposes or publishes."""
+    published = (
+        f"{port['target']}/{port.get('protocol', 'tcp')}" for port in service.get("ports", ())
+    )
+    numbers = (text.removesuffix("/tcp") for text in (*service.get("expose", ()), *published))
+    return list(dict.fromkeys(filter(str.isdecimal, numbers)))
 
 
 def _host_names(pod: PodDraft) -> set[str]:
@@ -75,7 +89,7 @@ def _add_names(pod: PodDraft) -> None:
 
     origin = f"services.{pod.name}"
     own = conversion.add(
-        origin, "Service", own_name, headless(conversion.labels(pod.name)), pod.name
+        origin, "Service", own_name, headless(conversion.selector(pod.name)), pod.name
     )
     irregular: list[str] = []
     for host in sorted(_host_names(pod) - {own_name}):

@@ -78,6 +78,11 @@ class ComposeProject:
         service = self.services[name]
         return int(service.get("scale", service.get("deploy", {}).get("replicas", 1)))
 
+    def pod_of(self, name: str) -> str:
+        """Return the service whose pod runs this one: itself, unless it uses another's network."""
+        mode: str = self.services[name].get("network_mode", "")
+        return mode.removeprefix("service:") if mode.startswith("service:") else name
+
     def select(self, names: Sequence[str] = (), *, with_dependencies: bool = True) -> list[str]:
         """Return the named services and their dependencies, or all those of the active profiles.
 

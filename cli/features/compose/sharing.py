@@ -9,7 +9,7 @@ import posixpath
 import re
 
 from holdfast.api.objects.storage import replicated
-from holdfast.cli.features.compose.context import ComposeConversion, Tree
+from holdfast.cli.features.compose.context import ComposeConversion, PodDraft, Tree
 
 SIZE = "10Gi"
 """The default size of such a claim. It is enforced, but takes no space until it is written."""
@@ -36,6 +36,17 @@ def shared_class(conversion: ComposeConversion, name: str, mount: Tree) -> str:
     pods = sum(max(1, project.replicas(service)) for service in dict(uses))
     has_sockets = any(_SOCKET_PATH.search(target) for _, target in uses)
     return replicated.CLASS if pods > 1 and not has_sockets else ""
+
+
+def has_rivals(pod: PodDraft) -> bool:
+    """Return whether another pod may fill one of a service's volumes at the same time."""
+
+    def named(service: Tree) -> set[str]:
+        mounts = service.get("volumes", ())
+        return {each["source"] for each in mounts if each["type"] == "volume" and "source" in each}
+
+    others = (each for name, each in pod.conversion.project.services.items() if name != pod.name)
+    return pod.replicas > 1 or any(named(pod.service) & named(other) for other in others)
 
 
 def is_on_all_nodes(conversion: ComposeConversion, name: str) -> bool:

@@ -14,9 +14,12 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+import click
+
 from holdfast.api import codec
 from holdfast.api.bulk import lookups
 from holdfast.api.errors import ApiError, Reason, tolerating
+from holdfast.api.names import STORED_IMAGES
 from holdfast.api.objects.storage import claims, replicated
 from holdfast.cli.apply.runner import ApplyOptions, run_apply
 from holdfast.cli.commands import image
@@ -27,12 +30,13 @@ from holdfast.cli.features.compose import (
     conversion,
     inventory,
     names,
+    shared_pods,
     status,
     volumes,
 )
 from holdfast.cli.features.compose.bind_nodes import BindNodes
 from holdfast.cli.features.compose.context import ComposeConversion, ConvertOptions, Tree
-from holdfast.cli.features.compose.errors import invalid
+from holdfast.cli.features.compose.errors import invalid, located
 from holdfast.cli.features.compose.files import LocalFiles
 from holdfast.cli.features.compose.inventory import ProjectObject
 from holdfast.cli.features.compose.lifecycle import POLL_S, ProjectClient
@@ -46,6 +50,7 @@ if TYPE_CHECKING:
 TOOLS_IMAGE = "localhost/holdfast-demo:1"
 """The built-in image with a static busybox, which every node has."""
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
+_PUSHED_PREFIX = f"{STORED_IMAGES}compose/"
 _LOOKUP_SCRIPT = """
 uid=`$TOOLS awk -F: -v n="$1" '$1 == n || $3 == n {print $3 ":" $4; exit}' /etc/passwd`
 gid=`$TOOLS awk -F: -v n="$2" '$1 == n {print $3; exit}' /etc/group`
@@ -84,7 +89,7 @@ class ProjectStartup:
         self._cluster = cluster
         self._client = cluster.client
         self._project = project
-        self._selected = selected
+        self._selected = shared_pods.complete(project, selected)
         self._options = options
         self._warn = warn
         self._nodes: list[Node] = []  # Empty if the user may not list them.
@@ -216,17 +221,18 @@ class ProjectStartup:
             await self._client.create("namespaces", message)
 
     async def _images(self, live: Sequence[ProjectObject]) -> dict[str, str]:
-        """Build and import what is needed, and return the built image of each service."""
+        """Build and push what is needed, and return the built image of each service."""
         services, options = self._project.services, self._options
         deployed = {
-            item.service: item.message.spec.template.spec.containers[0].image
+            service: container.image
             for item in live
             if item.is_workload
+            for service, container in shared_pods.containers_of(item.message.spec.template).items()
         }
         images, missing = {}, []
         for name in (name for name in services if "build" in services[name]):
             current = deployed.get(names.label_value(name), "")
-            if current.startswith(names.BUILT_IMAGE_PREFIX):
+            if current.startswith((names.BUILT_IMAGE_PREFIX, _PUSHED_PREFIX)):
                 images[name] = current
             is_forced = options.build or services[name].get("pull_policy") == "build"
             may_build = name in self._selected and not options.no_build
@@ -244,11 +250,6 @@ class ProjectStartup:
 
     async def _build(self, services: Sequence[str]) -> dict[str, str]:
         builder = builds.find_builder(self._options.builder, services)
-        if not self._nodes:
-            reason = "only an administrator can import images into nodes, and the cluster needs one"
-            hint = "push them to a registry, set image, and pass --no-build"
-            raise invalid("", f"cannot build {', '.join(services)}: {reason}; {hint}")
-        nodes = [node.metadata.name for node in self._nodes]
         with tempfile.TemporaryDirectory(prefix="holdfast-compose-") as scratch:
             built = {
                 name: await builds.build_image(
@@ -256,13 +257,31 @@ class ProjectStartup:
                 )
                 for index, name in enumerate(services)
             }
-            for name, result in built.items():
-                failed = await image.import_everywhere(
-                    self._client, result.name, result.archive, nodes
-                )
-                if failed == len(nodes):
-                    raise invalid(f"services.{name}.build", "no node has imported the image")
-        return {name: result.name for name, result in built.items()}
+            await self._create_namespace()
+            return {name: await self._deliver(name, result) for name, result in built.items()}
+
+    async def _deliver(self, service: str, built: builds.BuiltImage) -> str:
+        """Push an image, or import it if the cluster keeps none, and return its name for pods."""
+        from holdfast.cli.features.images import archives, push
+
+        key, name = (
+            f"services.{service}.build",
+            built.name.replace(names.BUILT_IMAGE_PREFIX, _PUSHED_PREFIX),
+        )
+        pusher = push.ImagePusher(self._client, self._cluster.namespace)
+        with (
+            located(key),
+            tolerating(*push.UNSUPPORTED if self._nodes else ()),
+            archives.open_archive(built.archive) as archive,
+        ):
+            click.echo(await pusher.push(archive, archive.images, name))
+            return name
+        nodes = [node.metadata.name for node in self._nodes]
+        if await image.import_everywhere(self._client, built.name, built.archive, nodes) == len(
+            nodes
+        ):
+            raise invalid(key, "no node has imported the image")
+        return built.name
 
     async def _users(self, target: ConvertOptions) -> dict[str, str]:
         return {

@@ -45,7 +45,7 @@ _SERVICE: dict[str, Any] = {
         "placement": {},
         "resources": {"limits": _RESOURCES, "reservations": _RESOURCES},
         "restart_policy": _keys("condition max_attempts"),
-        "update_config": _keys("order"),
+        "update_config": _keys("failure_action monitor order"),
     },
     "networks": {"*": _keys("aliases")},
     "ports": _keys("app_protocol host_ip mode name protocol published target"),

@@ -30,7 +30,8 @@ _ENGINE_SOCKETS = (
 _PRIVATE_PATH = re.compile(r"\.(env|key)\b|secret|passw|credential|token", re.IGNORECASE)
 _PROPAGATIONS = {"shared": "Bidirectional", "slave": "HostToContainer"}
 # The arguments are pairs of a directory in the image and the volume that will hide it. The marker
-# makes an interrupted copy start again, and the lock keeps two pods from copying at once.
+# makes an interrupted copy start again. Debian's busybox has no flock, so this is only for volumes
+# of a single pod. Any change to the text would restart every service that has one.
 _FILL_SCRIPT = """set -e
 while [ $# -gt 0 ]; do
   from=$1 to=$2; shift 2
@@ -48,9 +49,8 @@ while [ $# -gt 0 ]; do
   } 9<"$to"
 done
 """
-# A lock on a directory holds only within one node. For replicated volumes, the marker is therefore
-# a lease: the pod that copies adds a numbered directory to it every second. After 30 s without a
-# new one, the pod that adds the next number takes over.
+# If several pods mount a volume, the marker is a lease: the pod that copies adds a numbered
+# directory to it every second. After 30 s without a new one, the pod that adds the next takes over.
 _SHARED_FILL_SCRIPT = """set -e
 is_empty() { [ -z "`$TOOLS ls -A "$to" | $TOOLS grep -vxF -e lost+found -e .compose-copying`" ]; }
 newest() { $TOOLS ls "$marker" 2>/dev/null | $TOOLS sort -n | $TOOLS tail -n 1; }
@@ -255,7 +255,7 @@ def _fill_from_image(pod: PodDraft, mounts: list[Tree]) -> None:
         item.get("persistentVolumeClaim", {}).get("claimName") for item in pod.spec["volumes"]
     )
     is_shared = any(sharing.is_on_all_nodes(pod.conversion, name) for name in claims if name)
-    script = _SHARED_FILL_SCRIPT if is_shared else _FILL_SCRIPT
+    script = _SHARED_FILL_SCRIPT if is_shared or sharing.has_rivals(pod) else _FILL_SCRIPT
     container = {
         "name": "compose-volumes",
         "image": pod.container["image"],

@@ -147,7 +147,7 @@ def token(target: ClusterTarget, ttl: float, uses: int, may_coordinate: bool) ->
 @session.flags
 @click.option(
     "--token-file",
-    type=click.File("r", errors="replace"),
+    type=click.File("rb"),
     default="-",
     help="File with the output of `holdfast federation token`. Defaults to standard input.",
 )
@@ -160,12 +160,13 @@ def join(target: ClusterTarget, token_file: Any, **opts: Any) -> None:
       holdfast --context eu federation token | holdfast --context us federation join us
     """
     from holdfast.api.rpc.v1.federation_pb2 import FederationJoinRequest
+    from holdfast.api.tls import tokens
 
     applicant = _applicant(opts)
     if token_file.isatty() and sys.stderr.isatty():
         text = click.prompt("Token", hide_input=True, err=True)
     else:
-        text = token_file.read(_TARGET_CHARACTERS_MAX)
+        text = tokens.from_file(token_file.read(_TARGET_CHARACTERS_MAX))
     if not text.strip():
         raise click.UsageError("the token is missing: pass the output of `federation token`")
     reply = _change(target, "Join", FederationJoinRequest(cluster=applicant, target=text))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -12,7 +13,7 @@ from holdfast.api.bulk.calls import write_together
 from holdfast.api.bulk.pending_references import PendingObject, correct_warnings
 from holdfast.api.client.events import Write, WriteVerb
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.api.features.gateway import exposure, gateway
+from holdfast.api.features.gateway import exposure, gateway, policies
 from holdfast.api.features.gateway.exposure import HTTP_PORT
 from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.cli import creation
@@ -27,8 +28,16 @@ POLLS_MAX = 20
 POLL_S = 0.1
 
 
-async def expose_host(client: Client, wanted: creation.NewObject, opts: dict[str, Any]) -> None:
-    """Create the Ingress, and in the same transaction the Service unless a fitting one exists."""
+async def expose_host(
+    client: Client,
+    wanted: creation.NewObject,
+    opts: dict[str, Any],
+    isolated: Mapping[str, str] | None = None,
+) -> None:
+    """Create the Ingress, and in the same transaction the Service unless a fitting one exists.
+
+    The pods with the labels `isolated` also get a NetworkPolicy that admits the gateway.
+    """
     namespace, name = wanted.message.metadata.namespace, wanted.message.metadata.name
     existing = None
     with tolerating(Reason.NOT_FOUND):
@@ -41,6 +50,8 @@ async def expose_host(client: Client, wanted: creation.NewObject, opts: dict[str
     if await exposure.needs_built_in_class(client):
         ingress.message.spec.ingressClassName = gateway.CLASS_NAME
     new_objects = [service, ingress] if existing is None else [ingress]
+    admitting = await _missing_policy(client, service.message, port, isolated) if isolated else []
+    new_objects += admitting
     dry_run, output_format = opts["dry_run"], opts["output"]
     if dry_run != "client":
         correct_warnings(
@@ -53,9 +64,29 @@ async def expose_host(client: Client, wanted: creation.NewObject, opts: dict[str
         return
     verb = "created" if existing is None else "unchanged"
     click.echo(write_results.format_line(service.kind, name, verb, dry_run))
-    click.echo(write_results.format_line(ingress.kind, name, "created", dry_run))
+    for new in (ingress, *admitting):
+        click.echo(write_results.format_line(new.kind, name, "created", dry_run))
     if dry_run == "none":
-        click.echo(await _directions(client, namespace, name))
+        click.echo(await directions(client, namespace, name))
+
+
+async def _missing_policy(
+    client: Client, service: Service, port: int, selector: Mapping[str, str]
+) -> list[creation.NewObject]:
+    (entry,) = (each for each in service.spec.ports if (each.port, each.protocol) == (port, "TCP"))
+    name, namespace = service.metadata.name, service.metadata.namespace
+    policy = creation.from_tree(
+        {
+            "apiVersion": "networking.k8s.io/v1",
+            "kind": "NetworkPolicy",
+            "metadata": {"name": name, "namespace": namespace},
+            "spec": policies.admitting(selector, [codec.to_json(entry).get("targetPort") or port]),
+        }
+    )
+    with tolerating(Reason.NOT_FOUND):
+        await client.get(policy.kind.resource, name, namespace)
+        return []
+    return [policy]
 
 
 def _backend_port(wanted: Service, existing: Service | None, opts: dict[str, Any]) -> int:
@@ -116,7 +147,7 @@ async def _create_together(
     return [new._replace(message=message) for new, message in zip(new_objects, stored, strict=True)]
 
 
-async def _directions(client: Client, namespace: str, name: str) -> str:
+async def directions(client: Client, namespace: str, name: str) -> str:
     """Wait briefly for the Ingress's status, and return how to reach it or to get an address."""
     for _ in range(POLLS_MAX):
         ingress = await client.get(INGRESSES, name, namespace)

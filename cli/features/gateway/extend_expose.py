@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -13,6 +14,12 @@ from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
+
+preparations: list[Callable[[Any, dict[str, Any]], dict[str, str]]] = []
+"""Each may complete the options for an object that its feature has created.
+
+It returns the labels of the object's pods if the feature has isolated them from the gateway.
+"""
 
 
 def register(command: ExtensibleCommand) -> None:
@@ -45,7 +52,11 @@ def _expose_host(target: ClusterTarget, opts: dict[str, Any]) -> bool:
     _check_host_flags(opts, len(keys))
 
     async def work(client: Client) -> None:
-        await expose_host(client, await expose.service_for(client, keys[0], opts), opts)
+        resource, namespace, name = keys[0]
+        exposed, isolated = await client.get(resource, name, namespace), dict[str, str]()
+        for prepare in preparations:
+            isolated |= prepare(exposed, opts)
+        await expose_host(client, await expose.service_for(client, keys[0], opts), opts, isolated)
 
     session.run(target, work, expose.MANAGER)
     return True

@@ -70,7 +70,7 @@ def command(line: str, token_file: BinaryIO | None, control: bool, **flags: Any)
         installation.defer_to_current_release()
     given, options = install_flags.given_settings(flags), install_flags.preflight_options(flags)
     if token_file:
-        line = token_file.read(FILE_BYTES_MAX).decode("utf-8-sig", errors="replace")
+        line = tokens.from_file(token_file.read(FILE_BYTES_MAX))
     target, line_says_control = parse_line(line)
     with host.locked():
         if cloned_state.is_clone():

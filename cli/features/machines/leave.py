@@ -12,7 +12,7 @@ from typing import Any
 
 import click
 
-from holdfast.api import kubeconfig, machine_identity, storage_files
+from holdfast.api import machine_identity, storage_files
 from holdfast.api.client import Client, Endpoint
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.enrollment import removal
@@ -83,18 +83,18 @@ def command(target: ClusterTarget, dead: str | None, **flags: Any) -> None:
     if (name := flags["check"]) is not None:
         if flags["local"] or flags["delete_cluster"] or dead is not None:
             raise click.UsageError("--check cannot go with --local, --delete-cluster or --dead")
-        endpoint = kubeconfig.load(target.files, target.context)
+        endpoint = target.endpoint
         session.run(target, lambda client: check_removal(client, endpoint, name, request))
         click.echo(f"{name} can be removed from the cluster")
         return
     if dead is not None:
         if flags["local"] or flags["delete_cluster"] or flags["force"]:
             raise click.UsageError("--dead cannot go with --local, --delete-cluster or --force")
-        endpoint = kubeconfig.load(target.files, target.context)
+        endpoint = target.endpoint
         session.run(target, lambda client: remove_dead(client, endpoint, dead, request))
         click.echo(f"{dead} was removed from the cluster")
         return
-    if target.kubeconfig or target.context or target.impersonation:
+    if target.kubeconfig or target.context or target.impersonation or target.server or target.token:
         raise click.UsageError("--kubeconfig, --context and --as need --dead or --check")
     if os.geteuid():
         raise ApiError(Reason.FORBIDDEN, "only root can remove this machine: use sudo")

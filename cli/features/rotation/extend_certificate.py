@@ -36,7 +36,7 @@ async def update_kubeconfig(client: Client, target: ClusterTarget) -> None:
     from holdfast.api.tls import bootstrap
 
     config = kubeconfig.read(target.files)
-    before = kubeconfig.endpoint(config, target.context)
+    before = target.endpoint
     bundle = await session.call(
         client, rotations.TRUST_BUNDLE, TrustBundleRequest(), TrustBundleReply, "certificate renew"
     )

@@ -35,6 +35,8 @@ def command(target: ClusterTarget, file: Path | None, data_dir: Path, since: flo
 
     if target.impersonation:
         raise click.UsageError("support-bundle does not take --as: use that user's --kubeconfig")
+    if (target.server, target.token) != (None, None):
+        raise click.UsageError("support-bundle takes --kubeconfig instead of --server and --token")
     folder = time.strftime("holdfast-support-%Y%m%d-%H%M%S", time.gmtime())
     path, collector = file or Path(f"{folder}.tar.gz"), SupportCollector(target, data_dir)
     try:

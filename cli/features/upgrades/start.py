@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 
 import click
 
-from holdfast.api import kubeconfig
 from holdfast.api.client import Client
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.machines import machines
@@ -101,7 +100,7 @@ def _is_same(upgrade: ClusterUpgrade, spec: ClusterUpgradeSpec) -> bool:
 async def _distribute(
     target: ClusterTarget, members: Sequence[Member], files: Sequence[VerifiedPackage]
 ) -> None:
-    credentials = kubeconfig.load(target.files, target.context)
+    credentials = target.endpoint
     for member in members:
         endpoint = quorum.member_endpoint(member, credentials)
         async with (

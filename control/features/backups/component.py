@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from holdfast.api.standbys.v1.standbys_pb2 import Standby
     from holdfast.control.cache import Cache, CacheEntry, CacheUpdate
     from holdfast.control.features.backups.cluster_file import ClusterFile
+    from holdfast.control.features.images.component import ImageComponent
     from holdfast.control.recorder import EventRecorder
     from holdfast.control.registry import Registry
     from holdfast.control.sessions.volume_tasks import VolumeAgents
@@ -49,6 +50,7 @@ class BackupComponent:
     """Returns Unix seconds."""
     endpoint: Callable[[], Endpoint]
     """Returns the way to this cluster's API with all permissions, for standbys."""
+    images: ImageComponent | None = None
     inventory: BackupInventory = field(default=BackupInventory(), init=False)
 
     def __post_init__(self) -> None:
@@ -74,6 +76,7 @@ class BackupComponent:
             cluster_file=self.cluster_file,
             work_dir=self.work_dir,
             clock=self.clock,
+            images=self.images,
         )
         reported = backups.REPOSITORIES, backups.SCHEDULES, standbys.RESOURCE
         with (

@@ -29,6 +29,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backup_damage, backups
 from holdfast.api.features.backups.backups import BackupPhase, BackupSkipReason
 from holdfast.api.features.backups.restic.failures import ResticError
+from holdfast.api.features.images import images
 from holdfast.api.features.operations import operations
 from holdfast.api.objects import conditions
 from holdfast.api.objects.storage import claims
@@ -41,6 +42,7 @@ from holdfast.control.features.backups import (
     claim_plan,
     cluster_file,
     idle_claims,
+    image_archives,
     manifest,
     omissions,
     verification,
@@ -286,6 +288,11 @@ class BackupRun:
             raise
         if not backup.spec.namespaces:
             await self._save_cluster_file(repository)
+        backup.status.imageSnapshots.clear()
+        for kind, entries in selected:
+            if kind.resource == images.RESOURCE and entries and self._term.images:
+                blobs = await self._term.images.blobs()
+                await image_archives.save(blobs, repository, backup, (e.message for e in entries))
         backup.status.objectsSnapshot = snapshot
         await self._progress.store()
 

@@ -10,8 +10,16 @@ from typing import TYPE_CHECKING, Any
 
 import grpc
 
+from holdfast.api.backups.v1.backups_pb2 import BackupSpec
 from holdfast.api.rpc.v1 import backups_pb2 as wire
-from holdfast.control.rpc.interceptors import Authenticate, streaming_handler
+from holdfast.control.features.backups.team_backups import TeamBackups
+from holdfast.control.rpc.interceptors import (
+    Authenticate,
+    flow_controlled,
+    leader_only,
+    streaming_handler,
+    unary,
+)
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
@@ -33,6 +41,7 @@ class RepositoryBackupsService:
         self, cache: Cache, registry: Registry, work_dir: Path, clock: Callable[[], float]
     ) -> None:
         self._arguments = cache, registry, work_dir, clock
+        self._teams = TeamBackups(cache, registry)
 
     @cached_property
     def _reader(self) -> RepositoryReader:
@@ -68,7 +77,9 @@ class RepositoryBackupsService:
 
             return streaming_handler(f"Backups/{name}", authenticate, request_type, stream)
 
+        create = flow_controlled(flow_control, leader_only(require, self._teams.create))
         methods = {
+            "CreateForTeam": unary("Backups/CreateForTeam", authenticate, BackupSpec, create),
             "List": method(
                 "List", wire.BackupListRequest, lambda *call: self._reader.list_backups(*call)
             ),

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import partial
 
 import grpc
 from prometheus_client.metrics_core import Metric
 
+from holdfast.api import imports
+from holdfast.api.images.v1.images_pb2 import StoredImage
 from holdfast.control.cluster.manager import (
     ControlManager,
     RpcGuards,
@@ -18,6 +20,7 @@ from holdfast.control.features.backups.cluster_service import BackupService
 from holdfast.control.features.backups.component import BackupComponent, run_populator
 from holdfast.control.features.backups.relay.agents import RelayingAgents
 from holdfast.control.features.backups.service import RepositoryBackupsService
+from holdfast.control.features.images.component import ImageComponent
 from holdfast.control.sessions.volume_tasks import VolumeAgents
 
 
@@ -25,8 +28,16 @@ def register(manager: ControlManager) -> None:
     """Add the components and the services. Nodes reach repositories through the leader's relay."""
     cache, work_dir, clock = manager.cache, manager.config.restic_dir, manager.clock
     agents = RelayingAgents(manager.volume_agents, cache, work_dir, clock, manager.random_bytes)
-    add_components(manager, agents)
+    images = add_components(manager, agents).images = manager.shared(ImageComponent)
+    images.recoveries.append(partial(_recover_images, images))
     manager.hooks.services.append(partial(services, manager))
+
+
+async def _recover_images(images: ImageComponent, lost: Sequence[StoredImage]) -> None:
+    await imports.preload(f"{__package__}.image_archives")
+    from holdfast.control.features.backups.image_archives import ImageRecovery
+
+    await images.manager.shared(ImageRecovery).recover((await images.blobs()).store, lost)
 
 
 def add_components(manager: ControlManager, agents: VolumeAgents) -> BackupComponent:

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from holdfast.api.messages import ApiObject
     from holdfast.control.cache import Cache, CacheEntry
     from holdfast.control.features.backups.cluster_file import ClusterFile
+    from holdfast.control.features.images.component import ImageComponent
     from holdfast.control.recorder import EventRecorder
     from holdfast.control.registry import Registry
     from holdfast.control.registry.intents import Intent
@@ -51,6 +52,7 @@ class BackupTerm:
     """By repository and namespace, the settings with which its volumes' repository has opened."""
     next_change: asyncio.Event = field(default_factory=asyncio.Event)
     """Set by the next `notify`. Take it before you read the state, and then `wait` for it."""
+    images: ImageComponent | None = None
 
     def notify(self, _updates: object = None) -> None:
         """Wake all tasks, because an object or the queue has changed."""

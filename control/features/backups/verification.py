@@ -47,6 +47,8 @@ def _parts(repository: OpenedRepository, backup: Backup) -> Iterator[tuple[str, 
     yield "the objects", repository.objects, status.objectsSnapshot
     if status.clusterSnapshot:
         yield "the cluster's identity", repository.objects, status.clusterSnapshot
+    for namespace, snapshot in sorted(status.imageSnapshots.items()):
+        yield f"the images of {namespace}", repository.objects, snapshot
     for volume in status.volumes:
         restic = repository.volumes(volume.namespace)
         yield f"claim {volume.namespace}/{volume.claim}", restic, volume.snapshot

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
-from collections.abc import Callable, Coroutine
+from collections.abc import AsyncGenerator, Callable, Coroutine
 from socket import SO_KEEPALIVE, SOL_SOCKET
 from typing import Any, cast
 
@@ -94,21 +94,35 @@ class ServerConnection(asyncio.Protocol):
 
     async def _await_body(self, incoming: IncomingRequest) -> bytes:
         """Wait for a body that did not arrive together with its headers."""
-        headers, parts = incoming.headers, incoming.body
-        _check_size(int(headers.get("Content-Length", "0").lstrip("0") or 0))
-        if headers.get("Expect", "").lower() == "100-continue" and not incoming.is_http_1_0:
-            self.write(b"HTTP/1.1 100 Continue\r\n\r\n")
+        _check_size(int(incoming.headers.get("Content-Length", "0").lstrip("0") or 0))
         content = bytearray()
         try:
-            async with asyncio.timeout(BODY_S):
-                while not incoming.is_complete:
-                    await self.wait_for_input()
-                    content += b"".join(parts)
-                    parts.clear()
+            async with asyncio.timeout(BODY_S), contextlib.aclosing(self.stream(incoming)) as parts:
+                async for part in parts:
+                    content += part
                     _check_size(len(content))
         except TimeoutError:
             raise ApiError(Reason.TIMEOUT, f"the body took longer than {BODY_S:g} s") from None
         return bytes(content)
+
+    async def stream(self, incoming: IncomingRequest) -> AsyncGenerator[bytes, None]:
+        """Yield a request's body as it arrives. Raises ApiError if it stalls or is malformed."""
+        if (
+            incoming.headers.get("Expect", "").lower() == "100-continue"
+            and not incoming.is_http_1_0
+        ):
+            self.write(b"HTTP/1.1 100 Continue\r\n\r\n")
+        while incoming.body or not incoming.is_complete:
+            if incoming.body:
+                part = b"".join(incoming.body)
+                incoming.body.clear()
+                yield part
+                continue
+            try:
+                async with asyncio.timeout(BODY_S):
+                    await self.wait_for_input()
+            except TimeoutError:
+                raise ApiError(Reason.TIMEOUT, f"the body took longer than {BODY_S:g} s") from None
 
     async def linger(self, incoming: IncomingRequest) -> None:
         """Discard the rest of a request that has been answered.

@@ -56,6 +56,8 @@ async def send(
             await _send_large(
                 connection, incoming, response, [body] if isinstance(body, bytes) else body
             )
+        elif response.length is not None:
+            await _stream_sized(connection, incoming, response, body, response.length)
         elif response.is_list:
             await _stream_list(connection, incoming, response, body)
         else:
@@ -124,6 +126,28 @@ def _portions(pieces: list[bytes]) -> Iterator[memoryview]:
 def _compress(pieces: list[bytes]) -> list[bytes]:
     gzip = zlib.compressobj(1, wbits=zlib.MAX_WBITS | 16)
     return [*map(gzip.compress, _portions(pieces)), gzip.flush()]
+
+
+async def _stream_sized(
+    connection: ServerConnection,
+    incoming: IncomingRequest,
+    response: RestResponse,
+    parts: AsyncGenerator[bytes, None],
+    length: int,
+) -> None:
+    """Send `length` bytes of a stream. The client has RESPONSE_S for each part."""
+    async with contextlib.aclosing(parts):
+        connection.write(_head(connection, incoming, response, heads.LENGTH % length))
+        while length and _has_body(incoming, response):
+            if not (part := (await anext(parts, b""))[:length]):
+                raise ConnectionAbortedError
+            length -= len(part)
+            connection.write(part)
+            timer = asyncio.get_running_loop().call_later(RESPONSE_S, connection.abort)
+            try:
+                await connection.drain()
+            finally:
+                timer.cancel()
 
 
 async def _stream_list(

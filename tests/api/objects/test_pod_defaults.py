@@ -190,6 +190,17 @@ STABLE: dict[str, dict[str, Any]] = {
     "horizontalpodautoscalers.autoscaling": {"spec": {"maxReplicas": 3, "behavior": {}}},
     "machines.holdfast.dev": {"spec": {"reboot": {"id": "a"}}},
     "nodeclaims.holdfast.dev": {"spec": {"poolName": "a"}},
+    "storedimages.holdfast.dev": {
+        "spec": {
+            "image": "holdfast.internal/a:1",
+            "blobs": [
+                {
+                    "digest": "sha256:" + "0" * 64,
+                    "mediaType": "application/vnd.oci.image.manifest.v1+json",
+                }
+            ],
+        }
+    },
     "nodepools.holdfast.dev": {
         "spec": {
             "maxSize": 0,

@@ -96,6 +96,8 @@
 - {kind: CSIDriver, spec: {}}
 - {kind: CSINode, spec: {drivers: []}}
 - {kind: CSIStorageCapacity, storageClassName: sample}
+- kind: StoredImage
+  spec: {image: "holdfast.internal/a:1", blobs: [{digest: "sha256:0000000000000000000000000000000000000000000000000000000000000000", mediaType: application/vnd.oci.image.manifest.v1+json}]}
 - kind: NodePool
   spec: {maxSize: 0, price: 1$/h, allocatable: {cpu: "1", memory: 1Gi}, provider: {command: {name: absent}}}
 - {kind: RuntimeClass, handler: runc}

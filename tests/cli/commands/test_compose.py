@@ -194,3 +194,48 @@ def test_without_a_builder_nothing_is_changed(
     error = local_cluster.refused("compose", "-p", "unbuilt", "up", "-d")
     assert error == "building web needs buildah, podman or docker: install it, or pass --no-build"
     assert "not found" in local_cluster.refused("get", "namespace", "unbuilt")
+
+
+VPN = """
+name: media
+x-one: &env {A: b}
+x-two: &env {A: c}
+x-app: &app.base {image: app, environment: *env, expose: [8080], tmpfs: /tmp}
+services:
+  vpn: {image: vpn, tmpfs: /tmp, healthcheck: {test: "true"}}
+  client: {image: client, depends_on: [app]}
+  app:
+    <<: *app.base
+    depends_on: {vpn: {condition: service_healthy}}
+    deploy: {update_config: {failure_action: rollback, monitor: 1s}}
+"""
+
+
+@pytest.mark.timeout(180)
+def test_a_service_moves_into_the_pod_whose_network_it_names(
+    local_cluster: Cluster, files: Path
+) -> None:
+    cluster = local_cluster.inside("compose-vpn")
+    compose = ("compose", "-n", cluster.namespace)
+    (files / "compose.yaml").write_text(VPN)
+    cluster.run(*compose, "up", "--wait")
+    (files / "compose.yaml").write_text(VPN + "    network_mode: service:vpn")
+    assert "deployment/app deleted" in cluster.run(*compose, "up", "--wait")
+    for flags in (["vpn"], ["--no-deps", "app"]):
+        assert "configured" not in cluster.run(*compose, "up", "-d", *flags)
+    workload = json.loads(cluster.run("get", "deployment/vpn", "-o", "json"))
+    assert workload["metadata"]["annotations"]["holdfast.dev/auto-rollback"] == "true"
+    spec = workload["spec"]["template"]["spec"]
+    (vpn,), (app,) = spec["initContainers"], spec["containers"]
+    assert "startupProbe" in vpn
+    assert app["env"] == [{"name": "A", "value": "c"}]
+    assert vpn["volumeMounts"] != app["volumeMounts"]
+    row = json.loads(cluster.run(*compose, "ps", "--format=json", "app"))
+    assert (row["Name"][:4], row["Image"], row["State"]) == ("vpn-", "app", "running")
+    assert "share a pod with vpn" in cluster.refused(*compose, "down", "app", code=2)
+
+    exposed = cluster.attempt("expose", "deployment/vpn", "--host=media.test")
+    assert "networkpolicy.networking.k8s.io/vpn-site created" in exposed.out, exposed.err
+    assert "no NetworkPolicy admits" not in exposed.err
+    assert "deleted" not in cluster.run(*compose, "up", "-d")
+    cluster.run(*compose, "down")

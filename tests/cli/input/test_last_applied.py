@@ -237,6 +237,17 @@ BASES: dict[str, Tree] = {
     },
     "validatingwebhookconfigurations.admissionregistration.k8s.io": {"webhooks": [_WEBHOOK]},
     "mutatingwebhookconfigurations.admissionregistration.k8s.io": {"webhooks": [_WEBHOOK]},
+    "storedimages.holdfast.dev": {
+        "spec": {
+            "image": "holdfast.internal/a:1",
+            "blobs": [
+                {
+                    "digest": "sha256:" + "0" * 64,
+                    "mediaType": "application/vnd.oci.image.manifest.v1+json",
+                }
+            ],
+        }
+    },
     "nodepools.holdfast.dev": {
         "spec": {
             "maxSize": 0,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 
 import pytest
@@ -77,10 +78,13 @@ async def test_a_rejected_form_names_its_fields_and_creates_nothing(page, form, 
     assert await stored(page, "deployments.apps", form["namespace"], "web") is None
 
 
-async def test_a_user_is_added_gets_roles_and_is_revoked(page, browser, form):
+async def test_a_user_is_added_gets_roles_and_is_revoked(cluster, page, browser, form):
     scope = form["namespace"]
     ada = {"kind": "ServiceAccount", "namespace": scope, "name": "ada", "scope": scope}
-    token = (await act(page, "add-user", **ada, role="view"))["token"]
+    issued = await act(page, "add-user", **ada, role="view")
+    token, file = issued["token"], cluster.kubeconfig.with_name("ada.kubeconfig")
+    file.write_text(issued["kubeconfig"])
+    assert ":ada" in await asyncio.to_thread(cluster.run, "auth", "whoami", f"--kubeconfig={file}")
     assert "name" in await rejected(page, "add-user", **ada, role="edit")
     assert "role" in await rejected(page, "grant-role", **ada, role="nothing")
     async with browser.page(token) as own:

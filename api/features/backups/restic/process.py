@@ -11,6 +11,7 @@ import contextlib
 import os
 import shutil
 import signal
+import sys
 import tempfile
 import time
 from collections import deque
@@ -107,7 +108,8 @@ async def start(
             run_dir = cleanup.enter_context(private_directory(work_dir))
             child = await asyncio.create_subprocess_exec(
                 *launcher,
-                *("setpriv", "--pdeathsig", "INT", "nice", restic),
+                *(("setpriv", "--pdeathsig", "INT") if sys.platform == "linux" else ()),
+                *("nice", restic),
                 *write_credentials(access, run_dir),
                 *arguments,
                 cwd=run_dir,

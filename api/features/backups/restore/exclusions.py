@@ -25,6 +25,7 @@ from holdfast.api.features.backups.restore.objects import (
 )
 from holdfast.api.features.federation import placements
 from holdfast.api.features.gateway import gateway
+from holdfast.api.features.images import images
 from holdfast.api.features.storagepool import pools
 from holdfast.api.objects import configuration, dns_service, readiness
 from holdfast.api.objects.pods import mirrors
@@ -68,6 +69,7 @@ _BY_RESOURCE = {
     "volumesnapshotcontents.snapshot.storage.k8s.io": SNAPSHOTS,
 }
 _OWN_RESOURCES = (
+    images.RESOURCE,
     "maintenancewindows.holdfast.dev",
     "servicelevelobjectives.holdfast.dev",
     backups.REPOSITORIES,

@@ -40,6 +40,7 @@ from holdfast.api.features.backups.restore.objects import (
     value_at,
 )
 from holdfast.api.features.backups.restore.storage import ClaimData, StoragePlanner
+from holdfast.api.features.images import images
 from holdfast.api.objects import dependencies, labels
 from holdfast.api.objects.storage import claims, replicated
 from holdfast.api.objects.template_namespaces import TEMPLATES_FOR
@@ -283,6 +284,8 @@ def _as_copy(item: RestoreItem, source: BulkKey, namespace: NamespaceCopy | None
     if item.key == source:
         return item
     changes = namespace.adapt(source.resource, item.tree) if namespace else disown(item.tree)
+    if source.resource == images.RESOURCE:
+        item.tree["metadata"]["annotations"][images.SOURCE_NAMESPACE] = source.namespace
     is_suspended = source.resource == JOBS and item.tree["spec"].get("suspend")
     return replace(item, changes=tuple(changes), note="" if is_suspended else item.note)
 

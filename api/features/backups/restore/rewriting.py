@@ -27,6 +27,7 @@ from holdfast.api.features.backups.restore.objects import (
 )
 from holdfast.api.features.builtin_objects import LOST_RESOURCES
 from holdfast.api.features.federation import placements
+from holdfast.api.features.images import images
 from holdfast.api.features.network import cluster_network
 from holdfast.api.kinds.columns.storage import LEGACY_CLASS_ANNOTATION
 from holdfast.api.objects import configuration, dependencies, labels, rollouts
@@ -37,6 +38,7 @@ _STATE_ANNOTATIONS = (
     configuration.COPY_OF,
     dependencies.STATUS,
     dependencies.MET_EARLIER,
+    images.SOURCE_NAMESPACE,
     LOST_RESOURCES,
     rollouts.ACTION,
     "deployment.kubernetes.io/revision",

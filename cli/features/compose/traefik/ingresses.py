@@ -8,19 +8,13 @@ from __future__ import annotations
 import base64
 from collections.abc import Iterable, Mapping
 
-from holdfast.api.features.gateway import gateway
+from holdfast.api.features.gateway import gateway, policies
 from holdfast.api.features.gateway.ingress.annotations import NGINX_PREFIX
-from holdfast.api.objects import network_policy
 from holdfast.cli.features.compose import names
 from holdfast.cli.features.compose.context import ComposeConversion, Tree, compact
 from holdfast.cli.features.compose.traefik import proxy
 from holdfast.cli.features.compose.traefik.routes import LabelRoute, RouterReader
 from holdfast.cli.features.compose.traefik.rules import RuleMatch
-
-_GATEWAYS = {
-    "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "kube-system"}},
-    "podSelector": {"matchLabels": dict(network_policy.GATEWAY_LABELS)},
-}
 
 
 def convert(conversion: ComposeConversion) -> None:
@@ -137,15 +131,10 @@ def _backend_name(service: str) -> str:
 def _add_backend(conversion: ComposeConversion, service: str, routes: Iterable[LabelRoute]) -> None:
     """Add a Service with only the healthy pods, and let the gateways through to its ports."""
     origin, name = f"services.{service}.labels", _backend_name(service)
-    selector, ports = conversion.labels(service), sorted({route.backend.port for route in routes})
+    selector, ports = conversion.selector(service), sorted({route.backend.port for route in routes})
     spec = {"selector": selector, "ports": [{"name": f"tcp-{n}", "port": n} for n in ports]}
     conversion.add(origin, "Service", name, {"spec": spec}, service)
-    if "networks" in conversion.project.services[service]:  # Others must not become isolated.
-        policy = {
-            "podSelector": {"matchLabels": selector},
-            "policyTypes": ["Ingress"],
-            "ingress": [
-                {"from": [_GATEWAYS], "ports": [{"port": n, "protocol": "TCP"} for n in ports]}
-            ],
-        }
+    project = conversion.project
+    if "networks" in project.services[project.pod_of(service)]:  # Others must not become isolated.
+        policy = policies.admitting(selector, ports)
         conversion.add(origin, "NetworkPolicy", name, {"spec": policy}, service)

@@ -30,6 +30,7 @@ const ROLE_HINTS = {
 
 /** @typedef {{subject: AccessSubject, roles: string[], onClose: () => void}} UserDialogProps */
 /** @typedef {ReturnType<typeof useForm>} Form */
+/** @typedef {{token: string, expiry: number, kubeconfig: string, warning: string}} Issued */
 
 /** @param {string} scope A namespace, or "" for the cluster. */
 export const bindingsOf = (scope) => (scope ? BINDINGS : CLUSTER_BINDINGS);
@@ -112,17 +113,18 @@ export function TokenDialog({ subject, onClose }) {
  *   onClose: () => void, children: Markup}} props
  */
 function IssueDialog({ title, verb, action, form, account, onClose, children }) {
-  const [issued, setIssued] = useState(
-    /** @type {{token: string, expiry: number} | null} */ (null),
-  );
+  const [issued, setIssued] = useState(/** @type {Issued | null} */ (null));
+  const host = location.hostname;
   const { submit, busy, notice } = useSubmission(async () =>
-    setIssued(await form.submit(action, { ...account, days: Number(form.values.days) })),
+    setIssued(await form.submit(action, { ...account, host, days: Number(form.values.days) })),
   );
   if (issued)
     return html`
       <${Dialog} title=${title} persistent footer=${html`<${Button} variant="primary" onClick=${onClose}>Done<//>`} onClose=${onClose}>
-        <p>This token is shown only now. Until ${date(issued.expiry)}, it works on the login page and in a kubeconfig.</p>
+        <p>This token is shown only now. Until ${date(issued.expiry)}, it works on the login page.</p>
         <${Snippet} text=${issued.token} />
+        <p><a download="holdfast.kubeconfig" href="data:application/yaml,${encodeURIComponent(issued.kubeconfig)}">Download a kubeconfig</a> with this token for holdfast, kubectl and helm.</p>
+        ${issued.warning && html`<${Notice}>${issued.warning}<//>`}
       <//>
     `;
   const footer = html`<${Button} onClick=${onClose}>Cancel<//><${Button} type="submit" variant="primary" busy=${busy}>${verb}<//>`;

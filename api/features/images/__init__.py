@@ -1,0 +1,1 @@
+"""The images that the cluster keeps: their kind, their names and OCI's formats."""

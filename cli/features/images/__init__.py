@@ -1,0 +1,1 @@
+"""Builds images, pushes them to the cluster, and deploys them."""

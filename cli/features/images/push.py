@@ -1,0 +1,187 @@
+"""Sends the layers of an archive that the cluster lacks, and names the image.
+
+An archive's layers are mostly uncompressed. The cluster remembers each one's digest before the
+compression, so an unchanged layer is not even read.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hashlib
+import zlib
+from collections.abc import Callable, Iterator, Sequence
+from typing import IO, TYPE_CHECKING, Any
+
+import grpc
+import orjson
+
+from holdfast.api import grpc_status
+from holdfast.api.errors import ApiError, Reason, tolerating
+from holdfast.api.features.images import images, oci
+from holdfast.api.images.v1.images_pb2 import ImageBlob, StoredImage
+from holdfast.api.phrases import size_text
+from holdfast.api.rpc.v1 import image_store_pb2 as wire
+from holdfast.api.rpc.v1.image_store_pb2_grpc import ImageStoreStub
+from holdfast.cli import session
+from holdfast.cli.features.images.archives import ArchivedImage, ImageArchive
+from holdfast.cli.progress import StatusLine
+
+if TYPE_CHECKING:
+    from holdfast.api.client import Client
+
+UNSUPPORTED = (Reason.METHOD_NOT_ALLOWED, Reason.NOT_BUILT)
+"""The reasons with which a cluster says that it cannot keep images."""
+BAR_CHARACTERS = 20
+_GZIP, _ZSTD = b"\x1f\x8b", b"\x28\xb5\x2f\xfd"
+
+
+class ImagePusher:
+    """Pushes to one namespace. Its methods raise ApiError."""
+
+    def __init__(self, client: Client, namespace: str) -> None:
+        self._client = client
+        self._namespace = namespace
+        self._sent_bytes = 0
+
+    async def platforms(self) -> list[str]:
+        """Check that the user may push, and return the nodes' platforms, the most common first."""
+        return [f"linux/{name}" for name in (await self._find_missing([])).architectures]
+
+    async def push(
+        self, archive: ImageArchive, variants: Sequence[ArchivedImage], image: str
+    ) -> str:
+        """Store the variants for the nodes' platforms under a full name, and return a summary."""
+        await self._client.find_leader()
+        platforms, self._sent_bytes = await self.platforms(), 0
+        usable = {
+            each.platform: each for each in variants if each.platform in platforms or not platforms
+        }
+        if not usable:
+            message = (
+                f"no node can run an image for {variants[0].platform}: build it with --platform"
+                f" {platforms[0]}"
+            )
+            raise ApiError(Reason.BAD_REQUEST, message)
+        async with StatusLine(f"pushing {image}") as status:
+            entries = []
+            for platform, variant in usable.items():
+                manifest = await self._send_image(archive, variant, status)
+                system, _, architecture = platform.partition("/")
+                entries.append(
+                    oci.descriptor(oci.MANIFEST, manifest)
+                    | {"platform": {"os": system, "architecture": architecture}}
+                )
+            if len(entries) > 1:
+                manifest = await self._send_manifest(oci.INDEX_TYPES[0], manifests=entries)
+            status.text("copying the image to the other control nodes")
+            request = wire.CommitImageRequest(
+                namespace=self._namespace, image=image, manifest=manifest
+            )
+            stored = await self._client.unary(
+                f"/{images.SERVICE}/Commit",
+                request,
+                StoredImage.FromString,
+                timeout_s=images.TRANSFER_S,
+            )
+        size = sum(blob.size for blob in stored.spec.blobs)
+        return f"{image} pushed ({size_text(self._sent_bytes)} sent of {size_text(size)})"
+
+    async def _send_image(
+        self, archive: ImageArchive, image: ArchivedImage, status: StatusLine
+    ) -> ImageBlob:
+        known = await self._known_layers({diff_id for diff_id, _ in image.layers})
+        unsent = {diff_id: path for diff_id, path in image.layers if diff_id not in known}
+        total, done = max(sum(map(archive.size, unsent.values())), 1), 0
+
+        def advance(size: int) -> None:
+            nonlocal done
+            done = min(done + size, total)
+            bar = "#" * (BAR_CHARACTERS * done // total)
+            status.text(
+                f"pushing [{bar:-<{BAR_CHARACTERS}}] {size_text(done)} of {size_text(total)}"
+            )
+
+        for diff_id, path in unsent.items():
+            known[diff_id] = await self._send(_as_gzip(archive.open(path), diff_id), advance)
+            known[diff_id].diffID = diff_id
+        config = await self._send(_pieces(image.config))
+        layers = [oci.descriptor(oci.GZIP_LAYER, known[diff_id]) for diff_id, _ in image.layers]
+        return await self._send_manifest(
+            oci.MANIFEST, config=oci.descriptor(oci.CONFIG, config), layers=layers
+        )
+
+    async def _known_layers(self, diff_ids: set[str]) -> dict[str, ImageBlob]:
+        all_stored = []
+        with tolerating(Reason.FORBIDDEN):
+            all_stored = (await self._client.list(images.RESOURCE, self._namespace)).objects
+        blobs = (blob for stored in all_stored for blob in stored.spec.blobs)
+        known = {blob.diffID: blob for blob in blobs if blob.diffID in diff_ids}
+        missing = (await self._find_missing([blob.digest for blob in known.values()])).digests
+        return {diff_id: blob for diff_id, blob in known.items() if blob.digest not in missing}
+
+    async def _find_missing(self, digests: list[str]) -> wire.MissingBlobs:
+        request = wire.BlobDigests(namespace=self._namespace, digests=digests)
+        method = f"/{images.SERVICE}/FindMissing"
+        return await session.call(self._client, method, request, wire.MissingBlobs, "image push")
+
+    async def _send_manifest(self, media_type: str, **fields: Any) -> ImageBlob:
+        blob = await self._send(
+            _pieces(orjson.dumps({"schemaVersion": 2, "mediaType": media_type, **fields}))
+        )
+        blob.mediaType = media_type
+        return blob
+
+    async def _send(
+        self, pieces: Iterator[tuple[bytes, int]], advance: Callable[[int], None] = lambda _: None
+    ) -> ImageBlob:
+        """Upload a blob. Each piece comes with the number of bytes that were read for it."""
+        stub: Any = ImageStoreStub(self._client.channel)
+        call, checksum, size = stub.WriteBlob(metadata=self._client.metadata()), hashlib.sha256(), 0
+        try:
+            await call.write(wire.BlobChunk(namespace=self._namespace))
+            while piece := await asyncio.to_thread(next, pieces, None):
+                await call.write(wire.BlobChunk(data=piece[0]))
+                checksum.update(piece[0])
+                size += len(piece[0])
+                advance(piece[1])
+            digest = f"sha256:{checksum.hexdigest()}"
+            with contextlib.suppress(asyncio.InvalidStateError):  # It has already succeeded.
+                await call.write(wire.BlobChunk(digest=digest))
+            await call.read()
+        except grpc.aio.AioRpcError as error:
+            if grpc_status.has_status(error):
+                raise grpc_status.from_rpc_error(error) from None
+            message = f"the push to {self._client.address} was interrupted: run the command again"
+            raise ApiError(Reason.UNAVAILABLE, message) from None
+        finally:
+            call.cancel()
+        self._sent_bytes += size
+        return ImageBlob(digest=digest, size=size)
+
+
+def _pieces(data: bytes) -> Iterator[tuple[bytes, int]]:
+    for start in range(0, len(data), images.CHUNK_BYTES):
+        yield data[start : start + images.CHUNK_BYTES], 0
+
+
+def _as_gzip(file: IO[bytes], diff_id: str) -> Iterator[tuple[bytes, int]]:
+    """Compress a layer. It is verified, because later pushes would reuse a damaged one."""
+    import gzip
+
+    import zstandard
+
+    magic, position = file.read(len(_ZSTD)), file.seek(0)
+    source: Any = gzip.GzipFile(fileobj=file) if magic.startswith(_GZIP) else file
+    if magic == _ZSTD:
+        source = zstandard.ZstdDecompressor().stream_reader(file, read_across_frames=True)
+    compressor, checksum = zlib.compressobj(1, wbits=zlib.MAX_WBITS | 16), hashlib.sha256()
+    with contextlib.suppress(OSError, EOFError, zlib.error, zstandard.ZstdError):
+        while data := source.read(images.CHUNK_BYTES):
+            checksum.update(data)
+            yield compressor.compress(data), file.tell() - position
+            position = file.tell()
+    if f"sha256:{checksum.hexdigest()}" != diff_id:
+        message = f"the layer {diff_id} in the archive is damaged: save the image again"
+        raise ApiError(Reason.BAD_REQUEST, message)
+    yield compressor.flush(), 0

@@ -1,0 +1,1 @@
+"""Adds, lists and removes people and CI jobs."""

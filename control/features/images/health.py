@@ -1,0 +1,42 @@
+"""The health rule of StoredImages: those that are lost, or that one failure would lose.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from holdfast.api.features.images import images
+from holdfast.control.planning.diagnosis.context import DiagnosisContext
+from holdfast.control.planning.diagnosis.result import Diagnosis
+from holdfast.control.planning.diagnosis.rules import HealthRules
+
+if TYPE_CHECKING:
+    from holdfast.control.cache import CacheEntry
+
+
+def register(rules: HealthRules) -> None:
+    """Add the rule."""
+    rules.add(images.RESOURCE, diagnose, condition=None)
+
+
+def diagnose(_context: DiagnosisContext, entry: CacheEntry, _pods: object) -> Diagnosis:
+    """Report missing copies. A control node that is down is a problem of its own."""
+    image, status = entry.message.spec.image, entry.message.status
+    diagnosis = Diagnosis(summary=f"{image} is on {', '.join(status.copies) or 'no control node'}")
+    if not status.message:
+        diagnosis.progress = "" if status.copies else "its layers are being copied or restored"
+    elif not status.copies:
+        diagnosis.report(
+            "ImageLost",
+            f"no node can pull {image}: {status.message}",
+            "push or import it again, or add a backup repository that has it",
+        )
+    elif len(status.copies) == 1:
+        diagnosis.report(
+            "ImageNotReplicated", f"it has only one copy: {status.message}", blocks=False
+        )
+    else:
+        diagnosis.note("ImageNotReplicated", f"a copy is missing: {status.message}")
+    return diagnosis

@@ -1,0 +1,1 @@
+"""Gets the images that the cluster keeps."""

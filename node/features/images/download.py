@@ -1,0 +1,117 @@
+"""Streams an image from the control plane into the runtime, as an archive of the blobs it lacks."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hashlib
+from collections.abc import AsyncIterator, Sequence
+from typing import TYPE_CHECKING
+
+import orjson
+
+from holdfast.api import names
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.images import images, oci
+from holdfast.api.images.v1.images_pb2 import ImageBlob, StoredImage
+from holdfast.api.package_files import own_architecture
+from holdfast.api.rpc.v1.image_store_pb2 import BlobChunk, PodImageRequest
+
+if TYPE_CHECKING:
+    from holdfast.api.core.v1.core_pb2 import Pod
+    from holdfast.node.dependencies import NodeDependencies
+
+RESOLVE_S = 3.0
+"""This is short, because pulls from registries wait for it, and must work without a leader."""
+LISTED_S = 30.0
+"""How long the runtime may take to list an image that it has imported."""
+
+
+class ImageDownload:
+    """One pull for one pod. Its methods raise ApiError or ContainerRuntimeError."""
+
+    def __init__(self, deps: NodeDependencies, pod: Pod, image: str) -> None:
+        self._objects, self._runtime = deps.objects, deps.runtime
+        namespace = pod.metadata.namespace
+        self._request = PodImageRequest(namespace=namespace, pod=pod.metadata.name, image=image)
+        self._name = names.image_name(names.image_on_node(namespace, image))
+        self._stored = StoredImage()
+
+    async def resolve(self) -> None:
+        """Find the image."""
+        self._stored = await self._objects.require_client().unary(
+            f"/{images.SERVICE}/Resolve", self._request, StoredImage.FromString, timeout_s=RESOLVE_S
+        )
+
+    async def run(self) -> None:
+        """Import the image that `resolve` has found."""
+        manifest, (config, *layers) = await self._select_manifest()
+        cached = await self._runtime.cached_blobs([layer.digest for layer in layers])
+        needed = {blob.digest: blob for blob in (manifest, config, *layers)}
+        for digest in cached:
+            # Knowing the digest of another team's layer must not be enough to get it.
+            await self._read_chunk(digest, needed.pop(digest).size)
+        await self._runtime.import_images(self._archive(manifest, list(needed.values())))
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(LISTED_S):
+                while True:  # CRI learns of an import from an event.
+                    status = await self._runtime.image_status(self._name)
+                    if status is not None and config.digest.endswith(status.id):
+                        return
+                    await asyncio.sleep(0.02)
+        raise ApiError(Reason.INTERNAL, "the runtime has imported it, but does not list it")
+
+    async def _select_manifest(self) -> tuple[ImageBlob, list[ImageBlob]]:
+        """Return the manifest for this node's platform, and its configuration and layers."""
+        wanted, digest = f"linux/{own_architecture()}", self._request.image.partition("@")[2]
+        blob = next(each for each in self._stored.spec.blobs if digest in ("", each.digest))
+        for _ in range(images.BLOBS_MAX):
+            children = oci.children(blob.mediaType, await self._read_json(blob))
+            if blob.mediaType not in oci.INDEX_TYPES:
+                offered = [oci.platform_of(orjson.loads(await self._read_json(children[0].blob)))]
+                if wanted in offered:
+                    return blob, [child.blob for child in children]
+                break
+            offered = [child.platform or wanted for child in children]
+            if wanted not in offered:
+                break
+            blob = children[offered.index(wanted)].blob
+        message = f"it is for {', '.join(offered[:5])}: build it with --platform {wanted}"
+        raise ApiError(Reason.BAD_REQUEST, message)
+
+    async def _archive(
+        self, manifest: ImageBlob, blobs: Sequence[ImageBlob]
+    ) -> AsyncIterator[bytes]:
+        yield oci.archive_start(self._name, manifest)
+        for blob in blobs:
+            yield oci.tar_header(oci.blob_path(blob.digest), blob.size)
+            async for chunk in self._read(blob):
+                yield chunk
+            yield oci.tar_padding(blob.size)
+        yield oci.TAR_END
+
+    async def _read_json(self, blob: ImageBlob) -> bytes:
+        if blob.size > oci.JSON_BYTES_MAX:
+            raise ApiError(Reason.TOO_LARGE, f"{blob.digest} exceeds {oci.JSON_BYTES_MAX} bytes")
+        return b"".join([chunk async for chunk in self._read(blob)])
+
+    async def _read(self, blob: ImageBlob) -> AsyncIterator[bytes]:
+        """Yield exactly the stated size, because more would become further files of the archive."""
+        offset, checksum = 0, hashlib.sha256()
+        while offset < blob.size and (data := await self._read_chunk(blob.digest, offset)):
+            if (offset := offset + len(data)) <= blob.size:
+                checksum.update(data)
+                yield data
+        if offset != blob.size or f"sha256:{checksum.hexdigest()}" != blob.digest:
+            message = f"the blob {blob.digest} is damaged: delete its StoredImages, and push again"
+            raise ApiError(Reason.INTERNAL, message)
+
+    async def _read_chunk(self, digest: str, offset: int) -> bytes:
+        self._request.digest, self._request.offset = digest, offset
+        reply: BlobChunk = await self._objects.require_client().unary(
+            f"/{images.SERVICE}/Pull",
+            self._request,
+            BlobChunk.FromString,
+            timeout_s=images.TRANSFER_S,
+        )
+        return reply.data
