@@ -127,4 +127,6 @@ def test_a_site_outlives_its_machines(folder):
         machines.power_off(*old)
         cluster.holdfast("init", setting, on=new)
         cluster.holdfast("restore", f"--from={REPOSITORY}", PASSWORD, "--yes", on=new)
-        Laptop(cluster, folder, new).await_page("one")
+        (laptop := Laptop(cluster, folder, new)).await_page("one")
+        laptop.holdfast("rollout", "undo", "deployment/web")
+        laptop.await_page("two")

@@ -44,6 +44,7 @@ from holdfast.api.features.images import images
 from holdfast.api.objects import dependencies, labels
 from holdfast.api.objects.storage import claims, replicated
 from holdfast.api.objects.template_namespaces import TEMPLATES_FOR
+from holdfast.api.rollout.status import REVISION
 
 _RBAC = "rbac.authorization.k8s.io"
 _ADMISSION = "admissionregistration.k8s.io"
@@ -117,6 +118,8 @@ class RestoreItem:
     """The object with this key in the cluster."""
     changes: tuple[str, ...] = ()
     """How an object under a new name was changed, so that it cannot act on its original."""
+    history_of: BulkKey | None = None
+    """The Deployment that needs the object only for `rollout undo`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -203,11 +206,26 @@ def prepare(
             items.append(_as_copy(item, key, None if scope.claim else renamed.get(key.namespace)))
         except HeldBackError as error:
             held_back[key] = str(error)
-    items.sort(key=lambda item: (_rank(item.key.resource), item.key))
+    items.sort(key=_position)
     _check_only(contents, scope, items)
     withheld = () if scope.claim or scope.only else contents.withheld
     node_labels = {} if scope.namespaces or scope.only else settings.node_labels(objects)
     return RestorePlan(contents.name, items, skipped, withheld, held_back, node_labels)
+
+
+def with_history(plan: RestorePlan, contents: BackupContents, scope: RestoreScope) -> RestorePlan:
+    """Add the previous revisions of the Deployments that keep their namespaces."""
+    items, skipped = {item.key: item for item in plan.items}, Counter(plan.skipped)
+    for workload, trees in revisions.previous_revisions(contents.objects).items():
+        if scope.only or workload not in items or scope.target_of(workload) != workload:
+            continue
+        for key in [key for key in trees if key not in items]:
+            tree, _ = rewriting.rewrite(key, trees[key], contents.name, scope)
+            if number := annotation(trees[key], REVISION):
+                tree["metadata"]["annotations"][REVISION] = number
+            items[key] = RestoreItem(key, tree, contents.objects[key], history_of=workload)
+            skipped[exclusions.GENERATED, key.resource] -= 1
+    return replace(plan, items=sorted(items.values(), key=_position), skipped=+skipped)
 
 
 def decide(
@@ -224,9 +242,12 @@ def decide(
     items = []
     is_copy = any(name != new_name for name, new_name in scope.namespaces.items())
     for item in plan.items:
+        if (owner := item.history_of) and (owner in existing or owner[:2] in forbidden):
+            continue  # A Deployment that exists has its own history.
         current = existing.get(item.key)
         is_shared = is_copy and item.key.resource == CRD_RESOURCE
-        action = _action(item, current, plan.backup, overwrite=scope.overwrite and not is_shared)
+        overwrite = scope.overwrite and not is_shared and not item.history_of
+        action = _action(item, current, plan.backup, overwrite=overwrite)
         chosen = replace(item, action=action, existing=current)
         # The CRDs that come with a namespace serve the other namespaces too.
         if not (scope.namespaces and item.key.resource == CRD_RESOURCE):
@@ -371,10 +392,11 @@ def _select(contents: BackupContents, scope: RestoreScope) -> list[BulkKey]:
     return [*selected, *(key for key in needed.difference(selected) if key in contents.objects)]
 
 
-def _rank(resource: str) -> int:
+def _position(item: RestoreItem) -> tuple[int, BulkKey]:
+    resource = item.key.resource
     if resource not in ORDER:
         resource = _CUSTOM if kinds.is_custom(resource) else _OTHER
-    return ORDER.index(resource)
+    return ORDER.index(resource), item.key
 
 
 def _action(

@@ -32,6 +32,7 @@ async def make_plan(client: Client, backup: Backup, scope: RestoreScope) -> plan
     has_repositories = any(key.resource == backups.REPOSITORIES for key in contents.objects)
     listed = (await client.list(backups.REPOSITORIES)).objects if has_repositories else ()
     prepared = plan.prepare(contents, scope, {item.spec.url for item in listed})
+    prepared = plan.with_history(prepared, contents, scope)
     groups: dict[tuple[str, str], list[BulkKey]] = {}
     for item in prepared.items:
         groups.setdefault(item.key[:2], []).append(item.key)

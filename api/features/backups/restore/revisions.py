@@ -1,8 +1,9 @@
-"""Gives a workload that was rolled back automatically the revision that was running.
+"""Finds the revisions that a restore needs of the workloads that have automatic rollbacks.
 
-The spec of such a workload still has the failed template, and its ConfigMaps and Secrets may have
-the failed content. A restore has no rollout history to return to, so it writes the last good
-template into the spec, and brings back the copies of the configuration that its pods read.
+After a rollback, the spec still has the failed template, and the ConfigMaps and Secrets may have
+the failed content. A restore therefore writes the last good template into the spec, and brings back
+the copies of the configuration that its pods read. A Deployment also gets the good revision before
+that one, for `rollout undo`.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -21,6 +22,7 @@ from holdfast.api.features.backups.restore.objects import JsonObject, annotation
 from holdfast.api.features.backups.restore.rewriting import discard
 from holdfast.api.objects import configuration, last_good, rollouts, templates
 from holdfast.api.objects.configuration import SourceKey
+from holdfast.api.rollout.status import REVISION
 
 _TEMPLATE_PATHS = {
     "replicasets.apps": ("spec", "template"),
@@ -45,7 +47,7 @@ def running_revisions(objects: Mapping[BulkKey, JsonObject]) -> dict[BulkKey, Ru
     stable = {
         owner["uid"]: key
         for key, tree in objects.items()
-        if key.resource in _TEMPLATE_PATHS and _is_stable(tree)
+        if key.resource in _TEMPLATE_PATHS and _phase(tree) is rollouts.RevisionPhase.STABLE
         for owner in owners(tree)
     }
     running = {}
@@ -58,11 +60,45 @@ def running_revisions(objects: Mapping[BulkKey, JsonObject]) -> dict[BulkKey, Ru
     return running
 
 
-def _is_stable(revision: JsonObject) -> bool:
+def previous_revisions(
+    objects: Mapping[BulkKey, JsonObject],
+) -> dict[BulkKey, dict[BulkKey, JsonObject]]:
+    """Return for each Deployment the ReplicaSet that an undo needs, with its configuration."""
+    owned: dict[str, list[tuple[int, BulkKey]]] = {}
+    for key, tree in objects.items():
+        number = annotation(tree, REVISION)[:18]
+        if key.resource == "replicasets.apps" and number.isdecimal():
+            for owner in owners(tree):
+                owned.setdefault(owner["uid"], []).append((int(number), key))
+    previous = {}
+    for key, tree in objects.items():
+        if key.resource != "deployments.apps":
+            continue
+        phases = {rollouts.RevisionPhase.RETIRED}
+        if not _is_rolled_back(tree):  # During a rollout, the stable revision is the previous one.
+            phases.add(rollouts.RevisionPhase.STABLE)
+        earlier = sorted(owned.get(value_at(tree, "metadata", "uid"), ()))[:-1]
+        if good := [each for _, each in earlier if _phase(objects[each]) in phases]:
+            previous[key] = _as_history(good[-1], objects)
+    return previous
+
+
+def _as_history(key: BulkKey, objects: Mapping[BulkKey, JsonObject]) -> dict[BulkKey, JsonObject]:
+    """Leave out a ReplicaSet's pods and records, so that no automatic rollback returns to it."""
+    saved = objects[key]
+    tree, _, copies = _return_to(key, saved, objects)
+    tree["spec"]["replicas"] = 0
+    tree["spec"]["template"]["metadata"] = saved["spec"]["template"]["metadata"]
+    tree["metadata"] = copy.deepcopy(saved["metadata"])
+    discard(tree["metadata"]["annotations"], rollouts.RECORD, last_good.RECORD)
+    return {key: tree} | {each: objects[each] for each in copies}
+
+
+def _phase(revision: JsonObject) -> rollouts.RevisionPhase | None:
     holder = ReplicaSet()
     holder.metadata.annotations[rollouts.RECORD] = annotation(revision, rollouts.RECORD)
     record = rollouts.record_of(holder)
-    return record is not None and record.phase is rollouts.RevisionPhase.STABLE
+    return record.phase if record else None
 
 
 def _is_rolled_back(workload: JsonObject) -> bool:
