@@ -60,6 +60,7 @@ function proxies.identify(txn)
   end
   local schemes = elements(headers["x-forwarded-proto"])
   local scheme = (schemes[math.max(#schemes - hops, 1)] or ""):lower()
+  scheme = scheme:gsub("^ws", "http") -- Traefik says ws or wss for a WebSocket.
   if DEFAULT_PORTS[scheme] then
     -- Many proxies pass on a client's own X-Forwarded-Host and -Port, so those prove nothing.
     local port = headers.host and headers.host[0]:match(":(%d%d?%d?%d?%d?)$")

@@ -93,6 +93,12 @@ async def test_the_client_is_the_last_untrusted_address(
     assert (seen[FOR], seen["x-real-ip"]) == (client, client)
 
 
+@pytest.mark.parametrize("scheme", ["HTTPS", "wss"])
+async def test_spellings_of_a_secure_scheme(site: Site, scheme: str) -> None:
+    await configure(site)
+    assert (await send(site, PROXY, {FOR: CLIENT, PROTO: scheme})).seen[PROTO] == "https"
+
+
 @pytest.mark.parametrize("source", ["127.0.0.1", BALANCER])
 async def test_nobody_else_is_believed(site: Site, source: str) -> None:
     await configure(site)
