@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import difflib
 from typing import TYPE_CHECKING, Any
 
 import click
 
 from holdfast.api import kinds
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.cli import completers, session
 from holdfast.cli.extensions import ExtensibleGroup
 from holdfast.cli.failures import ErrorCollector
@@ -106,7 +107,7 @@ _register_decision_command("deny", DENIED, APPROVED, "Deny the named certificate
 @duration_option(
     "--older-than", default="0s", help="Revoke only certificates that are older than this duration."
 )
-@click.option("--force", is_flag=True, help="Succeed even if the cluster does not know the name.")
+@click.option("--force", is_flag=True, help="Succeed even if the name looks mistyped.")
 def revoke(target: ClusterTarget, identity: str, older_than: float, force: bool) -> None:
     """Revoke all certificates issued so far to IDENTITY, a node name or a common name (CN).
 
@@ -122,25 +123,26 @@ def revoke(target: ClusterTarget, identity: str, older_than: float, force: bool)
         existing = await client.list("nodes", fields=f"metadata.name={node}")
         name = NODE_PREFIX + node if existing.objects or node != identity else identity
         await access.revoke_certificates(client, name, int(older_than))
-        if force or existing.objects or await _is_known(client, name):
+        if force or existing.objects or name in (known := await _known_names(client)):
             click.echo(f"certificates of {name} revoked")
-        elif name.startswith(NODE_PREFIX):  # Playbooks revoke nodes that they have deleted.
-            session.warn(f"there is no such node, but any certificates of {name} are revoked")
-        else:
-            message = (
-                f'no node or role binding names "{name}", so check the spelling, or use `holdfast'
-                " user remove`; any certificates with exactly this name are revoked"
-            )
+            return
+        # A user may have only groups, and a deleted node is named like the remaining ones.
+        doubt = f'no node or role binding names "{name}", so check the spelling'
+        if node == identity and (similar := difflib.get_close_matches(name, known, 1, 0.75)):
+            message = f'{doubt}: the certificates of "{similar[0]}" still work'
             raise ApiError(Reason.NOT_FOUND, message)
+        session.warn(doubt if node != identity else f"{doubt}, or use `holdfast user remove`")
+        click.echo(f"any certificates of {name} revoked")
 
     session.run(target, work)
 
 
-async def _is_known(client: Client, name: str) -> bool:
+async def _known_names(client: Client) -> set[str]:
     from holdfast.api import users
 
-    known = {"holdfast-admin"}
+    known = {node.metadata.name for node in (await client.list("nodes")).objects}
     for resource in (users.BINDINGS, users.CLUSTER_BINDINGS):
-        for binding in (await client.list(resource)).objects:
-            known.update(subject.name for subject in binding.subjects if subject.kind == "User")
-    return name in known
+        with tolerating(Reason.FORBIDDEN):
+            for binding in (await client.list(resource)).objects:
+                known.update(each.name for each in binding.subjects if each.kind == "User")
+    return {*known, "holdfast-admin"}

@@ -67,7 +67,7 @@ def test_mistakes_create_nothing(local_cluster, files):
         assert error in local_cluster.refused("user", "add", *arguments, "-n", "never")
     local_cluster.refused("get", "namespace", "never")
     assert not list(files.iterdir())
-    assert "check the spelling" in local_cluster.refused("certificate", "revoke", "nobdy")
+    assert "check the spelling" in local_cluster.refused("certificate", "revoke", "holdfast-admn")
 
 
 def test_a_kubeconfig_never_falls_back_to_the_administrator(local_cluster, files):
