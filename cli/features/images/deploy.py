@@ -206,8 +206,7 @@ async def _log_of_rolled_back_release(client: Client, deployment: ObjectManifest
     _, revisions = await history.fetch_revisions(
         client, deployment.kind, namespace, deployment.name
     )
-    # A rollback gives the restored revision the next number.
-    failed = revisions[-2][1] if len(revisions) > 1 else None
+    failed = revisions[-1][1] if revisions else None
     if failed is None or "rolled back" not in history.outcome_of(failed):
         return []
     selector = f"{history.HASH_LABEL}={failed.metadata.labels.get(history.HASH_LABEL)}"

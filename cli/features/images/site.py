@@ -15,7 +15,7 @@ import orjson
 from holdfast.api import codec
 from holdfast.api.core.v1.core_pb2 import Service
 from holdfast.api.features.gateway import exposure, gateway
-from holdfast.api.objects import configuration, rollouts, skeletons
+from holdfast.api.objects import configuration, rollouts, skeletons, templates
 from holdfast.api.objects.skeletons import Tree
 
 if TYPE_CHECKING:
@@ -109,6 +109,8 @@ def _deployment(site: Site) -> Tree:
     tree["spec"]["strategy"] = {"rollingUpdate": {"maxUnavailable": 0}}
     if site.architecture:
         tree["spec"]["template"]["spec"]["nodeSelector"] = {"kubernetes.io/arch": site.architecture}
+    if tree["spec"]["replicas"] == 1:
+        tree["spec"]["template"]["spec"]["affinity"] = _beside_previous_release(site)
     probe: Tree = {"tcpSocket": {"port": "http"}}
     if site.health_path:
         probe = {"httpGet": {"port": "http", "path": site.health_path}}
@@ -119,3 +121,14 @@ def _deployment(site: Site) -> Tree:
         "readinessProbe": {**probe, "periodSeconds": 1, "timeoutSeconds": 3},
     }
     return tree
+
+
+def _beside_previous_release(site: Site) -> Tree:
+    """Return an affinity for the node that has the layers. Pods of one release still spread."""
+    term = {
+        "labelSelector": {"matchLabels": {"app": site.name}},
+        "mismatchLabelKeys": [templates.HASH_LABEL],
+        "topologyKey": "kubernetes.io/hostname",
+    }
+    preferred = [{"weight": 100, "podAffinityTerm": term}]
+    return {"podAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": preferred}}
