@@ -152,8 +152,11 @@ def test_unusable_kubeconfigs(local_cluster: Cluster, files: Path) -> None:
     assert "there is no kubeconfig at" in local_cluster.refused("get", "ns", f"--kubeconfig={path}")
     path.write_text("clusters: [")
     assert "invalid YAML" in local_cluster.refused("get", "ns", f"--kubeconfig={path}")
-    foreign = kubeconfig(local_cluster, path, extensions=[])
-    assert "is not a Holdfast cluster" in local_cluster.refused("get", "ns", foreign)
+    assert "default" in local_cluster.run(
+        "get", "ns", kubeconfig(local_cluster, path, extensions=[])
+    )
+    foreign = kubeconfig(local_cluster, path, extensions=[], server="https://127.0.0.1:1")
+    assert "127.0.0.1:1" in local_cluster.refused("get", "ns", foreign)
 
 
 def test_unreachable_control_node(local_cluster: Cluster, files: Path) -> None:

@@ -30,6 +30,7 @@ from holdfast.cli.features.federation.checks import (
 )
 from holdfast.cli.features.machines.repair.check import InstallationFact
 from holdfast.cli.features.storagepool.checks import StoragePoolFact
+from holdfast.cli.features.users.checks import UsersFact
 from holdfast.cli.features.volumes.checks import VolumeMovesFact
 
 CHECKS = check_registry().checks
@@ -85,6 +86,7 @@ HEALTHY: dict[type, Any] = {
         PeerNodesFact(2),
         facts.TokensFact((TOKEN,)),
         InstallationFact(()),
+        UsersFact(()),
         VolumeMovesFact((("a", "data", ""),)),
         StoragePoolFact(StoragePool(), ()),
         BackupFact(DAY_S, 90 * DAY_S),
@@ -310,6 +312,7 @@ PROBLEMS = [
         "full",
         "storage status",
     ),
+    Problem("users", UsersFact((("ada is root", "holdfast label"),)), WARNING, "ada", "label"),
     Problem("volume moves", VolumeMovesFact((("a", "b", "waiting"),)), WARNING, "a/b", "why"),
     Problem("nodes", replace(CLUSTER, nodes=()), WARNING, "no pod can run", "token create"),
     Problem(

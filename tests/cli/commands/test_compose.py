@@ -196,6 +196,35 @@ def test_without_a_builder_nothing_is_changed(
     assert "not found" in local_cluster.refused("get", "namespace", "unbuilt")
 
 
+@pytest.mark.timeout(180)
+def test_each_flag_of_up_applies_a_changed_file(local_cluster: Cluster, files: Path) -> None:
+    cluster = local_cluster.inside("compose-flags")
+    node = cluster.run("get", "nodes", "-o=jsonpath={.items[0].metadata.name}")
+    (files / "page").write_text("text")
+    (files / "compose.yaml").write_text(
+        "services:\n  db: {image: 'db:$TAG', restart: always}\n"
+        "  web: {image: 'web:$TAG', restart: always, depends_on: [db], volumes: ['./page:/p:ro']}"
+    )
+
+    def up(tag: int, *flags: str) -> tuple[str, str, Any]:
+        (files / ".env").write_text(f"TAG={tag}")
+        cluster.run("compose", "-p", cluster.namespace, "up", "-d", *flags)
+        items = json.loads(cluster.run("get", "deployments", "-o=json"))["items"]
+        db, web = (item["spec"]["template"]["spec"] for item in items)
+        return db["containers"][0]["image"], web["containers"][0]["image"], web
+
+    up(0, "--bind-mounts=copy")
+    plain = "--wait", "--wait-timeout=1m", "--build", "--no-build", "--remove-orphans", "web"
+    for tag, flag in enumerate(plain, 1):
+        assert up(tag, flag, "--bind-mounts=copy")[:2] == (f"db:{tag}", f"web:{tag}"), flag
+    assert up(7, "--no-deps", "web", "--bind-mounts=copy")[:2] == ("db:6", "web:7")
+    *_, web = up(8, "--bind-mounts=host", f"--bind-node={node}")
+    assert "hostPath" in web["volumes"][0] and f'"{node}"' in json.dumps(web)
+    *_, web = up(9, "--bind-mounts=copy")
+    assert "hostPath" not in web["volumes"][0] and f'"{node}"' not in json.dumps(web)
+    cluster.run("delete", "namespace", cluster.namespace, "--wait=false")
+
+
 VPN = """
 name: media
 x-one: &env {A: b}

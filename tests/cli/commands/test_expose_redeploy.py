@@ -53,7 +53,7 @@ def test_exposed_hosts_survive(local_cluster: Cluster, files: Path, tool: str) -
 
     _write_files(cluster, files, "second")
     cluster.run(*deploy)
-    remaining = cluster.run("get", "services,ingresses", "-oname").split()
+    remaining = cluster.run("get", "services,ingresses,networkpolicies", "-oname").split()
     assert {*exposed, "service/second"} <= set(remaining)
     assert "service/first" not in remaining
     for name in ("service/new", "ingress/new"):

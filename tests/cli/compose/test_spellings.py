@@ -48,6 +48,7 @@ secrets: {key: {file: text}, Odd_Name.1: {environment: HOME}, outer: {external: 
 configs: {conf: {file: ./text}, empty: {content: " "}}
 services:
   base: {image: base}
+  vpn: {image: vpn}
 """
 EXCLUSIVE = (
     {"networks", "network_mode"},
@@ -110,7 +111,8 @@ async def test_combinations_of_spellings(tmp_path: Path, seed: int) -> None:
     choices: dict[str, list[str]] = {}
     for line in SPELLINGS:
         key = line.partition(":")[0]
-        if key != "container_name":  # It must be unique.
+        # A name must be unique, and a service in another's pod has no ports or replicas of its own.
+        if key != "container_name" and "service:vpn" not in line:
             slot = next((min(keys) for keys in EXCLUSIVE if key in keys), key)
             choices.setdefault(slot, []).append(line)
     services = [

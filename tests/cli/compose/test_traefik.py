@@ -11,6 +11,7 @@ import pytest
 
 from holdfast.api import codec
 from holdfast.api.features.gateway.ingress.annotations import NGINX_PREFIX, parse_options
+from holdfast.api.objects.dependencies import DEPENDS_ON
 from holdfast.cli.features.compose import conversion
 from holdfast.cli.features.compose.context import ComposeConversion, ConvertOptions
 from holdfast.cli.features.compose.files import LocalFiles
@@ -67,7 +68,7 @@ async def test_the_gateway_replaces_traefik_and_reaches_the_service(tmp_path: Pa
     (warning,) = converted.warnings
     assert warning.startswith("services.proxy: not started")
     assert ("Deployment", "proxy") not in converted.objects
-    assert "annotations" not in converted.objects["Deployment", "app"]["metadata"]
+    assert DEPENDS_ON not in converted.objects["Deployment", "app"]["metadata"]["annotations"]
     backend = _path(ingress).backend.service
     (rule,) = converted.objects["NetworkPolicy", backend.name]["spec"]["ingress"]
     assert backend.port.number == rule["ports"][0]["port"] == 8000

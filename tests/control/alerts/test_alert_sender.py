@@ -209,3 +209,9 @@ def test_a_silent_mail_server_suggests_a_blocked_port() -> None:
         assert "block the mail ports" in protocol.with_advice(SendResult(error), "mail").error
         assert protocol.with_advice(SendResult(error), "webhook").error == error
     assert not protocol.with_advice(SendResult(is_accepted=True), "mail").error
+
+
+@pytest.mark.parametrize(("port", "mode"), [(465, "ssl"), (587, "starttls")])
+def test_mail_begins_with_tls_only_on_port_465(port: int, mode: str) -> None:
+    url = f"mailtos://127.0.0.1:{port}?from=cluster@example.com&to=ops@example.com"
+    assert destinations.create_plugin(plugins.url_to_dict(url), FIRING).secure_mode == mode

@@ -68,6 +68,14 @@ async def test_a_pool_without_ssh_keys_gets_a_warning(keys: list[str]) -> None:
     assert any("root password" in warning for warning in result.warnings) == (not keys)
 
 
+@pytest.mark.parametrize("memory", ["6", "6Gi"])
+async def test_memory_without_a_unit_gets_a_warning(memory: str) -> None:
+    world = await World().boot()
+    pool, _ = codec.from_json(NodePool, pool_manifest(allocatable={"cpu": "2", "memory": memory}))
+    (result,) = await world.registry.commit([Intent(IntentVerb.CREATE, POOLS, "", "", pool)], ADMIN)
+    assert any("add a unit" in warning for warning in result.warnings) == (memory == "6")
+
+
 async def test_pools_wait_for_the_data_format() -> None:
     with pytest.raises(ApiError, match="until the cluster writes data format 10"):
         await World().create(POOLS, pool_manifest())
