@@ -47,6 +47,37 @@ FEATURES = (
     "users",
 )
 """The features, in the order in which they register."""
+DEPENDENCIES = {
+    "backups": (
+        "alerts",
+        "builtin_objects",
+        "federation",
+        "gateway",
+        "images",
+        "network",
+        "operations",
+        "storagepool",
+        "volumes",
+    ),
+    "builtin_objects": ("backups", "federation", "volumes"),
+    "compose": ("gateway", "images"),
+    "configuration": ("rollouts",),
+    "enrollment": ("storagepool",),
+    "federation": ("gateway", "objectives"),
+    "gateway": ("federation", "network", "networkpolicy", "objectives", "tracing", "usage"),
+    "images": ("gateway",),
+    "machines": ("backups", "enrollment", "network", "storagepool", "upgrades", "volumes"),
+    "network": ("federation",),
+    "networkpolicy": ("network",),
+    "nodepools": ("enrollment", "machines", "network", "storagepool", "volumes"),
+    "objectives": ("gateway",),
+    "rollouts": ("gateway", "objectives"),
+    "rotation": ("gateway",),
+    "storagepool": ("backups", "machines", "network", "volumes"),
+    "upgrades": ("backups", "machines", "storagepool"),
+    "volumes": ("backups", "machines", "storagepool"),
+}
+"""The other features that each feature imports. A test compares this with the source."""
 
 _Program = Literal["api", "cli", "control", "netproxy", "node"]
 _Registry = TypeVar("_Registry")
