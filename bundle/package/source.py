@@ -35,6 +35,7 @@ def write(tree: Path, debian_versions: str = "") -> str:
     metadata = builder.config.core_metadata_constructor(builder.metadata)
     for path, text in {
         site / f"holdfast-{version}.dist-info/METADATA": metadata,
+        site / f"holdfast-{version}.dist-info/licenses/NOTICE": (ROOT / "NOTICE").read_text(),
         tree / "bin/holdfast": _LAUNCHER,
         tree / "libexec/holdfast": _SCRIPT,
     }.items():

@@ -1,6 +1,6 @@
 """Raft consensus: a pure core, and a shell that connects it to a disk, a network and a clock.
 
-The core behaves like etcd-io/raft and is tested against that library's published scripts. It
+The core has the design of etcd-io/raft, and is tested against that library's published scripts. It
 performs no I/O:
 
 - `node` is the entry point (`RawNode`).

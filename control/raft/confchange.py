@@ -45,10 +45,10 @@ class Changer:
         """
         edited = _MutableConfig(self.tracker, self.last_index)
         if edited.outgoing:
-            raise ConfChangeError("can't apply simple config change in joint config")
+            raise ConfChangeError("the joint configuration must be left first")
         edited.apply(changes)
         if len(edited.incoming ^ set(self.tracker.config.voters.incoming)) > 1:
-            raise ConfChangeError("more than one voter changed without entering joint config")
+            raise ConfChangeError("changing several voters needs a joint configuration")
         return edited.finish(auto_leave=False)
 
     def enter_joint(
@@ -64,9 +64,9 @@ class Changer:
         """
         edited = _MutableConfig(self.tracker, self.last_index)
         if edited.outgoing:
-            raise ConfChangeError("config is already joint")
+            raise ConfChangeError("the joint configuration must be left first")
         if not edited.incoming:
-            raise ConfChangeError("can't make a zero-voter config joint")
+            raise ConfChangeError("a joint configuration needs outgoing voters")
         edited.outgoing = set(edited.incoming)
         edited.apply(changes)
         return edited.finish(auto_leave=auto_leave)
@@ -82,7 +82,7 @@ class Changer:
         """
         edited = _MutableConfig(self.tracker, self.last_index)
         if not edited.outgoing:
-            raise ConfChangeError("can't leave a non-joint config")
+            raise ConfChangeError("there is no joint configuration to leave")
         edited.leave()
         return edited.finish(auto_leave=False)
 
@@ -156,7 +156,7 @@ class _MutableConfig:
                 case ConfChangeType.UPDATE_NODE:
                     pass  # concerns only the member's addresses, which the application manages
         if not self.incoming:
-            raise ConfChangeError("removed all voters")
+            raise ConfChangeError("the change would leave no voter")
 
     def leave(self) -> None:
         """End the joint configuration."""
@@ -227,24 +227,21 @@ class _MutableConfig:
 
 
 def _check(config: TrackerConfig, progress: dict[int, Progress]) -> None:
-    """Raise ConfChangeError if the configuration violates the invariants of `TrackerConfig`.
-
-    The messages use etcd's field names: Voters[0] is the incoming half, and Voters[1] the outgoing.
-    """
+    """Raise ConfChangeError if the configuration violates the invariants of `TrackerConfig`."""
     voters, learners, learners_next, auto_leave = config
     for member in (*voters.ids(), *learners, *learners_next):
         if member not in progress:
-            raise ConfChangeError(f"no progress for {member}")
+            raise ConfChangeError(f"member {member} is not tracked")
     for member in learners_next:
         if member not in voters.outgoing:
-            raise ConfChangeError(f"{member} is in LearnersNext, but not Voters[1]")
+            raise ConfChangeError(f"{member} awaits demotion, but is not an outgoing voter")
         if progress[member].is_learner:
-            raise ConfChangeError(f"{member} is in LearnersNext, but is already marked as learner")
+            raise ConfChangeError(f"{member} awaits demotion, but is tracked as a learner")
     for member in learners:
-        for half, ids in enumerate(voters):
+        for half, ids in (("incoming", voters.incoming), ("outgoing", voters.outgoing)):
             if member in ids:
-                raise ConfChangeError(f"{member} is in Learners and Voters[{half}]")
+                raise ConfChangeError(f"{member} is both a learner and an {half} voter")
         if not progress[member].is_learner:
-            raise ConfChangeError(f"{member} is in Learners, but is not marked as learner")
+            raise ConfChangeError(f"{member} is a learner, but is tracked as a voter")
     if not voters.outgoing and auto_leave:
-        raise ConfChangeError("AutoLeave must be false when not joint")
+        raise ConfChangeError("only a joint configuration can be left automatically")

@@ -152,7 +152,7 @@ def test_entering_and_leaving_joint_match_the_model(
     model.old = set(model.voters)
     model.apply(wanted)
     if not model.voters:
-        with pytest.raises(ConfChangeError, match="removed all voters"):
+        with pytest.raises(ConfChangeError, match="the change would leave no voter"):
             changer.enter_joint(auto_leave, wanted)
         return
     tracker.install(*changer.enter_joint(auto_leave, wanted))
@@ -228,11 +228,11 @@ def test_a_new_member_of_an_empty_log_is_probed_from_its_first_entry() -> None:
 @pytest.mark.parametrize(
     ("config", "learners_marked", "message_part"),
     [
-        (TrackerConfig(JointConfig(MajorityConfig([1, 9]))), (), "no progress for 9"),
+        (TrackerConfig(JointConfig(MajorityConfig([1, 9]))), (), "9 is not tracked"),
         (
             TrackerConfig(JointConfig(MajorityConfig([1])), learners_next=MajorityConfig([2])),
             (),
-            "2 is in LearnersNext, but not Voters",
+            "2 awaits demotion, but is not an outgoing voter",
         ),
         (
             TrackerConfig(
@@ -240,29 +240,29 @@ def test_a_new_member_of_an_empty_log_is_probed_from_its_first_entry() -> None:
                 learners_next=MajorityConfig([2]),
             ),
             (2,),
-            "2 is in LearnersNext, but is already marked as learner",
+            "2 awaits demotion, but is tracked as a learner",
         ),
         (
             TrackerConfig(JointConfig(MajorityConfig([1, 2])), MajorityConfig([2])),
             (2,),
-            r"2 is in Learners and Voters\[0\]",
+            "2 is both a learner and an incoming voter",
         ),
         (
             TrackerConfig(
                 JointConfig(MajorityConfig([1]), MajorityConfig([2])), MajorityConfig([2])
             ),
             (2,),
-            r"2 is in Learners and Voters\[1\]",
+            "2 is both a learner and an outgoing voter",
         ),
         (
             TrackerConfig(JointConfig(MajorityConfig([1])), MajorityConfig([2])),
             (),
-            "2 is in Learners, but is not marked as learner",
+            "2 is a learner, but is tracked as a voter",
         ),
         (
             TrackerConfig(JointConfig(MajorityConfig([1])), auto_leave=True),
             (),
-            "AutoLeave must be false when not joint",
+            "only a joint configuration can be left automatically",
         ),
     ],
 )
