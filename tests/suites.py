@@ -8,18 +8,13 @@ build.
 
 from __future__ import annotations
 
-import os
 import shlex
-import shutil
-import subprocess
 import sys
-import time
 from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
 ROOT = Path(__file__).parents[1]
-FAILED, BAD_USAGE = 1, 2
 MACHINE_PACKAGES = (
     "debootstrap:debootstrap",
     "systemd-nspawn:systemd-container",
@@ -506,59 +501,3 @@ def listing() -> str:
     header = f"{'NAME':{width}}  {'TAKES':>7}  COVERS"
     footer = "Run them as root: bin/test --long NAME... Times are for a first run on two cores."
     return "\n".join((header, *rows, "", footer))
-
-
-def _check_prerequisites(suites: Sequence[LongSuite]) -> None:
-    for suite in suites:
-        if os.geteuid():
-            raise SuiteUsageError(f"the long suite {suite.name} must be run as root")
-        if suite.needs_go and not shutil.which("go"):
-            raise SuiteUsageError(f"the long suite {suite.name} needs a current Go on the PATH")
-
-
-def _run(suites: Sequence[LongSuite], extra: Sequence[str]) -> int:
-    """Run every suite, even after one has failed. A suite stops at its first failing command."""
-    results, status = [], 0
-    for suite in suites:
-        _print(f"== {suite.name}: {suite.covers}")
-        started = time.monotonic()
-        lines = command_lines(suite, extra)
-        passed = all(subprocess.run(line, cwd=ROOT).returncode == 0 for line in lines)
-        took_s = time.monotonic() - started
-        results.append(f"{suite.name} {'passed' if passed else 'FAILED'} in {took_s:.0f} s")
-        status = status if passed else FAILED
-    _print("\n".join(results))
-    return status
-
-
-def _print(text: str) -> None:
-    sys.stdout.write(f"{text}\n")
-    sys.stdout.flush()
-
-
-def main(action: str, *arguments: str) -> int:
-    """Run the command line, and return the exit status.
-
-    The action "packages" prints the packages that the named suites need. Any other action runs the
-    named suites, or lists all suites if none is named.
-    """
-    try:
-        suites, extra = select(arguments)
-        _check_prerequisites(suites)
-    except SuiteUsageError as error:
-        sys.stderr.write(f"holdfast: {error}\n")
-        return BAD_USAGE
-    if action == "packages":
-        _print(" ".join(dict.fromkeys(pair for suite in suites for pair in suite.packages)))
-    elif suites:
-        return _run(suites, extra)
-    else:
-        _print(listing())
-    return 0
-
-
-if __name__ == "__main__":
-    try:
-        sys.exit(main(*sys.argv[1:]))
-    except KeyboardInterrupt:
-        sys.exit(130)
