@@ -20,7 +20,7 @@ from tests.year.teams import NamespaceUser, YearTeam
 SETTLE_S = 120.0
 """How long the cluster may take to converge after a step."""
 POLL_S = 0.5
-WORKLOADS = ["db", "pages", "redis", "shop"]
+WORKLOADS = ["blog", "db", "pages", "redis", "shop"]
 DECLARED = (
     "configmaps",
     "secrets",

@@ -15,15 +15,11 @@ import time
 from collections.abc import Callable
 from enum import Flag, auto
 from functools import partial
-from pathlib import Path
 from typing import Any, NamedTuple
 
-from tests.busybox import static_busybox
 from tests.machines.light.clusters import HOLDFAST, haproxy_pids
-from tests.machines.light.layered_images import write_image
 from tests.machines.light.waiting import until
 from tests.year import checkers, pool_operations
-from tests.year.load import request
 from tests.year.teams import APPLY_SITE, COMMAND_S, TIMEOUT, NamespaceUser, RecoveryPoint, YearTeam
 
 KEPT = 2
@@ -77,18 +73,6 @@ def configure_postgres(team: YearTeam) -> None:
 
 def configure_redis(team: YearTeam) -> None:
     team.compose("up", "--wait", clients=100 + team.number())
-
-
-def deploy_image(team: YearTeam) -> None:
-    """Push an image and serve it. Later steps drain, kill and restore the site's pods."""
-    text, host = f"release-{team.number()}", f"blog.{team.namespace}.example"
-    image = f"holdfast.internal/blog:{text}"
-    files = {"busybox": Path(static_busybox()).read_bytes(), "index.html": text.encode()}
-    command = ["/busybox", "sh", "-c", "trap exit TERM; /busybox httpd -f -p 8080 -h / & wait"]
-    archive = write_image(team.config.with_suffix(".tar"), image, files, command=command)
-    team.holdfast("image", "push", str(archive))
-    team.holdfast("deploy", f"--image={image}", "--port=8080", f"--host={host}", "--issuer=none")
-    assert request(team.gateway, host) == text
 
 
 def undo_with_helm(team: YearTeam) -> None:
@@ -283,7 +267,7 @@ def remove_colleague(team: YearTeam) -> None:
     name = f"colleague-{team.namespace}-{team.number()}"
     colleague = NamespaceUser(team.lab, team.config.with_stem(name), team.namespace)
     team.admin.holdfast("user", "add", name, f"--file={colleague.config}")
-    _ends_streams(colleague, partial(team.admin.holdfast, "user", "remove", name))
+    _ends_streams(colleague, partial(team.lab.holdfast, "user", "remove", name))
     assert team.lab.attempt(*colleague.command("get", "pods")).returncode == 1
 
 
@@ -362,7 +346,7 @@ _REPLICATE = pool_operations.replicate_postgres
 OPERATIONS: dict[str, dict[str, OperationVariant]] = {
     "release": {
         "helm": OperationVariant(release, MayAffect.ROLLOUT),
-        "deploy": OperationVariant(deploy_image, MayAffect.ROLLOUT),
+        "deploy": OperationVariant(YearTeam.deploy_blog, MayAffect.ROLLOUT),
     },
     "bad-release": {
         "crash": OperationVariant(partial(release_badly, "crash"), MayAffect.ROLLOUT),

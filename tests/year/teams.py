@@ -1,8 +1,8 @@
 """A team's applications, the commands that manage them, and the state that the team expects.
 
 A team has the role `edit` in one namespace. There it runs PostgreSQL and the shop from Helm charts,
-Redis from a Compose project, and a site from a manifest. All methods must be called in the
-cluster's network namespace.
+Redis from a Compose project, a site from a manifest, and a blog with `deploy`. All methods must be
+called in the cluster's network namespace.
 """
 
 from __future__ import annotations
@@ -21,9 +21,11 @@ from holdfast.api import kubeconfig
 from holdfast.api.client import Client
 from holdfast.api.objects.storage import claims, replicated
 from tests.alert_sinks import WebhookSink
+from tests.busybox import static_busybox
 from tests.clients import conda
 from tests.machines.light.clusters import HOLDFAST, Cluster
-from tests.year.load import SteadyLoad
+from tests.machines.light.layered_images import write_image
+from tests.year.load import SteadyLoad, request
 
 APPLICATIONS = Path(__file__).parent / "applications"
 COMMAND_S = 400.0
@@ -160,6 +162,7 @@ class YearTeam(NamespaceUser):
             lambda api: api.get("services", "holdfast-ingress", "kube-system")
         )
         self.gateway = self.gateway or service.spec.clusterIP
+        self.deploy_blog()
 
     def grant_role(self) -> None:
         """Give the team's user the role `edit`."""
@@ -204,6 +207,17 @@ class YearTeam(NamespaceUser):
         self.edition = self.number()
         self.holdfast(*APPLY_SITE, "--wait", TIMEOUT, stdin=self.site(self.edition))
         self.rolled_back.discard("pages")
+
+    def deploy_blog(self) -> None:
+        """Push a new image to the cluster, and serve it."""
+        text, host = f"release-{self.number()}", f"blog.{self.namespace}.example"
+        image = f"holdfast.internal/blog:{text}"
+        files = {"busybox": Path(static_busybox()).read_bytes(), "index.html": text.encode()}
+        command = ["/busybox", "sh", "-c", "trap exit TERM; /busybox httpd -f -p 80 -h / & wait"]
+        archive = write_image(self.config.with_suffix(".tar"), image, files, command=command)
+        self.holdfast("image", "push", archive)
+        self.holdfast("deploy", f"--image={image}", "--port=80", f"--host={host}", "--issuer=none")
+        assert request(self.gateway, host) == text
 
     def recovery_point(self) -> RecoveryPoint:
         """Return a new name, with what a backup or snapshot that starts now must contain."""
