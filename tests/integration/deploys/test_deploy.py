@@ -81,7 +81,9 @@ def test_from_a_folder_to_https(lab, folder, tmp_path):
     for number, image in enumerate(
         (status["image"], status["image"].replace("/", "/shop/"), status["imageID"])
     ):
-        lab.holdfast("run", f"other-{number}", f"--image={image}", "--image-pull-policy=Never")
+        spec = {"containers": [{"name": "main", "image": image, "imagePullPolicy": "Never"}]}
+        pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": f"other-{number}"}}
+        lab.holdfast("create", "-f", "-", stdin=json.dumps(pod | {"spec": spec}))
     until(lambda: lab.holdfast("get", "pods").count("ErrImageNeverPull") == 3, "all are refused")
 
     files, command = {"busybox": (folder / "busybox").read_bytes()}, ["/busybox", "true"]
