@@ -126,15 +126,27 @@ def revoke(target: ClusterTarget, identity: str, older_than: float, force: bool)
         if force or existing.objects or name in (known := await _known_names(client)):
             click.echo(f"certificates of {name} revoked")
             return
+        if await _has_token(client, name):
+            message = f'"{name}" has a token, which still works: run `holdfast user remove {name}`'
+            raise ApiError(Reason.BAD_REQUEST, message)
         # A user may have only groups, and a deleted node is named like the remaining ones.
         doubt = f'no node or role binding names "{name}", so check the spelling'
         if node == identity and (similar := difflib.get_close_matches(name, known, 1, 0.75)):
             message = f'{doubt}: the certificates of "{similar[0]}" still work'
             raise ApiError(Reason.NOT_FOUND, message)
-        session.warn(doubt if node != identity else f"{doubt}, or use `holdfast user remove`")
+        session.warn(doubt)
         click.echo(f"any certificates of {name} revoked")
 
     session.run(target, work)
+
+
+async def _has_token(client: Client, name: str) -> bool:
+    from holdfast.api import users
+
+    with tolerating(Reason.FORBIDDEN):
+        accounts = await client.list("serviceaccounts", users.HOME, labels=users.LABEL)
+        return any(account.metadata.name == name for account in accounts.objects)
+    return False
 
 
 async def _known_names(client: Client) -> set[str]:

@@ -70,6 +70,13 @@ def test_mistakes_create_nothing(local_cluster, files):
     assert "check the spelling" in local_cluster.refused("certificate", "revoke", "holdfast-admn")
 
 
+def test_revoking_certificates_does_not_pass_for_removing_a_user(local_cluster, files):
+    user, _ = add(local_cluster, files, "gil", "gil-shop")
+    advice = local_cluster.refused("certificate", "revoke", "gil").split("`")[1]
+    local_cluster.run(*advice.split()[1:])
+    assert "no longer valid" in user.refused("get", "pods")
+
+
 def test_a_kubeconfig_never_falls_back_to_the_administrator(local_cluster, files):
     token = kubeconfig.load((add(local_cluster, files, "di", "di-shop")[0].kubeconfig,)).token
     tree = yaml.safe_load(local_cluster.kubeconfig.read_text())
