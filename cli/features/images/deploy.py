@@ -76,7 +76,7 @@ def command(target: ClusterTarget, folder: Path | None, **opts: Any) -> None:
     """Build the Dockerfile in FOLDER, run it in the cluster, and serve it with HTTPS.
 
     A later deploy keeps the settings that you omit. A release that fails is rolled back. With
-    `--dry-run -o yaml`, it prints the manifests, and pushes and changes nothing.
+    `--dry-run=client -o yaml`, it prints the manifests, and pushes and changes nothing.
     """
     site, failures = _from_flags(target, folder, opts), ErrorCollector()
     dockerfile = None if site.image else _dockerfile(folder or Path())
