@@ -9,7 +9,7 @@ import yaml
 
 from tests.integration.ansible.playbooks import apply_web, play, run_playbook
 from tests.integration.lifecycle.clusters import FIRST, WAIT_S, InstalledCluster
-from tests.machines import sets
+from tests.machines import packages, sets
 from tests.machines.light.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
@@ -87,6 +87,8 @@ def use_the_proxy(cluster: InstalledCluster) -> None:
 
 def refuse_bad_settings(cluster: InstalledCluster) -> None:
     for variable, problem in {"max_pods=many": "must be a number", "port=7444": "cannot"}.items():
-        result = run_playbook(cluster.machines, "site", f"-eholdfast_{variable}")
+        result = run_playbook(
+            cluster.machines, "site", f"-eholdfast_{variable}", package=packages.build()
+        )
         assert result.broken and problem in result.output, result.output
         assert not any(result.changed.values())
