@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from tests import suite_results
+from tests.interrupts import deferred_interrupt
 from tests.suite_inputs import touches
 from tests.suite_results import SuiteResult
 from tests.suites import ROOT, SUITES, LongSuite, SuiteUsageError, command_lines, listing, select
@@ -62,6 +63,7 @@ def _run_command(root: Path, line: Sequence[str]) -> tuple[bool, str]:
     """Show a command's output. Return whether it has succeeded, and the end of that output."""
     tail = b""
     with (
+        deferred_interrupt(),
         subprocess.Popen(line, cwd=root, stdout=subprocess.PIPE) as process,
         selectors.DefaultSelector() as selector,
     ):

@@ -5,7 +5,7 @@
 Use it only on a cluster that you can afford to lose. Every machine in the Ansible inventory must
 have `chaos_allowed: true`. The run checks the invariants in docs/ARCHITECTURE.md, which this
 package calls promises. The exit code is 0 if all held, 1 if one was broken, and 2 if the run was
-incomplete.
+incomplete. A run that stops early still reports on its finished rounds.
 """
 
 from __future__ import annotations
@@ -74,6 +74,7 @@ def main(
     file: Path, minutes: float, seed: int, directory: Path, patience: float, only_plan: bool
 ) -> None:
     """Plan the faults, then either print the plan or run it and write the report."""
+    evidence, reason = None, ""
     try:
         site = inventory.read(file)
         rounds = plan(seed, minutes, site.machines)
@@ -85,12 +86,16 @@ def main(
         evidence = Evidence(seed, minutes, site.machines, rounds, patience=patience)
         uvloop.run(_run(Run(site, evidence, directory, click.echo)))
     except (inventory.InventoryError, ApiError, RemoteError, UnfitError, OSError) as error:
-        click.echo(f"chaos: {str(error) or 'the cluster timed out during setup'}", err=True)
-        sys.exit(INCOMPLETE)
+        reason = str(error) or "the cluster timed out"
     except asyncio.CancelledError:
-        click.echo("chaos: stopped early; every fault was undone", err=True)
-        sys.exit(INCOMPLETE)
-    sys.exit(_conclude(evidence, directory))
+        reason = "it was interrupted, and every fault was undone"
+    if not reason:
+        sys.exit(_conclude(evidence, directory))
+    has_begun = evidence and evidence.object_changes
+    # The report comes first, because the terminal may be gone.
+    code = _conclude(evidence.interrupted(reason), directory) if has_begun else 0
+    click.echo(f"chaos: {reason}", err=True)
+    sys.exit(code or INCOMPLETE)
 
 
 async def _run(run: Run) -> None:

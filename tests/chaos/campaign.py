@@ -13,6 +13,7 @@ import click
 
 from tests.chaos.__main__ import INCOMPLETE, MINUTES, PATIENCE
 from tests.integration.ansible.playbooks import ROOT, bundle, run_playbook
+from tests.interrupts import deferred_interrupt
 from tests.machines import sets
 from tests.machines.lans import NETWORKS_MAX
 
@@ -85,7 +86,9 @@ def main(
                     *(f"--seed={seed}", f"--minutes={minutes}", f"--patience={patience}"),
                     f"--report={directory}/seed-{seed}",
                 ]
-                codes.append(abs(subprocess.run([*machines.prioritize(), *command]).returncode))
+                with deferred_interrupt():
+                    run = subprocess.run([*machines.prioritize(), *command])
+                codes.append(abs(run.returncode))
         finally:
             _save_journals(machines, directory)
     for seed, code in zip(seeds, codes, strict=True):

@@ -8,7 +8,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Any, NamedTuple
 
@@ -163,3 +163,23 @@ class Evidence:
     """The violations in the clients' reads, writes and watches, by promise number, such as "I1"."""
     counts: dict[str, int] = field(default_factory=dict)
     """The numbers of client operations, watches, watch events and retries."""
+    interruption: str = ""
+    """Why the run stopped early, or ""."""
+
+    def interrupted(self, reason: str) -> Evidence:
+        """Return the observations up to the end of the last finished round.
+
+        Later ones would look like violations: the cluster had no time to recover from their fault.
+        """
+        end_s = max((each.at_s + each.took_s for each in self.settlings), default=0.0)
+        timed = "requests", "object_changes", "attempts", "lives", "snapshots", "stalls"
+        return replace(
+            self,
+            interruption=reason,
+            length_s=end_s,
+            injected=[fault for fault in self.injected if fault.began_s <= end_s],
+            leaders=[change for change in self.leaders if change[0] <= end_s],
+            **{
+                name: [each for each in getattr(self, name) if each.at_s <= end_s] for name in timed
+            },
+        )

@@ -31,6 +31,8 @@ def page(evidence: Evidence, results: Sequence[CheckResult]) -> str:
     broken = [result for result in results if result.state == State.BROKEN]
     violations = [violation for result in broken for violation in result.violations]
     title = headline(results)
+    if evidence.interruption:
+        title = f"Incomplete run ({evidence.interruption}). {title}"
     return f"""<!doctype html>
 <html lang="en">
 <meta charset="utf-8">
@@ -38,7 +40,7 @@ def page(evidence: Evidence, results: Sequence[CheckResult]) -> str:
 <title>{escape(title)} · Holdfast under chaos</title>
 <style>
 {STYLE.read_text()}</style>
-<h1 class="{"broken" if broken else "held"}">{escape(title)}</h1>
+<h1 class="{"broken" if broken or evidence.interruption else "held"}">{escape(title)}</h1>
 <p class="quiet">{escape(_run_summary(evidence))}</p>
 {"".join(map(_violations_section, broken))}
 <h2>Timeline</h2>

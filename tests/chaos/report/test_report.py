@@ -65,3 +65,14 @@ def test_external_text_is_escaped() -> None:
 
 def test_an_empty_run_has_a_report() -> None:
     assert render_report(Evidence(1, 1.0, ())).words
+
+
+def test_an_interrupted_run_reports_only_its_finished_rounds() -> None:
+    evidence = good()
+    evidence.counts = {}
+    evidence.settlings.pop()
+    evidence.requests.append(request(33.0, answer="refused", ok=False))
+    title = render_report(evidence.interrupted("a signal")).words[1]
+    assert title.startswith("Incomplete run (a signal). All ") and "11" not in title
+    evidence.attempts.append(Attempt(5.0, "node-1", "change another Node", False, ""))
+    assert render_report(evidence.interrupted("a signal")).words[1].endswith("I9 violated at 0:05")
