@@ -9,4 +9,12 @@ these steps, and `proxies` tracks which updates each node's netproxy (its "proxy
 An address group is the set of pod addresses that one peer of a policy selects.
 
 Packet rules do not belong here: netproxy builds them.
+
+A proxy gets only its node's pods, their policies and their address groups. While any policy exists,
+the agent writes a new sandbox's address to the pod's status and asks, over its session, whether the
+rules for that address are in force. The leader responds once the proxies have acknowledged the
+revision of that write, and only then do containers start.
+
+For `why connection` and `plan`, `api.features.networkpolicy.connectivity` decides from the objects
+alone whether the policies allow a connection.
 """

@@ -7,4 +7,9 @@ These rules keep machines from being leaked, doubled or wrongly deleted:
 - The provider is asked at most once to create a name, after a write that only the leader can make.
 - No name is used twice, and the phase Deleting is final, so a late call deletes nothing else.
 - A name shows which pool of which cluster has issued it. Any other machine is left alone.
+
+The package is loaded once a pool exists. In each round of `autoscaler`, `lifecycle` advances the
+NodeClaims, and `scale_up` and `scale_down` decide on a copy of the scheduler's table that includes
+the expected machines (`forecast`). `holdfast plan` runs the same `scale_up`. `provisioner` has one
+task for each claim.
 """

@@ -2,4 +2,6 @@
 
 `pod_checks` examines the new pods, `analysis` and `hangs` compare the revisions' requests, `phases`
 is the state machine of one rollout, and `supervisor` combines them for a workload controller.
+
+`control.features.gateway.canaries` turns a revision's share of the requests into endpoint weights.
 """

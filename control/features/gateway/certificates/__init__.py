@@ -10,4 +10,8 @@
 - `http01` and `dns01` answer the challenges, and `federated` has other clusters answer them too.
 
 Serving a certificate does not belong here: the gateway's controllers read the Secrets.
+
+`dns01` lists each TXT record in a ConfigMap before a child process adds it, so that any leader can
+delete it. Other clusters check a challenge against their own objects, and keep it only in their
+routing table.
 """

@@ -9,4 +9,7 @@
 
 Nothing here is stored: a new leader starts from nothing. `control.features.usage` keeps a day of
 counts.
+
+The controller runner delivers each `FinishedRequests` once to every `RequestObserver`, which is how
+objectives and rollouts see traffic.
 """
