@@ -25,6 +25,9 @@ nav:
       - guides/shop.md
       - Comparison: comparison.md
       - guides/install.md
+      - guides/ansible.md
+      - guides/local-cluster.md
+      - guides/manual-install.md
       - guides/cli.md
   - Deploy:
       - guides/apply.md
@@ -52,6 +55,7 @@ nav:
       - guides/multicluster-services.md
       - guides/extending.md
   - Operate:
+      - guides/emergencies.md
       - guides/troubleshooting.md
       - guides/repair.md
       - guides/logs.md
@@ -85,6 +89,14 @@ nav:
       - reference/programs.md
       - reference/annotations.md
       - reference/limits.md
+      - reference/machines.md
+      - reference/problems.md
+      - reference/alerts.md
+      - reference/readiness.md
+      - reference/gateway.md
+      - reference/compose.md
+      - reference/volumes.md
+      - reference/backups.md
       - reference/package.md
       - reference/outside-programs.md
       - reference/grpc.md

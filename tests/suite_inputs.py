@@ -18,6 +18,8 @@ ACROSS_FEATURES = (
     "alerts",
     "quiet-hour",
     "dashboard",
+    "tutorial",
+    "guides",
 )
 BY_FEATURE = {
     "alerts": "alert-delivery lifecycle",
@@ -31,7 +33,7 @@ BY_FEATURE = {
     "users": "deploys",
 }
 """The other suites that use a feature. A feature that is not listed counts as part of the core."""
-_PAGES = {"docs/tutorial.md": "tutorial", "README.md": "emulated"}
+_PAGES = {"docs/tutorial.md": "tutorial", "docs/guides/": "guides", "README.md": "emulated"}
 """The pages whose commands a suite runs."""
 _THROUGH = {"ansible": "tests/integration/ansible/playbooks.py", "bundle": "bundle/__init__.py"}
 """The folders that affect only the suites that import a certain file."""
@@ -41,7 +43,7 @@ def touches(path: str, suite: LongSuite) -> bool:
     """Return whether a change of the file calls for another run of the suite."""
     top = path.partition("/")[0]
     if path.endswith(".md") or top in ("docs", "mkdocs.yml"):
-        return _PAGES.get(path) == suite.name
+        return any(path.startswith(page) and name == suite.name for page, name in _PAGES.items())
     if top in _THROUGH:
         return bool({ROOT / _THROUGH[top], ROOT / _THROUGH["ansible"]} & _sources(suite))
     if top in ("tests", "bench"):

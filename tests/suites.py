@@ -122,10 +122,17 @@ SUITES = (
     ),
     LongSuite(
         "tutorial",
-        10,
+        20,
         "the commands of docs/tutorial.md, on three booted machines",
         tests=("tests/integration/ansible/test_tutorial.py",),
-        packages=MACHINE_PACKAGES,
+        packages=(*MACHINE_PACKAGES, "buildah:buildah"),
+    ),
+    LongSuite(
+        "guides",
+        20,
+        "the transcripts of the main guides, whose output must be what the pages show",
+        tests=("tests/integration/guides",),
+        packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS),
     ),
     LongSuite(
         "chaos",

@@ -26,7 +26,7 @@ sections:
       external-ip-ranges: Namespace `kube-system` | The addresses that [Services](../guides/services.md) may use as external IPs.
       extra-create-metadata: CSIDriver | `false` keeps the claim's name out of the [driver's](../guides/storage.md) parameters.
       gateway: Namespace `kube-system` | `off` [switches the gateway off](../guides/gateway.md#using-another-controller).
-      gateway-header-size: Namespace `kube-system` | The [gateway's](../guides/gateway.md#how-requests-are-forwarded) limit on headers, from `16k` to `128k`.
+      gateway-header-size: Namespace `kube-system` | The [gateway's](gateway.md#how-requests-are-forwarded) limit on headers, from `16k` to `128k`.
       gateway-host-ports: Namespace `kube-system` | The nodes' ports that the [gateway](../guides/gateway.md#addresses) may take, such as `80,443,53/udp`.
       gateway-hsts: Namespace `kube-system` | The `Strict-Transport-Security` header of [Ingresses](../guides/ingress.md#routing), or `off`.
       gateway-proxy-protocol: Namespace `kube-system` | The ranges of the [load balancers](../guides/gateway.md#behind-a-proxy-or-load-balancer) that may send a PROXY protocol header.
@@ -145,7 +145,7 @@ sections:
       key-rotation: Node | It replaces its WireGuard key when this changes.
       clones: Node | The addresses of its [clones](../guides/node-failure.md#a-cloned-machine).
       deleted-at: Node | It was [deleted](../guides/node-failure.md#a-deleted-node), and stays only if its agent answers.
-      nat-address: Node | The address that its connections come from, if it is [behind NAT](../guides/install.md#machines-behind-nat).
+      nat-address: Node | The address that its connections come from, if it is [behind NAT](../guides/wireguard.md#machines-behind-nat).
       network-report: Node | The stage, public keys, broken paths and failed probes that its netproxy publishes.
       reached-by-peers: Node | It is unreachable, but other nodes reach its pods.
       restored-from: Any object | The backup that it came from.

@@ -73,7 +73,7 @@ def programs_text() -> str:
     ]
     introduction = (
         "`holdfast up` and the Ansible playbooks start these programs for you."
-        " [Installing a cluster](../guides/install.md#on-several-machines) shows how to start"
+        " [Another page](../guides/manual-install.md) shows how to start"
         " them by hand."
     )
     blocks = ["# Programs", SOURCE, introduction]

@@ -20,7 +20,7 @@ _RECIPE = Path(__file__).with_name("image.sh")
 _EMULATED_RECIPE = Path(__file__).with_name("emulated.sh")
 _PREPARED_RECIPE = Path(__file__).with_name("prepared.sh")
 _PACKAGES = Path(__file__).parents[2] / "bin/packages"
-_STORAGE_PACKAGES = (
+STORAGE_PACKAGES = (
     *("ceph-mon", "ceph-osd", "ceph-mgr", "ceph-mds", "ceph-fuse"),
     *("qemu-system-common", "qemu-block-extra", "xfsprogs"),
 )
@@ -40,7 +40,7 @@ def prepared_image(suite: str, storage: bool = False) -> Path:
 
     base = image(suite)
     base.touch()  # It must not be deleted to make room for its copy.
-    repository = packages.dependencies(base, _STORAGE_PACKAGES if storage else ())
+    repository = packages.dependencies(base, STORAGE_PACKAGES if storage else ())
     inputs = (_RECIPE, repository / "Packages")
     return _cached_image(suite, _PREPARED_RECIPE, *inputs, arguments=(base, repository))
 

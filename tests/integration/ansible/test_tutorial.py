@@ -1,84 +1,89 @@
-"""Run the commands of docs/tutorial.md on three booted machines.
+"""Run the commands of docs/tutorial.md on three booted machines, and compare their output.
 
-Only the machines' addresses are replaced. The machines have no internet access, so they build the
-package from local apt sources and a local Python index, and a stand-in for the PostgreSQL image is
-imported.
+The addresses of the machines, the bucket and the webhook are replaced. Instead of the internet, the
+machines have local apt sources, a local Python index and stand-ins for the public images.
 """
 
 from __future__ import annotations
 
+import contextlib
 import os
-import re
-import subprocess
-import sys
-from pathlib import Path
+import shutil
 
 import pytest
 import yaml
 
-from tests.integration.ansible.playbooks import PLAYBOOK_S, ROOT
-from tests.machines import packages, sets
+from tests.alert_sinks import WebhookSink
+from tests.integration.data_protection.storage_servers import s3_server
+from tests.integration.guides.transcripts import PROGRAMS, ReaderShell, blocks, imitate_clone, steps
+from tests.machines import images, packages, sets
 from tests.machines.light import public_images
+from tests.machines.light.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 
+PAGE = "tutorial.md"
 PAGE_ADDRESSES = ("192.0.2.11", "192.0.2.12", "192.0.2.13")
-ENTRY = "Hello from the tutorial"
-"""The guestbook entry that the tutorial writes."""
-PROGRAMS = Path(sys.executable).parent
 
 
-def _blocks(language: str, machines: sets.Machines) -> list[str]:
-    """Return the page's code blocks in one language, with the addresses of the test machines."""
-    actual = dict(zip(PAGE_ADDRESSES, (member.address for member in machines.members), strict=True))
-    text = (ROOT / "docs/tutorial.md").read_text()
-    text = re.sub(r"192\.0\.2\.\d+", lambda address: actual[address[0]], text)
-    return re.findall(rf"```{language}\n(.*?)```", text, re.DOTALL)
-
-
-def _prepare_clone(clone: Path, machines: sets.Machines) -> None:
-    """Make a directory look like the reader's clone, with the page's inventory in it."""
-    for name in ("ansible", "examples"):
-        (clone / name).symlink_to(ROOT / name)
-    (clone / "bin").mkdir()
-    (clone / "bin/holdfast").symlink_to(PROGRAMS / "holdfast")
-    (inventory,) = _blocks("yaml", machines)
-    (clone / "cluster.yaml").write_text(inventory)
+def workstation(clone, machines, actual):
+    """Return a shell in the reader's clone, which has the files that the page has them save."""
+    imitate_clone(clone)
+    for language, name in (("yaml", "cluster.yaml"), ("ini", "guestbook.curl")):
+        (text,) = blocks(PAGE, language, actual)
+        (clone / name).write_text(text)
     login = yaml.safe_load(machines.inventory.read_text())["all"]["vars"]
     (clone / "group_vars").mkdir()
     (clone / "group_vars/all.yml").write_text(yaml.safe_dump(login))
-    (clone / "exported").touch()
-
-
-def _run(script: str, clone: Path, machines: sets.Machines) -> str:
-    """Run a block on the machines' network and return its output. Exported variables carry over."""
-    shell = ["bash", "-euo", "pipefail", "-c", f". ./exported\n{script}\nexport -p >exported"]
-    path = f"{PROGRAMS}{os.pathsep}{os.environ['PATH']}"
-    result = subprocess.run(
-        [*machines.entering(), *shell],
-        cwd=clone,
-        env={"PATH": path, "HOME": str(clone), "LC_ALL": "C.UTF-8", "PYTHONWARNINGS": "ignore"},
-        stdin=subprocess.DEVNULL,
-        capture_output=True,
-        text=True,
-        timeout=PLAYBOOK_S,
+    (clone / "storage.conf").write_text(
+        f'[storage]\ndriver="vfs"\nrunroot="{clone}/run"\ngraphroot="{clone}/graph"\n'
     )
-    assert result.returncode == 0, f"{script}\n{result.stdout}\n{result.stderr}"
-    return result.stdout
+    environment = {
+        "PATH": f"{PROGRAMS}{os.pathsep}{os.environ['PATH']}",
+        "HOME": str(clone),
+        "LC_ALL": "C.UTF-8",
+        "PYTHONWARNINGS": "ignore",
+        "CONTAINERS_STORAGE_CONF": f"{clone}/storage.conf",
+    }
+    shell = ReaderShell(machines.entering(), clone, environment)
+    for image in ("postgres:18", "busybox:1.37"):
+        # Squashing gives the stand-in the history that buildah needs of a base image.
+        container = f"buildah from --quiet oci-archive:{public_images.archive(image)}"
+        shell.run(f"buildah commit --rm --squash $({container}) docker.io/library/{image}")
+    return shell
 
 
-def test_every_command_of_the_tutorial_works(tmp_path: Path) -> None:
-    image = public_images.archive("postgres:18")
-    with sets.booted(control=3, same=True) as machines:
+def test_every_command_of_the_tutorial_works(tmp_path):
+    with contextlib.ExitStack() as stack:
+        stack.callback(shutil.rmtree, tmp_path)
+        machines = stack.enter_context(sets.booted(control=3, same=True, storage=True))
         packages.offer_build_inputs(machines)
-        _prepare_clone(tmp_path, machines)
-        last_lines = []
-        for block in _blocks("sh", machines):
-            output = _run(block, tmp_path, machines)
-            if "get nodes" in block:
-                assert output.count(" Ready ") == len(PAGE_ADDRESSES), output
-                _run(f"bin/holdfast image import {image}", tmp_path, machines)
-            if "curl" in block:
-                last_lines.append(output.splitlines()[-1])
-        assert last_lines == [ENTRY, ENTRY], "before and after the pods are replaced"
-        assert ENTRY in (tmp_path / "guestbook.sql").read_text()
+        addresses = [member.address for member in machines.members]
+        own_address = f"{addresses[0].rpartition('.')[0]}.1"
+        bucket = stack.enter_context(s3_server(tmp_path / "s3", own_address, machines.entering()))
+        with machines.lan.namespace("lan").entered():
+            sink = WebhookSink(own_address)
+        stack.enter_context(sink)
+        actual = dict(zip(PAGE_ADDRESSES, addresses, strict=True)) | {
+            "s3:https://s3.example.com/backups": bucket.url,
+            "YOUR_KEY_ID": bucket.credentials["AWS_ACCESS_KEY_ID"].decode(),
+            "YOUR_SECRET": bucket.credentials["AWS_SECRET_ACCESS_KEY"].decode(),
+            "https://hooks.example.com/cluster": sink.url,
+        }
+        shell, lost = workstation(tmp_path, machines, actual), ""
+        for step in steps("".join(blocks(PAGE, actual=actual))):
+            output = shell.take(step)
+            if "member list" in step.command:
+                shell.run(f"bin/holdfast image import {public_images.archive('postgres:18')}")
+                packages.offer(machines, *images.STORAGE_PACKAGES, "qemu-utils")
+            elif "nodeName" in step.command:
+                lost = output.split()[-1]
+                machines.power_off(lost.replace("server", "control"))
+            elif "alerts list" in step.command:
+                machines.power_on(lost.replace("server", "control"))
+        for status in ("firing", "resolved"):
+            until(
+                lambda: any(lost in alert.title for alert in sink.with_status(status)),  # noqa: B023
+                f"the {status} alert about {lost}",
+                600,
+            )

@@ -1,4 +1,4 @@
-"""Join a machine with its distribution's containerd, as docs/guides/install.md describes.
+"""Join a machine with its distribution's containerd, as docs/guides/manual-install.md says.
 
 Each of the two machines has its own network and mount namespace, so the paths and addresses on that
 page work unchanged.
@@ -136,8 +136,8 @@ def machines() -> Iterator[tuple[Machine, Machine]]:
 
 
 def documented_commands() -> tuple[list[str], list[str]]:
-    """Return the commands in install.md for the first machine and for the other machines."""
-    text = (ROOT / "docs/guides/install.md").read_text().split("## On several machines")[1]
+    """Return the commands of the guide for the first machine and for the other machines."""
+    text = (ROOT / "docs/guides/manual-install.md").read_text()
     block = re.search(r"```sh\n(.*?)```", text, re.DOTALL)
     assert block is not None
     first, others = block[1].replace("\\\n", "").split("# on each other machine")

@@ -46,7 +46,7 @@ holdfast_gateway: true
 # pool. See docs/guides/replicated-volumes.md.
 holdfast_storage_disks: []
 
-# Open the cluster's ports in ufw, if the machine uses it. docs/guides/install.md lists them.
+# Open the cluster's ports in ufw, if the machine uses it. docs/reference/machines.md lists them.
 holdfast_open_ports: false
 # The preflight checks whose failures are only warnings. Your own rules in ufw may be enough.
 holdfast_ignore_checks: [firewall]
