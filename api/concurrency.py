@@ -1,7 +1,8 @@
 """Start, stop and wait for tasks.
 
 Where the error of a background task should end its owner, use `asyncio.TaskGroup` instead.
-On Python 3.11.2 and older, importing this module also corrects `asyncio.timeout` (see `_Timeout`).
+On Python 3.11.2 and older, `asyncio.timeout` has a bug (see `_Timeout`), which our own programs
+correct for the whole process. The client runs in other programs too, so it uses `timeout` instead.
 """
 
 from __future__ import annotations
@@ -13,6 +14,8 @@ import sys
 from collections.abc import AsyncIterator, Coroutine, Iterator
 from types import TracebackType
 from typing import Any, Self, TypeVar
+
+from holdfast._compat.import_hook import IS_OWN_PROGRAM
 
 Result = TypeVar("Result")
 
@@ -43,7 +46,27 @@ if sys.version_info < (3, 11, 3):
                 if task and task.cancelling() <= self._earlier_cancellations:
                     raise TimeoutError from error
 
+else:
+    _Timeout = asyncio.Timeout
+
+
+def correct_asyncio_timeout() -> None:
+    """Correct `asyncio.timeout` in the whole process, including its libraries."""
     asyncio.timeouts.Timeout = _Timeout  # type: ignore[misc]
+
+
+if IS_OWN_PROGRAM:
+    correct_asyncio_timeout()
+
+
+def timeout_at(when: float | None) -> asyncio.Timeout:
+    """Return a corrected `asyncio.timeout_at`."""
+    return _Timeout(when)
+
+
+def timeout(delay_s: float | None) -> asyncio.Timeout:
+    """Return a corrected `asyncio.timeout`."""
+    return _Timeout(None if delay_s is None else asyncio.get_running_loop().time() + delay_s)
 
 
 async def cancel_and_wait(*tasks: asyncio.Future[Any]) -> None:
@@ -66,7 +89,7 @@ async def in_background(work: Coroutine[Any, Any, Result]) -> AsyncIterator[asyn
 async def wait_for_event(event: asyncio.Event, timeout_s: float | None = None) -> None:
     """Return when the event is set, or after `timeout_s`."""
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(timeout_s):
+        async with timeout(timeout_s):
             await event.wait()
 
 

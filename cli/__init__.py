@@ -7,7 +7,7 @@ This package imports none of Holdfast's other programs: the commands `holdfast c
 
 import gc
 
-from holdfast import import_hook
+from holdfast._compat import import_hook
 
 GC_THRESHOLD = 100_000
 """The garbage collector's threshold.

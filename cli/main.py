@@ -20,7 +20,7 @@ from typing import Any, NoReturn
 import click
 from click.shell_completion import CompletionItem
 
-from holdfast import import_hook
+from holdfast._compat import import_hook
 from holdfast.api.feature_table import register_features
 from holdfast.cli import GC_THRESHOLD, help_sections, programs, session
 from holdfast.cli.extensions import CommandTable, ExtensibleCommand

@@ -233,9 +233,6 @@ def run(
         from holdfast.api import traceparent
         from holdfast.api.client import Client
 
-    # Silence gRPC's own logging: errors are reported as one message.
-    os.environ.setdefault("GRPC_VERBOSITY", "NONE")
-
     async def with_client() -> _Result:
         endpoint = target.endpoint
         _warn_of_expiry(endpoint.certificate_pem or b"")

@@ -15,7 +15,7 @@ from typing import Any
 import click
 import uvloop
 
-from holdfast import import_hook
+from holdfast._compat import import_hook
 from holdfast.api import api_workers, heap, ip_families, logs
 from holdfast.api.errors import ApiError
 from holdfast.api.network_defaults import POD_CIDR, SERVICE_CIDR

@@ -15,7 +15,7 @@ from typing import Any
 
 import click
 
-from holdfast import import_hook
+from holdfast._compat import import_hook
 from holdfast.api import installed_programs, logs
 from holdfast.api.concurrency import in_background, run_until_signal
 from holdfast.api.errors import ApiError

@@ -16,7 +16,7 @@ from typing import Any
 import click
 import uvloop
 
-from holdfast import import_hook
+from holdfast._compat import import_hook
 from holdfast.api import heap, host_ipv6, ip_families, logs, quantity
 from holdfast.api.concurrency import run_until_signal
 from holdfast.api.errors import ApiError

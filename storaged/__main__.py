@@ -14,7 +14,7 @@ from pathlib import Path
 
 import click
 
-from holdfast import import_hook
+from holdfast._compat import import_hook
 from holdfast.api import logs
 from holdfast.api.concurrency import run_until_signal
 from holdfast.api.errors import ApiError

@@ -23,11 +23,16 @@ import structlog
 from xdist.remote import Producer  # type: ignore[import-untyped]
 from xdist.scheduler import LoadScopeScheduling  # type: ignore[import-untyped]
 
-from holdfast import import_hook
+from holdfast import _process
+from holdfast._compat import import_hook
+from holdfast.api import concurrency
 from holdfast.cli.cluster import privileges
 from tests.suites import suites_of
 
-import_hook.uninstall()  # Test the code as Holdfast's own programs run it.
+# Test the code as Holdfast's own programs run it.
+import_hook.uninstall()
+_process.configure_grpc()
+concurrency.correct_asyncio_timeout()
 
 CLUSTER = "tests/cli/"
 """The folder whose tests share one cluster, which stops after the last of them."""

@@ -16,7 +16,7 @@ from typing import Any, Self
 import grpc
 from google.protobuf.message import Message
 
-from holdfast.api import grpc_status
+from holdfast.api import concurrency, grpc_status
 from holdfast.api.client import decoding
 from holdfast.api.client.channels import Channels, explain
 from holdfast.api.client.endpoint import Endpoint
@@ -194,7 +194,7 @@ class Caller:
         """
         address = self._channels.address
         try:
-            async with asyncio.timeout_at(until):
+            async with concurrency.timeout_at(until):
                 await self._channels.reach()
         except grpc.aio.AioRpcError as error:
             raise explain(address, grpc_status.from_rpc_error(error)) from None

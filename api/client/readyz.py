@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import ssl
 
+from holdfast.api import concurrency
 from holdfast.api.transport import tls_contexts
 
 _REQUEST = b"GET /readyz HTTP/1.1\r\nHost: kubernetes\r\nConnection: close\r\n\r\n"
@@ -35,7 +36,7 @@ class ReadinessCheck:
         An open port is not enough, because the kernel accepts connections for a frozen process.
         """
         try:
-            async with asyncio.timeout(self._timeout_s):
+            async with concurrency.timeout(self._timeout_s):
                 reader, writer = await asyncio.open_connection(host, port, ssl=self._tls)
                 try:
                     writer.write(_REQUEST)

@@ -22,6 +22,7 @@ from typing import Any, Literal, Self
 
 import grpc
 
+from holdfast.api import concurrency
 from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.transport import failures, metadata
 from holdfast.api.transport.clientcall import (
@@ -263,7 +264,7 @@ class GrpcChannel:
         if link is not None:
             return link
         try:
-            async with asyncio.timeout_at(deadline):
+            async with concurrency.timeout_at(deadline):
                 while True:
                     try:
                         return await self._ready()

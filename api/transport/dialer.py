@@ -19,6 +19,7 @@ from functools import partial
 from itertools import islice
 from typing import Any
 
+from holdfast.api import concurrency
 from holdfast.api.transport import race
 from holdfast.api.transport.link import Http2Link
 
@@ -66,14 +67,14 @@ async def _resolve(host: str, port: int) -> list[str]:
     """Return a host's IP addresses. Only a name needs the resolver, which runs in a thread."""
     with contextlib.suppress(ValueError):
         return [str(ipaddress.IPv4Address(host))]
-    async with asyncio.timeout(CONNECT_TIMEOUT_S):
+    async with concurrency.timeout(CONNECT_TIMEOUT_S):
         found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
     return list(dict.fromkeys(_ip_address(sockaddr) for *_, sockaddr in found))
 
 
 async def _handshake(link: Http2Link, connect: Connect) -> Http2Link:
     try:
-        async with asyncio.timeout(CONNECT_TIMEOUT_S):
+        async with concurrency.timeout(CONNECT_TIMEOUT_S):
             await connect(lambda: link)
             session = link.transport_info("ssl_object")
             if session is not None and session.selected_alpn_protocol() != "h2":

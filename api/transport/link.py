@@ -15,6 +15,7 @@ from asyncio import Future
 from collections.abc import Sequence
 from typing import Any, Protocol, cast
 
+from holdfast.api import concurrency
 from holdfast.api.transport import failures
 from holdfast.api.transport.http2.connection import Http2Connection
 from holdfast.api.transport.http2.events import (
@@ -208,7 +209,7 @@ class Http2Link(asyncio.Protocol):
     async def ended(self) -> None:
         """Wait until the link is closed, giving the peer CLOSE_TIMEOUT_S to shut down TLS."""
         try:
-            async with asyncio.timeout(CLOSE_TIMEOUT_S):
+            async with concurrency.timeout(CLOSE_TIMEOUT_S):
                 await asyncio.shield(self._closed)
         except TimeoutError:
             if self.transport is not None:  # otherwise it never connected

@@ -19,6 +19,7 @@ from typing import Any, NamedTuple
 import grpc
 import structlog
 
+from holdfast.api import concurrency
 from holdfast.api.transport import metadata
 from holdfast.api.transport.acceptor import Acceptor, ProtocolFactory, close_all
 from holdfast.api.transport.handshakes import HandshakeQueue
@@ -126,7 +127,7 @@ class GrpcServer:
             link.drain()
         if self._links and grace_s:
             try:
-                async with asyncio.timeout(grace_s):
+                async with concurrency.timeout(grace_s):
                     await self._idle.wait()
             except TimeoutError:
                 pass  # the grace period is over
@@ -148,7 +149,7 @@ class GrpcServer:
         for task in list(self._tasks):
             task.cancel()
         try:
-            async with asyncio.timeout(HANDLERS_END_S):
+            async with concurrency.timeout(HANDLERS_END_S):
                 while self._tasks:
                     self._all_ended.clear()
                     await self._all_ended.wait()

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import uvloop
 
-from holdfast import import_hook
+from holdfast._compat import import_hook
 from holdfast.api import kubeconfig, logs
 from holdfast.api.concurrency import wait_for_event
 from holdfast.api.core.v1 import core_pb2

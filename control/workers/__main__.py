@@ -16,7 +16,7 @@ from pathlib import Path
 import structlog
 import uvloop
 
-from holdfast import import_hook
+from holdfast._compat import import_hook
 from holdfast.api import logs
 from holdfast.control.store.engine import StoreError
 

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
+from holdfast._compat.removed_wiring import NAMES
 from holdfast.api import kubeconfig
 from holdfast.api.client import Client
 from holdfast.api.crd.definitions import CRD_RESOURCE
@@ -18,7 +19,6 @@ from holdfast.control.config import ControlConfig
 from holdfast.control.main import ControlNode
 from holdfast.control.manager import Component
 from holdfast.control.rpc.server import ListenError
-from holdfast.removed_wiring import NAMES
 from tests.node.test_fleet import free_port
 
 NOTICES = """

@@ -25,6 +25,8 @@ class Declaration(NamedTuple):
     is_async: bool = False
     origin: tuple[str, str] | None = None
     """The module and name from which a package imports it."""
+    is_tuple: bool = False
+    """Whether it is a named tuple, which programs may unpack."""
 
 
 def of_proto(text: str) -> list[Declaration]:
@@ -59,7 +61,8 @@ def _declared(body: list[ast.stmt], prefix: str) -> Iterator[Declaration]:
     for node in body:
         if isinstance(node, ast.ClassDef):
             path = prefix + node.name
-            yield Declaration(path, _constructor(node))
+            is_tuple = "NamedTuple" in map(ast.unparse, node.bases)
+            yield Declaration(path, _constructor(node), is_tuple=is_tuple)
             yield from (Declaration(f"{path}.{name}") for name in _instance_attributes(node))
             yield from _declared(node.body, f"{path}.")
         elif not isinstance(node, _Function):

@@ -1,4 +1,4 @@
-"""A program for commit 9b8cb40 that calls what `holdfast/removed*.py` restores.
+"""A program for commit 9b8cb40 that calls what `holdfast/_compat/removed*.py` restores.
 
 It runs unchanged on that commit. The comparison of signatures cannot tell whether they work.
 """

@@ -42,6 +42,8 @@ def released_modules(commit: str) -> Iterator[tuple[str, list[Declaration]]]:
             elif path.parts[0] in PARTS:
                 found = declarations.of_python(text, is_package=path.stem == "__init__")
                 yield name.removesuffix(".__init__"), found
+            elif path.parent == Path("holdfast") and not path.stem.startswith("_"):
+                yield path.stem, declarations.of_python(text)
 
 
 def difference(module: object, released: Declaration) -> str:
@@ -70,8 +72,19 @@ def difference(module: object, released: Declaration) -> str:
     function = current.__init__ if inspect.isclass(current) else current
     if reason and hasattr(function, "old_signature"):
         old = [item for item in function.old_signature().parameters.values() if item.name != "self"]
-        return _signature_difference(released.parameters, old, keywords)
+        reason = _signature_difference(released.parameters, old, keywords)
+    if released.is_tuple and not reason:
+        return _unpacking_difference(current, len(released.parameters))
     return reason
+
+
+def _unpacking_difference(current: Any, count: int) -> str:
+    try:
+        value = current._make(current._fields)
+        exec(f"[{'_, ' * count}] = value", {"value": value})
+    except (AttributeError, ValueError):
+        return f"cannot be unpacked into {count} names"
+    return ""
 
 
 def has_field(owner: type, name: str) -> bool:

@@ -20,7 +20,7 @@ from typing import Any
 
 import pytest
 
-from holdfast import renamed
+from holdfast._compat import renamed
 from tests.cli.harness import cluster
 from tests.released import commits, declarations, python_names
 from tests.tidy.source import ROOT
@@ -88,7 +88,9 @@ def test_the_names_members_and_signatures_of_every_release_still_work() -> None:
     assert done.returncode == 0, done.stderr
     known = {line for line in KNOWN_DIFFERENCES.read_text().splitlines() if line[:1].isalnum()}
     found = set(done.stdout.splitlines())
-    assert not sorted(found - known), "undo these changes, or add them to holdfast/renamed.toml"
+    assert not sorted(found - known), (
+        "undo these changes, or add them to holdfast/_compat/renamed.toml"
+    )
     assert not sorted(known - found), f"remove these lines from {KNOWN_DIFFERENCES.name}"
 
 
@@ -106,6 +108,11 @@ def test_the_names_members_and_signatures_of_every_release_still_work() -> None:
         ("class C:\n def __init__(self): self.a = 1", "class C: ...", "is missing"),
         ("class C: a: int", "class C:\n def __init__(self): self.a = 1", ""),
         ("@dataclass\nclass C: a: int", "class C: a = 1", "has no parameter a"),
+        (
+            "class C(NamedTuple): a: int",
+            "import typing\nclass C(typing.NamedTuple): a: int; b: int = 0",
+            "cannot be unpacked into 1 names",
+        ),
     ],
 )
 def test_the_comparison_finds_what_breaks_a_program(
@@ -204,8 +211,8 @@ def test_the_installer_of_the_gateway_crds_keeps_its_names() -> None:
 )
 def test_own_programs_never_load_the_table(program: list[str]) -> None:
     done = python("-v", *program, "--help")
-    assert "import 'holdfast.import_hook'" in done.stderr
-    assert "import 'holdfast.renamed'" not in done.stderr
+    assert "import 'holdfast._compat.import_hook'" in done.stderr
+    assert "import 'holdfast._compat.renamed'" not in done.stderr
 
 
 def test_current_names_cause_no_warning() -> None:
@@ -215,6 +222,28 @@ def test_current_names_cause_no_warning() -> None:
     )
     done = python("-W", "error", "-c", program)
     assert (done.returncode, done.stderr) == (0, "")
+
+
+def test_importing_the_client_leaves_grpc_and_asyncio_alone() -> None:
+    program = (
+        "import asyncio, os\n"
+        "os.environ.clear()\n"
+        "from holdfast.api.client import Client\n"
+        "assert not os.environ and asyncio.timeouts.Timeout is asyncio.Timeout\n"
+    )
+    done = python("-c", program)
+    assert (done.returncode, done.stderr) == (0, "")
+
+
+def test_a_named_tuple_unpacks_as_in_each_release() -> None:
+    program = (
+        "from holdfast.node.machine.events import SandboxStarted\n"
+        "for _ in range(100):\n"  # Python specializes the instructions of a loop.
+        "    a, b, c = d, e, f, g = event = SandboxStarted(1, 2, 3, 4)\n"
+        "print(c, g, *event._replace())"
+    )
+    done = python("-c", program)
+    assert done.stdout == "3 4 1 2 3 4\n" and "into 3 names is deprecated" in done.stderr
 
 
 def test_a_name_that_never_existed_fails_as_usual() -> None:
@@ -246,7 +275,7 @@ if __name__ == "__main__":
 
 def test_uninstalling_the_hook_leaves_modules_as_they_were_written() -> None:
     program = (
-        "from holdfast import import_hook\n"
+        "from holdfast._compat import import_hook\n"
         "from holdfast.api import errors\n"
         "assert '__getattr__' in vars(errors)\n"
         "import_hook.uninstall()\n"

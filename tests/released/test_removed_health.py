@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from holdfast import removed_health as old
+from holdfast._compat import removed_health as old
 from holdfast.api.rpc.v1.resources_pb2 import WaitTarget
 from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMove
 from holdfast.control.planning.diagnosis.context import DiagnosisContext

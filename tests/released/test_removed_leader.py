@@ -5,12 +5,12 @@ from __future__ import annotations
 import contextlib
 from pathlib import Path
 
+from holdfast._compat.removed_leader import Leader
 from holdfast.api import kubeconfig
 from holdfast.api.client import Client
 from holdfast.control.config import ControlConfig
 from holdfast.control.main import ControlNode
 from holdfast.control.manager import Component
-from holdfast.removed_leader import Leader
 from tests.node.test_fleet import free_port
 
 

@@ -1,5 +1,10 @@
 """The deterministic simulation. `bin/sim` runs it."""
 
-from holdfast import import_hook
+from holdfast import _process
+from holdfast._compat import import_hook
+from holdfast.api import concurrency
 
-import_hook.uninstall()  # Simulate the code as Holdfast's own programs run it.
+# Simulate the code as Holdfast's own programs run it.
+import_hook.uninstall()
+_process.configure_grpc()
+concurrency.correct_asyncio_timeout()

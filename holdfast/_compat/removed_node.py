@@ -1,7 +1,8 @@
 """The constructors, members and functions that the node agent and netproxy had in release 0.2.0.
 
-Like `holdfast.removed`, this module is reached only through `renamed.toml`. A property or function
-that is listed under [members] becomes a class member, and so uses that class's private attributes.
+Like `holdfast._compat.removed`, this module is reached only through `renamed.toml`. A property or
+function that is listed under [members] becomes a class member, and so uses that class's private
+attributes.
 """
 
 from __future__ import annotations
@@ -12,12 +13,12 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
+from holdfast._compat.removed import with_released_constructor
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.node.admission import NodeFeatures
 from holdfast.node.dependencies import ContainerOwners, NodeDependencies
 from holdfast.node.machine import pod_resize
 from holdfast.node.machine.containers import ContainerRecord, ContainerResize
-from holdfast.removed import with_released_constructor
 
 if TYPE_CHECKING:
     from holdfast.node.agent.agent import NodeAgent

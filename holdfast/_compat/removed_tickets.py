@@ -1,6 +1,6 @@
 """How earlier releases connected the node agent to the features that serve its tickets.
 
-Like `holdfast.removed`, this module is reached only through `renamed.toml`.
+Like `holdfast._compat.removed`, this module is reached only through `renamed.toml`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """An import hook that keeps the module and attribute names of earlier Holdfast releases working.
 
-`holdfast/__init__.py` installs the hook. It hands each failed lookup to `holdfast.renamed`, which
-knows the names of earlier releases, and has it restore the old members and parameters of each
+`holdfast/__init__.py` installs the hook. It hands each failed lookup to `holdfast._compat.renamed`,
+which knows the names of earlier releases, and has it restore the old members and parameters of each
 imported module. Holdfast's own programs use only current names, and never load that module.
 """
 
@@ -13,7 +13,7 @@ from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from types import ModuleType
 
 _PREFIX = "holdfast."
-_RENAMED = "holdfast.renamed"
+_RENAMED = "holdfast._compat.renamed"
 _own_getattrs: dict[ModuleType, object] = {}
 """The modules that were given a fallback, each with the `__getattr__` that it had, or None."""
 
@@ -41,7 +41,7 @@ class RenamedModuleFinder:
         # After a package has moved, a Git checkout may still have its old directory, containing
         # only __pycache__. Such a directory must not hide the moved package.
         if spec is None or (spec.origin is None and not _has_source(spec)):
-            from holdfast import renamed
+            from holdfast._compat import renamed
 
             return renamed.find_module(name) or spec
         if type(spec.loader) is SourceFileLoader and spec.origin:
@@ -63,7 +63,7 @@ class _FallbackLoader(SourceFileLoader):
                 except AttributeError:
                     pass
             if _may_be_old(module, name):
-                from holdfast import renamed
+                from holdfast._compat import renamed
 
                 return renamed.find_name(module, name)
             raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}")
@@ -71,7 +71,7 @@ class _FallbackLoader(SourceFileLoader):
         vars(module)["__getattr__"] = fallback
         _own_getattrs[module] = own_getattr
         if not IS_OWN_PROGRAM:
-            from holdfast import renamed
+            from holdfast._compat import renamed
 
             renamed.adapt_module(module)
 

@@ -1,6 +1,6 @@
 """The functions and members that only the first release, 0.1.0, had.
 
-Like `holdfast.removed`, this module is reached only through `renamed.toml`.
+Like `holdfast._compat.removed`, this module is reached only through `renamed.toml`.
 """
 
 from __future__ import annotations

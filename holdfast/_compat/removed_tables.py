@@ -1,14 +1,14 @@
 """The tables that earlier releases wrote out in full. Features now add their entries to most.
 
-Like `holdfast.removed`, this module is reached only through `renamed.toml`.
+Like `holdfast._compat.removed`, this module is reached only through `renamed.toml`.
 """
 
 import grpc
 
-from holdfast.api.describe import hooks, pages
-from holdfast.cli import main
 from holdfast.api.builtin import network
+from holdfast.api.describe import hooks, pages
 from holdfast.api.features.gateway import kinds
+from holdfast.cli import main
 from holdfast.control.access import plugins
 from holdfast.control.access.rbac import bootstrap_policy
 from holdfast.netproxy import cluster_state

@@ -1,6 +1,6 @@
 """The strategies of earlier releases, which ran the checks that are now admission plugins.
 
-Like `holdfast.removed`, this module is reached only through `renamed.toml`.
+Like `holdfast._compat.removed`, this module is reached only through `renamed.toml`.
 """
 
 from collections.abc import Sequence

@@ -1,7 +1,8 @@
 """The constructors, members and functions that `holdfast.control` had in release 0.2.0.
 
-Like `holdfast.removed`, this module is reached only through `renamed.toml`. The parameters keep
-their released names. A property or function that is listed under [members] becomes a class member.
+Like `holdfast._compat.removed`, this module is reached only through `renamed.toml`. The parameters
+keep their released names. A property or function that is listed under [members] becomes a class
+member.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
+from holdfast._compat.removed import with_released_constructor
 from holdfast.control.access.attributes import AccessAttributes
 from holdfast.control.cache import Cache
 from holdfast.control.controllers.endpointslice.members import ServiceMember
@@ -23,7 +25,6 @@ from holdfast.control.rest.nonresource import issuer
 from holdfast.control.sessions.streams import DialBackStream
 from holdfast.control.validation.crd.cel_rules.compiler import RuleNode
 from holdfast.control.webhooks.connections import BackendConnection
-from holdfast.removed import with_released_constructor
 
 Request = with_released_constructor(
     AccessAttributes,

@@ -1,7 +1,7 @@
 """Keep the Python names of earlier Holdfast releases working, as listed in `renamed.toml`.
 
-`holdfast.import_hook` calls this module when a program asks for a module or a top-level name that
-does not exist. An old name resolves to the current object, with a DeprecationWarning.
+`holdfast._compat.import_hook` calls this module when a program asks for a module or a top-level
+name that does not exist. An old name resolves to the current object, with a DeprecationWarning.
 
 The use of an old method, field or keyword argument cannot be intercepted, so the hook has
 `adapt_module` restore them as each module is imported.
@@ -9,15 +9,17 @@ The use of an old method, field or keyword argument cannot be intercepted, so th
 
 from __future__ import annotations
 
+import dis
 import functools
 import importlib
 import importlib.util
 import inspect
 import operator
 import pkgutil
+import sys
 import tomllib
 import warnings
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from importlib.abc import InspectLoader
 from importlib.machinery import ModuleSpec
 from pathlib import Path
@@ -25,7 +27,7 @@ from types import ModuleType
 from typing import Any
 
 _PREFIX = "holdfast."
-_REMOVED = "holdfast.removed"
+_REMOVED = "holdfast._compat.removed"
 """The start of the names of the modules that exist only for programs of earlier releases."""
 _TABLE = Path(__file__).with_suffix(".toml")
 
@@ -100,7 +102,7 @@ def _warn(old: str, current: str) -> None:
 
 
 def _is_import_machinery(module: str) -> bool:
-    return module in (__name__, "holdfast.import_hook") or "importlib" in module
+    return module in (__name__, "holdfast._compat.import_hook") or "importlib" in module
 
 
 class _MovedModule(ModuleType):
@@ -158,10 +160,29 @@ def adapt_module(module: ModuleType) -> None:
     _wrap_functions(module, "keywords", _accept_keywords)
     _wrap_functions(module, "inserted", _accept_omission)
     _wrap_functions(module, "overloads", _accept_overload)
+    for class_name, lengths in _section("tuples", module.__name__).items():
+        _accept_shorter_unpacking(getattr(module, class_name), lengths)
     for class_name, members in _section("members", module.__name__).items():
         for old, current in members.items():
             descriptor = _RemovedMember if ":" in current else _RenamedMember
             setattr(getattr(module, class_name), old, descriptor(class_name, old, current))
+
+
+def _accept_shorter_unpacking(named_tuple: Any, lengths: list[int]) -> None:
+    """Let a named tuple that has gained fields be unpacked into as many names as it used to have.
+
+    Releases disagree on the number, so only the caller's instruction can tell which one it expects.
+    """
+
+    def iterate(self: tuple[Any, ...]) -> Iterator[Any]:
+        caller = sys._getframe(1)  # noqa: SLF001
+        operation, count = caller.f_code.co_code[caller.f_lasti : caller.f_lasti + 2]
+        if operation == dis.opmap["UNPACK_SEQUENCE"] and count in lengths:
+            _warn(f"Unpacking {named_tuple.__name__} into {count} names", "its attributes")
+            return iter(self[:count])
+        return tuple.__iter__(self)
+
+    named_tuple.__iter__ = iterate
 
 
 def _wrap_functions(module: ModuleType, section: str, wrap: Callable[[Any, Any], Any]) -> None:

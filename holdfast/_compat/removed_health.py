@@ -1,6 +1,6 @@
 """The functions with which release 0.2.0 evaluated health, as readers of today's rules.
 
-Like `holdfast.removed`, this module is reached only through `renamed.toml`.
+Like `holdfast._compat.removed`, this module is reached only through `renamed.toml`.
 """
 
 from __future__ import annotations
