@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import dataclasses
 
+from holdfast.api.backoff import next_backoff_s
+
 
 @dataclasses.dataclass(slots=True)
 class JitteredBackoff:
@@ -26,7 +28,7 @@ class JitteredBackoff:
 
         `chance` is a random number in [0, 1), which provides the jitter.
         """
-        self._step_s = min(self.max_s, self._step_s * 2 or self.first_s)
+        self._step_s = next_backoff_s(self._step_s, self.first_s, self.max_s)
         return self._step_s * (0.5 + chance / 2)
 
     def reset(self) -> None:

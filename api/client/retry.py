@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
+from holdfast.api.backoff import next_backoff_s
 from holdfast.api.client.endpoint import is_external
 from holdfast.api.errors import ApiError, Reason
 
@@ -103,5 +104,5 @@ class RetryPolicy:
 
     def _next_backoff_s(self, chance: float) -> float:
         """Double the backoff step, and return a jittered delay in seconds."""
-        self._pause_s = min(PAUSE_MAX_S, self._pause_s * 2 or PAUSE_FIRST_S)
+        self._pause_s = next_backoff_s(self._pause_s, PAUSE_FIRST_S, PAUSE_MAX_S)
         return self._pause_s * (0.5 + chance / 2)

@@ -16,6 +16,7 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import names, selectors
+from holdfast.api.objects import node_addresses
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.api.selectors.labels import Operator
 
@@ -176,7 +177,7 @@ def gateway_addresses(node: core.Node) -> list[str]:
     """
     if node.metadata.labels.get(GATEWAY_NODE_LABEL) != "true":
         return []
-    texts = [item.address for item in node.status.addresses if item.type == "InternalIP"]
+    texts = node_addresses.internal_ips(node)
     texts += [cidr.partition("/")[0] for cidr in node.spec.podCIDRs or [node.spec.podCIDR]]
     addresses = []
     for text in texts:

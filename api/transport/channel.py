@@ -23,6 +23,7 @@ from typing import Any, Literal, Self
 import grpc
 
 from holdfast.api import concurrency
+from holdfast.api.backoff import next_backoff_s
 from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.transport import failures, metadata
 from holdfast.api.transport.clientcall import (
@@ -373,7 +374,7 @@ class GrpcChannel:
     def _fail(self, reason: str) -> None:
         self._failure = failures.connect_error_message(self.address, reason)
         self._retry_at = asyncio.get_running_loop().time() + self._backoff_s
-        self._backoff_s = min(self._backoff_s * 2, BACKOFF_MAX_S)
+        self._backoff_s = next_backoff_s(self._backoff_s, BACKOFF_FIRST_S, BACKOFF_MAX_S)
 
     def _create_link(self) -> Http2Link:
         return Http2Link(

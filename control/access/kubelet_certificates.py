@@ -16,6 +16,7 @@ from typing import NamedTuple
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kubeconfig import REST_PORT
+from holdfast.api.objects import node_addresses
 from holdfast.api.tls import keys
 from holdfast.api.transport import tls_contexts
 from holdfast.control.access.ca import CertificateAuthority, RenewalWindow
@@ -39,7 +40,7 @@ class KubeletEndpoint(NamedTuple):
 
 def claimed_endpoint(node: core.Node) -> KubeletEndpoint:
     """Return the endpoint that a Node's status claims, with the addresses in canonical form."""
-    internal = [item.address for item in node.status.addresses if item.type == "InternalIP"]
+    internal = node_addresses.internal_ips(node)
     addresses = []
     for text in internal[:ADDRESSES_MAX]:
         with contextlib.suppress(ValueError):

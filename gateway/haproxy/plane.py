@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 import structlog
 
 from holdfast.api import phrases
+from holdfast.api.backoff import next_backoff_s
 from holdfast.api.features.gateway.routing.keys import backend_key
 from holdfast.gateway.dataplane import LOG_SOCKET, DataPlaneStatus, RequestTarget
 from holdfast.gateway.haproxy import backend_names, process
@@ -96,7 +97,7 @@ class HaproxyDataPlane:
             delay_s = _MAINTENANCE_INTERVAL_S
             while True:
                 await self._maintain()
-                delay_s = min(delay_s * 2, _RETRY_S_MAX)
+                delay_s = next_backoff_s(delay_s, _MAINTENANCE_INTERVAL_S, _RETRY_S_MAX)
                 if self._is_synced:
                     delay_s = _MAINTENANCE_INTERVAL_S
                 await asyncio.sleep(delay_s)

@@ -134,3 +134,18 @@ async def install_gateway_crds(registry: Any, cache: Any) -> None:
     from holdfast.control.registry import shipped_crds
 
     await shipped_crds.install_crds(registry, cache, GATEWAY_API)
+
+
+def format_bytes(count: int) -> str:
+    """Return an amount of data such as "12Mi" or "1.5Gi"."""
+    return f"{count / (1 << 30):.1f}Gi" if count >= 1 << 30 else f"{-(-count >> 20)}Mi"
+
+
+def format_size(total_bytes: int) -> str:
+    """Format a size, such as "812 bytes", "55.5 kB" or "218.3 MB"."""
+    if total_bytes < 1_000:
+        return f"{total_bytes} bytes"
+    for unit, factor in (("kB", 1e3), ("MB", 1e6)):
+        if total_bytes < factor * 1_000:
+            return f"{total_bytes / factor:.1f} {unit}"
+    return f"{total_bytes / 1e9:.1f} GB"

@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.ip_families import canonical_address
+from holdfast.api.objects import node_addresses
 from holdfast.api.rpc.v1.policies_pb2 import (
     AddressGroupChange,
     AddressGroupMember,
@@ -83,7 +84,7 @@ def site_of(
 
 
 def _routers(node: core.Node) -> Iterator[tuple[str, str]]:
-    addresses = [entry.address for entry in node.status.addresses if entry.type == "InternalIP"]
+    addresses = node_addresses.internal_ips(node)
     for cidr in filter(None, node.spec.podCIDRs or [node.spec.podCIDR]):
         if in_family := [address for address in addresses if is_ipv6(address) == is_ipv6(cidr)]:
             yield router_address(cidr), in_family[0]

@@ -18,7 +18,7 @@ from typing import NamedTuple
 from holdfast.api import ip_families
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.ip_families import parse_address
-from holdfast.api.objects import readiness
+from holdfast.api.objects import node_addresses, readiness
 from holdfast.api.objects.node_network import NODE_FEATURE
 from holdfast.api.objects.topology import TUNNEL_LABEL
 from holdfast.netproxy.config import of_family
@@ -67,7 +67,7 @@ def internal_ip(node: core.Node, family: str = ip_families.IPV4) -> str:
 
 
 def _internal_ips(node: core.Node) -> tuple[str, ...]:
-    addresses = [entry.address for entry in node.status.addresses if entry.type == "InternalIP"]
+    addresses = node_addresses.internal_ips(node)
     return tuple(filter(None, map(_canonical_address, addresses)))
 
 

@@ -20,7 +20,7 @@ from typing import NamedTuple
 from holdfast.api import ip_families
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.ip_families import is_public
-from holdfast.api.objects import node_network
+from holdfast.api.objects import node_addresses, node_network
 from holdfast.api.objects.node_network import (
     WIREGUARD_PORT,
     EncryptionStage,
@@ -66,7 +66,7 @@ def encryption_from(annotations: Mapping[str, str], external: Iterable[str]) -> 
 
 def encryption_of(node: core.Node) -> MeshNode:
     """Return what WireGuard needs to know about a Node."""
-    external = (entry.address for entry in node.status.addresses if entry.type == "ExternalIP")
+    external = node_addresses.of_type(node, "ExternalIP")
     return encryption_from(node.metadata.annotations, external)
 
 

@@ -10,7 +10,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from holdfast.api.backoff import backoff_s
+from holdfast.api.backoff import backoff_s, next_backoff_s
 
 CRASH_FIRST_S = 1.0
 CRASH_MAX_S = 60.0
@@ -38,7 +38,7 @@ def crash_delay(
     """
     if previous_s < 0 or ran_s >= CRASH_RESET_AFTER_S:
         return 0.0
-    return min(max(previous_s * 2, first_s), max_s)
+    return next_backoff_s(previous_s, first_s, max_s)
 
 
 def crash_delay_after(
@@ -68,7 +68,7 @@ class RetryBackoff:
 
     def fail(self, now: float) -> float:
         """Record a failure and return the delay before the next attempt."""
-        self._delay_s = min(max(self._delay_s * 2, self._first_s), self._max_s)
+        self._delay_s = next_backoff_s(self._delay_s, self._first_s, self._max_s)
         self.at = now + self._delay_s
         return self._delay_s
 

@@ -83,8 +83,3 @@ def place_text(node: str) -> str:
 def waiting_message(move: VolumeMove) -> str:
     """Return what keeps the move or its cleanup from advancing, or ""."""
     return next((c.message for c in move.status.conditions if c.reason == WAITING), "")
-
-
-def format_bytes(count: int) -> str:
-    """Return an amount of data such as "12Mi" or "1.5Gi"."""
-    return f"{count / (1 << 30):.1f}Gi" if count >= 1 << 30 else f"{-(-count >> 20)}Mi"

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api.kinds import cells
 from holdfast.api.kinds.kind import AGE, NAME, Column
+from holdfast.api.objects import node_addresses
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -34,7 +35,7 @@ def _roles(node: core.Node, _now: float) -> str:
 
 
 def _address(node: core.Node, address_type: str) -> str:
-    return next((a.address for a in node.status.addresses if a.type == address_type), cells.NONE)
+    return next(iter(node_addresses.of_type(node, address_type)), cells.NONE)
 
 
 def _kernel(node: core.Node, _now: float) -> str:

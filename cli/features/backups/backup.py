@@ -19,7 +19,7 @@ import click
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backups
-from holdfast.api.phrases import format_count
+from holdfast.api.phrases import format_count, size_text
 from holdfast.cli import completers, programs, session
 from holdfast.cli.features.backups import repositories, specs
 from holdfast.cli.output import printer
@@ -62,7 +62,7 @@ async def save(client: Client, _target: ClusterTarget, file: Path, key: Path | N
     An existing backup of that name is replaced once the new one is complete. With --key, the CA key
     is written to a separate file, and Secrets cannot be read from the backup without it.
     """
-    from holdfast.cli.features.backups import download, inspection, last_backup
+    from holdfast.cli.features.backups import download, last_backup
 
     result = await download.save(client, file, key)
     if not await last_backup.record(client, result.header.created_at_ms / 1000):
@@ -71,7 +71,7 @@ async def save(client: Client, _target: ClusterTarget, file: Path, key: Path | N
             err=True,
         )
     click.echo(f"saved {result.objects} objects at revision {result.header.revision} to {file}")
-    click.echo(f"{inspection.format_size(result.bytes)}, SHA-256 {result.sha256}")
+    click.echo(f"{size_text(result.bytes)}, SHA-256 {result.sha256}")
 
 
 @command.command("inspect")

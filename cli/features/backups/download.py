@@ -18,9 +18,9 @@ from holdfast.api import atomic_files, grpc_status
 from holdfast.api.backup.format import MAGIC
 from holdfast.api.backup.reader import BackupSummary, CorruptBackupError, summarize
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.phrases import size_text
 from holdfast.api.rpc.v1 import cluster_pb2, cluster_pb2_grpc
 from holdfast.api.tls.credentials import write_private
-from holdfast.cli.features.backups.inspection import format_size
 from holdfast.cli.progress import StatusLine
 
 if TYPE_CHECKING:
@@ -84,7 +84,7 @@ async def _receive(client: Client, file: BinaryIO, key: Path | None) -> None:
                 _write_key(key, reply.key_pem)
             file.write(reply.data)
             total += len(reply.data)
-            progress.text(f"saving: {format_size(total)}")
+            progress.text(f"saving: {size_text(total)}")
 
 
 def _write_key(path: Path, pem: bytes) -> None:

@@ -9,6 +9,7 @@ from typing import Any
 from holdfast.api.backup.reader import BackupSummary, CorruptBackupError, summarize
 from holdfast.api.describe.table import format_table
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.phrases import size_text
 
 
 def inspect(path: Path) -> BackupSummary:
@@ -31,7 +32,7 @@ def format_text(path: Path, summary: BackupSummary) -> list[str]:
         ["Revision", str(header.revision)],
         ["Taken", f"{_creation_time(summary):%Y-%m-%d %H:%M:%S} UTC"],
         ["Version", header.version],
-        ["Size", format_size(summary.bytes)],
+        ["Size", size_text(summary.bytes)],
         ["Objects", str(summary.objects)],
         ["SHA-256", f"{summary.sha256} (verified)"],
     ]
@@ -54,16 +55,6 @@ def to_json(path: Path, summary: BackupSummary) -> dict[str, Any]:
         "sha256": summary.sha256,
         "verified": True,
     }
-
-
-def format_size(total_bytes: int) -> str:
-    """Format a size, such as "812 bytes", "55.5 kB" or "218.3 MB"."""
-    if total_bytes < 1_000:
-        return f"{total_bytes} bytes"
-    for unit, factor in (("kB", 1e3), ("MB", 1e6)):
-        if total_bytes < factor * 1_000:
-            return f"{total_bytes / factor:.1f} {unit}"
-    return f"{total_bytes / 1e9:.1f} GB"
 
 
 def _creation_time(summary: BackupSummary) -> datetime:

@@ -11,6 +11,7 @@ from typing import Any
 
 from holdfast.api.describe.table import Table, format_table
 from holdfast.api.kinds import cells
+from holdfast.api.phrases import size_text
 from holdfast.api.rpc.v1 import usage_history_pb2 as wire
 from holdfast.cli.features.usage.tables import UNKNOWN
 
@@ -49,7 +50,7 @@ def list_table(
         row.append(_restarts(item))
         if wide:
             row += [
-                _cell(_mean(rate), _bytes) for rate in (item.received_bytes_s, item.sent_bytes_s)
+                _cell(_mean(rate), size_text) for rate in (item.received_bytes_s, item.sent_bytes_s)
             ]
         if graphs:
             row += [sparkline(item.cpu_cores), sparkline(item.memory_peak_bytes)]
@@ -62,8 +63,8 @@ def detail_table(item: wire.UsageSeries, period: str, *, graphs: bool) -> Table:
     measurements = (
         ("CPU", item.cpu_cores, item.cpu_peak_cores, _cores),
         ("Memory", item.memory_bytes, item.memory_peak_bytes, _mebibytes),
-        ("Received/s", item.received_bytes_s, item.received_bytes_s, _bytes),
-        ("Sent/s", item.sent_bytes_s, item.sent_bytes_s, _bytes),
+        ("Received/s", item.received_bytes_s, item.received_bytes_s, size_text),
+        ("Sent/s", item.sent_bytes_s, item.sent_bytes_s, size_text),
         ("Requests/s", item.requests_s, item.requests_s, _rate),
         ("Errors/s", item.errors_s, item.errors_s, _rate),
     )
@@ -186,12 +187,6 @@ def _millis(millis: float) -> str:
 
 def _mebibytes(count: float) -> str:
     return f"{max(count / _MIB, 1) if count else 0:.0f}Mi"
-
-
-def _bytes(count: float) -> str:
-    if count >= 10 * _MIB:
-        return _mebibytes(count)
-    return f"{count / 1024:.0f}Ki" if count >= 10 << 10 else f"{count:.0f}"
 
 
 def _rate(per_second: float) -> str:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 import structlog
 
+from holdfast.api.backoff import next_backoff_s
 from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError
 from holdfast.api.features.backups import backup_retention, backups
@@ -97,7 +98,9 @@ class RepositoryWorker:
             ready = "False", "InternalError", "internal error: see the leader's log"
         self._is_open = ready[0] == "True"
         delay_s = period_s if self._is_open else min(period_s, self._sync_retry_s)
-        self._sync_retry_s = RETRY_S_MIN if self._is_open else min(2 * delay_s, RETRY_S_MAX)
+        self._sync_retry_s = (
+            RETRY_S_MIN if self._is_open else next_backoff_s(delay_s, RETRY_S_MIN, RETRY_S_MAX)
+        )
         now = self._term.clock()
         self._sync_at = now + delay_s
         previous = conditions.condition(self._repository.status.conditions, backups.READY)
@@ -243,7 +246,7 @@ class RepositoryWorker:
                     raise rejection
         except (ResticError, ApiError) as error:
             self._delete_at = term.clock() + self._delete_retry_s
-            self._delete_retry_s = min(2 * self._delete_retry_s, RETRY_S_MAX)
+            self._delete_retry_s = next_backoff_s(self._delete_retry_s, RETRY_S_MIN, RETRY_S_MAX)
             message = f"cannot delete its data: {error.message}"
             await self._describe(deleted, backups.DELETION_FAILED, message)
         else:

@@ -17,7 +17,7 @@ from holdfast.api.features.networkpolicy.connectivity import (
     GatewayPeers,
     PolicyEvaluator,
 )
-from holdfast.api.objects import network_policy
+from holdfast.api.objects import network_policy, node_addresses
 
 if TYPE_CHECKING:
     from collections.abc import Hashable, Iterable
@@ -40,10 +40,10 @@ class ClusterGateways:
             nodes, dict(system.message.metadata.labels) if system else {}
         )
         self.internal_ips = [
-            ip_address(item.address)
+            ip_address(text)
             for node in nodes
-            for item in node.status.addresses
-            if item.type == "InternalIP" and item.address in self.peers.addresses
+            for text in node_addresses.internal_ips(node)
+            if text in self.peers.addresses
         ]
 
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api import ip_families
 from holdfast.api.features.federation import federation, peer_nodes
 from holdfast.api.features.network.paths import MeasurementObstacle
-from holdfast.api.objects import node_network
+from holdfast.api.objects import node_addresses, node_network
 from holdfast.api.objects.conditions import condition, is_true
 from holdfast.api.objects.node_network import NODE_FEATURE, EncryptionStage, NetworkReport
 from holdfast.api.rpc.v1.network_pb2 import PathEnd
@@ -77,9 +77,7 @@ def exposure_of(node: Node) -> str:
     """Return why a node's pod traffic can leave a private network, or ""."""
     if is_behind_nat(node):
         return f"node {node.metadata.name} is behind NAT"
-    address = next(
-        (item.address for item in node.status.addresses if item.type == "InternalIP"), ""
-    )
+    address = node_addresses.internal_ip(node)
     if len(address) <= _ADDRESS_LENGTH_MAX and _is_public(address):
         return f"node {node.metadata.name} has the public address {address}"
     return ""

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 import structlog
 
 from holdfast.api import times
+from holdfast.api.backoff import next_backoff_s
 from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError
 from holdfast.api.features.rotation.rotations import RotatedKey, RotationPhase, RotationWaitReason
@@ -78,7 +79,11 @@ class RotationDriver:
                         await self._reconcile(self._row(phases.row_key(key)))
                     except (ApiError, StoreError) as error:
                         log.warning("rotation postponed", key=key, why=str(error))
-                pause_s = min(2 * pause_s, PAUSE_S_MAX) if self._waits == before else PAUSE_S_MIN
+                pause_s = (
+                    next_backoff_s(pause_s, PAUSE_S_MIN, PAUSE_S_MAX)
+                    if self._waits == before
+                    else PAUSE_S_MIN
+                )
                 await wait_for_event(changed, max(pause_s, IDLE_FACTOR * (clock() - started_at)))
 
     async def _reconcile(self, row: StoreRow) -> None:

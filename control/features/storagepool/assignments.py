@@ -13,6 +13,7 @@ from holdfast.api.features.machines import machines
 from holdfast.api.features.storagepool import disruption, keys, pools
 from holdfast.api.features.storagepool.pools import PoolDiskState, PoolPhase, PoolSpace
 from holdfast.api.features.volumes import snapshots
+from holdfast.api.objects import node_addresses
 from holdfast.api.objects.storage import claims, csi, replicated
 from holdfast.api.rpc.v1.storage_reports_pb2 import PoolKeyState, StorageAssignment
 from holdfast.control.cache.indexes import CLAIM
@@ -55,7 +56,7 @@ def add_key_state(assignment: StorageAssignment, node: str, state: PoolKeyState)
 
 def address_of(node: core.Node) -> str:
     """Return the address at which a node serves the pool, or ""."""
-    return next((each.address for each in node.status.addresses if each.type == "InternalIP"), "")
+    return node_addresses.internal_ip(node)
 
 
 def assignment_for(

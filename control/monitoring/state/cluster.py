@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from cryptography import x509
 
+from holdfast.api.objects import node_addresses
 from holdfast.control.monitoring.state import samples
 from holdfast.control.monitoring.state.samples import (
     CREATED,
@@ -27,7 +28,7 @@ _ROLE_PREFIX = "node-role.kubernetes.io/"
 
 def _node_info(node: Node) -> Samples:
     system = node.status.nodeInfo
-    addresses = [entry.address for entry in node.status.addresses if entry.type == "InternalIP"]
+    addresses = node_addresses.internal_ips(node)
     text = labels(
         kernel_version=system.kernelVersion,
         os_image=system.osImage,

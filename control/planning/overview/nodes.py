@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api.objects import requests
+from holdfast.api.objects import node_addresses, requests
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.control.planning.overview.scope import (
     HEALTH_ORDER,
@@ -61,7 +61,7 @@ def _summarize(
     summary = wire.NodeSummary(
         object=scope.health(entry.key, state, text),
         unschedulable=node.spec.unschedulable,
-        address=next((a.address for a in node.status.addresses if a.type == "InternalIP"), ""),
+        address=node_addresses.internal_ip(node),
         version=node.status.nodeInfo.kubeletVersion,
     )
     slot = table.slots.get(entry.key.name)

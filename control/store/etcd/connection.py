@@ -19,6 +19,7 @@ from typing import Any, Protocol, TypeVar
 import grpc
 import grpc.aio
 
+from holdfast.api.backoff import next_backoff_s
 from holdfast.api.etcd.v1 import etcd_pb2 as etcd
 from holdfast.api.etcd.v1 import etcd_pb2_grpc
 from holdfast.control.store.engine import DiskFullError, StoreError
@@ -205,7 +206,7 @@ class EtcdClient:
                 if now() + pause >= deadline:
                     raise
                 await asyncio.sleep(pause)
-                pause = min(2 * pause, PAUSE_MAX_S)
+                pause = next_backoff_s(pause, PAUSE_S, PAUSE_MAX_S)
 
     async def attempt(
         self, method: Callable[[EtcdMember], Any], request: Any, timeout_s: float = ATTEMPT_S

@@ -14,6 +14,7 @@ import grpc
 import grpc.aio
 import structlog
 
+from holdfast.api.backoff import next_backoff_s
 from holdfast.api.etcd.v1 import etcd_pb2 as etcd
 from holdfast.control.store.engine import FatalStoreError, NotLeaderError, StoreError
 from holdfast.control.store.etcd import values
@@ -76,7 +77,7 @@ class EtcdElection:
                 raise
             except StoreError as error:
                 log.warning("leader election failed", error=str(error))
-                pause = min(2 * pause, PAUSE_MAX_S)
+                pause = next_backoff_s(pause, PAUSE_S, PAUSE_MAX_S)
             await self.resign()
             await asyncio.sleep(pause)
 

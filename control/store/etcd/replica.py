@@ -18,6 +18,7 @@ from contextlib import aclosing
 
 import structlog
 
+from holdfast.api.backoff import next_backoff_s
 from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.etcd.v1 import etcd_pb2 as etcd
 from holdfast.control.store.commands import Change, Key, StoreRow
@@ -204,7 +205,11 @@ class EtcdReplica:
                     await self._try_reload()
                 else:
                     self._raise_if_fatal(outcome)
-                pause = PAUSE_S if self._follow_from > start else min(2 * pause, PAUSE_MAX_S)
+                pause = (
+                    PAUSE_S
+                    if self._follow_from > start
+                    else next_backoff_s(pause, PAUSE_S, PAUSE_MAX_S)
+                )
                 await asyncio.sleep(pause)
         finally:
             tasks = [task for task in (poll_task, self._stream) if task]

@@ -21,6 +21,7 @@ from typing import NamedTuple
 
 import structlog
 
+from holdfast.api.backoff import next_backoff_s
 from holdfast.api.etcd.v1 import etcd_pb2 as etcd
 from holdfast.control.store.commands import Commit, CommitResult, Compact
 from holdfast.control.store.engine import (
@@ -264,7 +265,7 @@ class EtcdWriter:
             else:
                 return self._outcome(reply, fence, transaction)
             await asyncio.sleep(pause)
-            pause = min(2 * pause, PAUSE_MAX_S)
+            pause = next_backoff_s(pause, PAUSE_S, PAUSE_MAX_S)
 
     async def _check_fence(
         self, fence: TransactionFence, transaction: EtcdTransaction

@@ -28,8 +28,8 @@ from weakref import WeakValueDictionary
 
 from holdfast.api import names
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.volumes import moves
 from holdfast.api.objects.storage import claims
+from holdfast.api.phrases import size_text
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.api.rpc.v1.volume_moves_pb2 import VolumeMoveRequest, VolumeMoveSize
 from holdfast.node.features.volumes import move_manifests, move_rsync
@@ -220,7 +220,7 @@ class VolumeMover:
         """Raise ApiError if more data would make the node evict pods."""
         spare_bytes = self._context.spare_bytes(path)
         if spare_bytes < max(0, needed_bytes):
-            needed, spare = (moves.format_bytes(max(0, n)) for n in (needed_bytes, spare_bytes))
+            needed, spare = (size_text(max(0, n)) for n in (needed_bytes, spare_bytes))
             amounts = f": it needs {needed} more, and {spare} can be spared"
             message = "the disk has no room for the volume" + (amounts if needed_bytes > 0 else "")
             raise ApiError(Reason.BAD_REQUEST, message)
@@ -275,7 +275,7 @@ def _prepare_mounted_copy(
     present_bytes = move_manifests.mark_outdated(copy, previous, manifest)
     room_bytes = present_bytes + shutil.disk_usage(copy).free
     if request.size_bytes > room_bytes:
-        size, room = map(moves.format_bytes, (request.size_bytes, room_bytes))
+        size, room = map(size_text, (request.size_bytes, room_bytes))
         message = f'claim "{request.mount.claim}" holds {size}, but its new volume has room for'
         advice = "raise its spec.resources.requests.storage, and start another move"
         raise ApiError(Reason.BAD_REQUEST, f"{message} {room}: {advice}")

@@ -18,7 +18,7 @@ from holdfast.api import ip_families, names
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.features.federation.peer_nodes import PeerRouting, parse_address, parse_range
 from holdfast.api.ip_families import FAMILIES, IpRange, is_subrange
-from holdfast.api.objects import node_network, readiness, topology
+from holdfast.api.objects import node_addresses, node_network, readiness, topology
 from holdfast.api.peernodes.v1.peernodes_pb2 import PeerNode
 from holdfast.control.features.federation.members import FederationView
 
@@ -84,7 +84,7 @@ def remote_network(node: core.Node) -> RemoteNetwork:
 
 
 def _first_addresses(node: core.Node, address_type: str) -> tuple[str, ...]:
-    texts = [entry.address for entry in node.status.addresses if entry.type == address_type]
+    texts = node_addresses.of_type(node, address_type)
     addresses: dict[int, str] = {}
     for address in filter(None, map(parse_address, texts)):
         addresses.setdefault(address.version, str(address))

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import ip_families
 from holdfast.api.features.gateway import gateway
-from holdfast.api.objects import conditions, events, readiness, taints
+from holdfast.api.objects import conditions, events, node_addresses, readiness, taints
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL, is_leaving_for_reboot
 from holdfast.api.objects.rules.endpoints import endpoint_ip
 from holdfast.control.controllers.reconcile import ClusterView, ReconcileKey
@@ -116,5 +116,5 @@ def is_gateway_service(view: ClusterView, service: core.Service) -> bool:
 
 def _ips(node: core.Node, kind: str) -> tuple[str, ...]:
     """Return a node's addresses of one type, without those that cannot be endpoints."""
-    addresses = (item.address for item in node.status.addresses if item.type == kind)
+    addresses = node_addresses.of_type(node, kind)
     return tuple(ip_families.canonical(text) for text in addresses if not endpoint_ip(text))

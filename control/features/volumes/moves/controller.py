@@ -30,6 +30,7 @@ from holdfast.api.features.volumes import moves
 from holdfast.api.features.volumes.moves import MovePhase, MoveStep
 from holdfast.api.objects import conditions, eviction, readiness
 from holdfast.api.objects.storage import claims, size_limits
+from holdfast.api.phrases import size_text
 from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMove
 from holdfast.control.controllers import updates
 from holdfast.control.controllers.reconcile import (
@@ -361,7 +362,7 @@ class _MoveReconcile:
         status, target = self._status, moves.place_text(self._status.targetNode)
         if status.passes:
             return f"copying the changes to {target} (pass {status.passes + 1})"
-        sent, total = map(moves.format_bytes, (status.sentBytes, status.totalBytes))
+        sent, total = map(size_text, (status.sentBytes, status.totalBytes))
         amounts = f" ({sent} of {total})" if status.totalBytes else ""
         return f"copying to {target}{amounts}"
 
