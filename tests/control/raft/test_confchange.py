@@ -232,7 +232,7 @@ def test_a_new_member_of_an_empty_log_is_probed_from_its_first_entry() -> None:
         (
             TrackerConfig(JointConfig(MajorityConfig([1])), learners_next=MajorityConfig([2])),
             (),
-            "2 awaits demotion, but is not an outgoing voter",
+            "contradicts itself",
         ),
         (
             TrackerConfig(
@@ -240,29 +240,29 @@ def test_a_new_member_of_an_empty_log_is_probed_from_its_first_entry() -> None:
                 learners_next=MajorityConfig([2]),
             ),
             (2,),
-            "2 awaits demotion, but is tracked as a learner",
+            "2 is not tracked in its role",
         ),
         (
             TrackerConfig(JointConfig(MajorityConfig([1, 2])), MajorityConfig([2])),
             (2,),
-            "2 is both a learner and an incoming voter",
+            "contradicts itself",
         ),
         (
             TrackerConfig(
                 JointConfig(MajorityConfig([1]), MajorityConfig([2])), MajorityConfig([2])
             ),
             (2,),
-            "2 is both a learner and an outgoing voter",
+            "contradicts itself",
         ),
         (
             TrackerConfig(JointConfig(MajorityConfig([1])), MajorityConfig([2])),
             (),
-            "2 is a learner, but is tracked as a voter",
+            "2 is not tracked in its role",
         ),
         (
             TrackerConfig(JointConfig(MajorityConfig([1])), auto_leave=True),
             (),
-            "only a joint configuration can be left automatically",
+            "contradicts itself",
         ),
     ],
 )
