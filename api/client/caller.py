@@ -18,7 +18,7 @@ from google.protobuf.message import Message
 
 from holdfast.api import concurrency, grpc_status
 from holdfast.api.client import decoding
-from holdfast.api.client.channels import Channels, explain
+from holdfast.api.client.channels import UNREACHABLE_S, Channels, explain
 from holdfast.api.client.endpoint import Endpoint
 from holdfast.api.client.retry import RetryPolicy
 from holdfast.api.errors import ApiError, Reason, leader_addresses
@@ -279,10 +279,16 @@ class Caller:
 
         Raises ApiError.
         """
-        reply = await self.status()
-        for member in reply.members:
-            if member.leader:
-                self._channels.switch_to_leader(member.endpoints)
+        leader = await self._leader_endpoints()
+        if self._channels.avoids(leader):
+            # It is dead, or only so busy that a follower connected first. Ask once more.
+            await asyncio.sleep(UNREACHABLE_S)
+            leader = await self._leader_endpoints()
+        self._channels.switch_to_leader(leader)
+
+    async def _leader_endpoints(self) -> Sequence[str]:
+        members = (await self.status()).members
+        return next((member.endpoints for member in members if member.leader), ())
 
     async def _learn(self) -> None:
         """Refresh the control nodes' addresses for failover, at most once a minute."""

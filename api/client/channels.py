@@ -202,6 +202,14 @@ class Channels:
         self.responded.set()
         self._unreachable.pop(address, None)
 
+    def avoids(self, listeners: Sequence[str]) -> bool:
+        """Return whether each of a control node's mutual-TLS listeners has just failed."""
+        now, addresses = (
+            asyncio.get_running_loop().time(),
+            self._listeners_for_credentials(listeners),
+        )
+        return bool(addresses) and all(self._unreachable.get(each, now) > now for each in addresses)
+
     def switch_to_leader(self, listeners: Sequence[str]) -> bool:
         """Switch to the leader, given its mutual-TLS listeners, and return whether that happened.
 

@@ -133,7 +133,7 @@ def _spec_of(problem: LastingProblem) -> AlertSpec:
         cause = f"{problem.summary}: {cause}"
     if problem.affected:
         more = problem.affected_count - len(problem.affected)
-        cause += f"; this affects {', '.join(problem.affected)}" + (
+        cause = f"{cause.removesuffix('.')}; this affects {', '.join(problem.affected)}" + (
             f" and {more} more" if more else ""
         )
     return AlertSpec(

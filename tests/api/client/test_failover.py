@@ -7,6 +7,7 @@ import contextlib
 import socket
 import time
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -49,6 +50,12 @@ class Follower:
                 self._changed.clear()
                 await self._changed.wait()
 
+    def members(self) -> list:
+        """Act as the membership, whose leader has the address `says`."""
+        (leader,) = self._site.world.engine.members()
+        endpoints = (self.says,) if self.says else ()
+        return [replace(leader, member=replace(leader.member, endpoints=endpoints))]
+
     async def start(self, address: str) -> ControlGrpcServer:
         world = self._site.world
         verbs = ApiVerbs(
@@ -61,7 +68,7 @@ class Follower:
         )
         service = resources.ResourcesService(verbs, authenticate)
         cluster_service = cluster.ClusterService(
-            world.engine, world.cache, authenticate, world.engine, time.time
+            world.engine, world.cache, authenticate, self, time.time
         )
         names = [resources.NAME, cluster.NAME]
         return await serve(
@@ -253,3 +260,14 @@ async def test_call_fails_over_when_its_control_node_freezes(tmp_path: Path) -> 
         async with timeout_without_stalls(4):
             await client.create("configmaps", config_map())
         assert client.address == server.address
+
+
+async def test_a_leader_that_is_slow_to_connect_is_still_found(tmp_path: Path) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        slow = f"127.0.0.1:{listener.getsockname()[1]}"
+        async with (
+            leader_and_follower(tmp_path, slow) as (_, _, follower),
+            Client.connect(Endpoint((slow, follower))) as client,
+        ):
+            await client.find_leader()
+            assert client.address == slow
