@@ -47,7 +47,7 @@ if sys.version_info < (3, 11, 3):
                     raise TimeoutError from error
 
 else:
-    _Timeout = asyncio.Timeout
+    _Timeout = asyncio.Timeout  # type: ignore[misc, assignment]
 
 
 def correct_asyncio_timeout() -> None:

@@ -15,8 +15,7 @@ from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network, summariz
 from types import MappingProxyType
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api import names, selectors
-from holdfast.api.objects import node_addresses
+from holdfast.api import names, node_addresses, selectors
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.api.selectors.labels import Operator
 

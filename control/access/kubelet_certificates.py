@@ -13,10 +13,10 @@ import ssl
 from collections.abc import Callable
 from typing import NamedTuple
 
+from holdfast.api import node_addresses
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kubeconfig import REST_PORT
-from holdfast.api.objects import node_addresses
 from holdfast.api.tls import keys
 from holdfast.api.transport import tls_contexts
 from holdfast.control.access.ca import CertificateAuthority, RenewalWindow

@@ -160,26 +160,31 @@ def adapt_module(module: ModuleType) -> None:
     _wrap_functions(module, "keywords", _accept_keywords)
     _wrap_functions(module, "inserted", _accept_omission)
     _wrap_functions(module, "overloads", _accept_overload)
-    for class_name, lengths in _section("tuples", module.__name__).items():
-        _accept_shorter_unpacking(getattr(module, class_name), lengths)
+    for class_name, shapes in _section("tuples", module.__name__).items():
+        _accept_shorter_unpacking(getattr(module, class_name), shapes)
     for class_name, members in _section("members", module.__name__).items():
         for old, current in members.items():
             descriptor = _RemovedMember if ":" in current else _RenamedMember
             setattr(getattr(module, class_name), old, descriptor(class_name, old, current))
 
 
-def _accept_shorter_unpacking(named_tuple: Any, lengths: list[int]) -> None:
+def _accept_shorter_unpacking(named_tuple: Any, shapes: list[int | str]) -> None:
     """Let a named tuple that has gained fields be unpacked into as many names as it used to have.
 
     Releases disagree on the number, so only the caller's instruction can tell which one it expects.
+    A shape is a number of leading fields, or the fields' names if their order has changed.
     """
+    names = (
+        each.split() if isinstance(each, str) else named_tuple._fields[:each] for each in shapes
+    )
+    by_count = {len(fields): fields for fields in names}
 
     def iterate(self: tuple[Any, ...]) -> Iterator[Any]:
         caller = sys._getframe(1)  # noqa: SLF001
         operation, count = caller.f_code.co_code[caller.f_lasti : caller.f_lasti + 2]
-        if operation == dis.opmap["UNPACK_SEQUENCE"] and count in lengths:
+        if operation == dis.opmap["UNPACK_SEQUENCE"] and count in by_count:
             _warn(f"Unpacking {named_tuple.__name__} into {count} names", "its attributes")
-            return iter(self[:count])
+            return iter([getattr(self, name) for name in by_count[count]])
         return tuple.__iter__(self)
 
     named_tuple.__iter__ = iterate

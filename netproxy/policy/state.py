@@ -13,8 +13,8 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
+from holdfast.api import node_addresses
 from holdfast.api.ip_families import canonical_address
-from holdfast.api.objects import node_addresses
 from holdfast.api.rpc.v1.policies_pb2 import (
     AddressGroupChange,
     AddressGroupMember,

@@ -15,10 +15,10 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from holdfast.api import ip_families
+from holdfast.api import ip_families, node_addresses
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.ip_families import parse_address
-from holdfast.api.objects import node_addresses, readiness
+from holdfast.api.objects import readiness
 from holdfast.api.objects.node_network import NODE_FEATURE
 from holdfast.api.objects.topology import TUNNEL_LABEL
 from holdfast.netproxy.config import of_family

@@ -17,10 +17,10 @@ from functools import lru_cache
 from hashlib import sha256
 from typing import NamedTuple
 
-from holdfast.api import ip_families
+from holdfast.api import ip_families, node_addresses
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.ip_families import is_public
-from holdfast.api.objects import node_addresses, node_network
+from holdfast.api.objects import node_network
 from holdfast.api.objects.node_network import (
     WIREGUARD_PORT,
     EncryptionStage,

@@ -10,8 +10,11 @@ from tests.tidy.source import product
 
 COPIES = {
     "api/atomic_files.py": r"os\.fsync\(|\btemp\w*\.(replace|rename)\(",
-    "api/backoff.py": r"2(\.0)? \*\* min\(|min\(.*(2 \* \S*(pause|delay|retry)|(pause|delay|step|backoff)_s \* 2\b)",
-    "api/objects/node_addresses.py": r'\.type == "(In|Ex)ternalIP"',
+    "api/backoff.py": (
+        r"2(\.0)? \*\* min\("
+        r"|min\(.*(2 \* \S*(pause|delay|retry)|(pause|delay|step|backoff)_s \* 2\b)"
+    ),
+    "api/node_addresses.py": r'\.type == "(In|Ex)ternalIP"',
     "api/concurrency.py": (
         r"task\.cancel\(\)\s+await asyncio\.gather\(\*"
         r"|add_done_callback\(\S+\.discard\)"

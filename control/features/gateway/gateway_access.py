@@ -11,13 +11,14 @@ from dataclasses import dataclass, field
 from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
+from holdfast.api import node_addresses
 from holdfast.api.features.networkpolicy import connectivity
 from holdfast.api.features.networkpolicy.connectivity import (
     GatewayAccess,
     GatewayPeers,
     PolicyEvaluator,
 )
-from holdfast.api.objects import network_policy, node_addresses
+from holdfast.api.objects import network_policy
 
 if TYPE_CHECKING:
     from collections.abc import Hashable, Iterable

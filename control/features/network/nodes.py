@@ -8,10 +8,10 @@ from __future__ import annotations
 from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api import ip_families
+from holdfast.api import ip_families, node_addresses
 from holdfast.api.features.federation import federation, peer_nodes
 from holdfast.api.features.network.paths import MeasurementObstacle
-from holdfast.api.objects import node_addresses, node_network
+from holdfast.api.objects import node_network
 from holdfast.api.objects.conditions import condition, is_true
 from holdfast.api.objects.node_network import NODE_FEATURE, EncryptionStage, NetworkReport
 from holdfast.api.rpc.v1.network_pb2 import PathEnd

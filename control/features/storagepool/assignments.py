@@ -8,12 +8,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
+from holdfast.api import node_addresses
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.features.machines import machines
 from holdfast.api.features.storagepool import disruption, keys, pools
 from holdfast.api.features.storagepool.pools import PoolDiskState, PoolPhase, PoolSpace
 from holdfast.api.features.volumes import snapshots
-from holdfast.api.objects import node_addresses
 from holdfast.api.objects.storage import claims, csi, replicated
 from holdfast.api.rpc.v1.storage_reports_pb2 import PoolKeyState, StorageAssignment
 from holdfast.control.cache.indexes import CLAIM

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api.objects import node_addresses, requests
+from holdfast.api import node_addresses
+from holdfast.api.objects import requests
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.control.planning.overview.scope import (
     HEALTH_ORDER,

@@ -14,11 +14,11 @@ from hashlib import sha256
 from ipaddress import ip_network
 from typing import NamedTuple
 
-from holdfast.api import ip_families, names
+from holdfast.api import ip_families, names, node_addresses
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.features.federation.peer_nodes import PeerRouting, parse_address, parse_range
 from holdfast.api.ip_families import FAMILIES, IpRange, is_subrange
-from holdfast.api.objects import node_addresses, node_network, readiness, topology
+from holdfast.api.objects import node_network, readiness, topology
 from holdfast.api.peernodes.v1.peernodes_pb2 import PeerNode
 from holdfast.control.features.federation.members import FederationView
 

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api import ip_families
+from holdfast.api import ip_families, node_addresses
 from holdfast.api.features.gateway import gateway
-from holdfast.api.objects import conditions, events, node_addresses, readiness, taints
+from holdfast.api.objects import conditions, events, readiness, taints
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL, is_leaving_for_reboot
 from holdfast.api.objects.rules.endpoints import endpoint_ip
 from holdfast.control.controllers.reconcile import ClusterView, ReconcileKey
