@@ -50,7 +50,6 @@ FEATURES = (
 DEPENDENCIES = {
     "backups": (
         "alerts",
-        "builtin_objects",
         "federation",
         "gateway",
         "images",
@@ -66,12 +65,11 @@ DEPENDENCIES = {
     "federation": ("gateway", "objectives"),
     "gateway": ("federation", "network", "networkpolicy", "objectives", "tracing", "usage"),
     "images": ("gateway",),
-    "machines": ("backups", "enrollment", "network", "storagepool", "upgrades", "volumes"),
+    "machines": ("backups", "enrollment", "network", "storagepool", "volumes"),
     "network": ("federation",),
     "networkpolicy": ("network",),
     "nodepools": ("enrollment", "machines", "network", "storagepool", "volumes"),
-    "objectives": ("gateway",),
-    "rollouts": ("gateway", "objectives"),
+    "rollouts": ("objectives",),
     "rotation": ("gateway",),
     "storagepool": ("backups", "machines", "network", "volumes"),
     "upgrades": ("backups", "machines", "storagepool"),

@@ -12,8 +12,8 @@ from collections import defaultdict, deque
 from enum import StrEnum
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.features.gateway.gateway import STALLED_MS
 from holdfast.api.features.gateway.routing.keys import backend_service
+from holdfast.api.objects.stalled_requests import STALLED_MS
 from holdfast.api.rpc.v1.traffic_pb2 import SeriesReport, TrafficReport
 
 if TYPE_CHECKING:

@@ -6,13 +6,10 @@ from holdfast.api.feature_table import DEPENDENCIES, FEATURES
 from tests.tidy.source import imports, product
 
 MUTUAL = {
-    ("backups", "builtin_objects"),
     ("backups", "storagepool"),
     ("backups", "volumes"),
     ("federation", "gateway"),
-    ("gateway", "objectives"),
     ("machines", "storagepool"),
-    ("machines", "upgrades"),
     ("machines", "volumes"),
     ("storagepool", "volumes"),
 }

@@ -63,6 +63,8 @@ RETRYING = "Retrying"
 """The reason of the condition Reconciling while a backup repeats a step that failed."""
 DELETED, IN_USE, DELETION_FAILED = "Deleted", "InUse", "DeletionFailed"
 """The condition that is False while a backup's deletion is held up, and its two reasons."""
+LOST_RESOURCES = "holdfast.dev/lost-resources"
+"""On kube-system: the shipped CRDs that were deleted with users' objects, separated by commas."""
 
 
 class BackupPhase(StrEnum):

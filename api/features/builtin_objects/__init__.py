@@ -5,5 +5,3 @@ Pure module: no I/O, clock or randomness.
 
 SERVICE = "holdfast.api.rpc.v1.BuiltinObjects"
 STORAGE_GROUP = "storage.k8s.io"
-LOST_RESOURCES = "holdfast.dev/lost-resources"
-"""On kube-system: the shipped CRDs that were deleted with users' objects, separated by commas."""

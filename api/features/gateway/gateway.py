@@ -17,8 +17,6 @@ CONTROLLER_NAME = "holdfast.dev/gateway"
 CLASS_NAME = "holdfast"
 """The name of the IngressClass and of the GatewayClass that every cluster has."""
 
-STALLED_MS = 5000
-"""A request has stalled when its pod has sent no response headers for this long."""
 SERVICE_LABEL = "holdfast.dev/gateway-for"
 """The label of the Services through which clients reach the gateway: "Ingress" or "Gateway"."""
 

@@ -50,6 +50,14 @@ class MachineRequestPhase(StrEnum):
     FAILED = "Failed"
 
 
+class UpgradeTask(StrEnum):
+    """The actions that an upgrade requests of a Machine."""
+
+    STAGE = "StageRelease"
+    BACK_UP = "SaveBackup"
+    SWITCH = "SwitchRelease"
+
+
 class RebootPhase(StrEnum):
     """The states of a reboot, in order."""
 

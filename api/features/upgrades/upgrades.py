@@ -53,14 +53,6 @@ class UpgradePhase(StrEnum):
     ABANDONED = "Abandoned"
 
 
-class UpgradeTask(StrEnum):
-    """The actions that an upgrade requests of a Machine."""
-
-    STAGE = "StageRelease"
-    BACK_UP = "SaveBackup"
-    SWITCH = "SwitchRelease"
-
-
 _CLOSED = (UpgradePhase.FINISHED, UpgradePhase.ROLLED_BACK, UpgradePhase.ABANDONED)
 
 

@@ -20,8 +20,7 @@ import click
 
 from holdfast.api import apt
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.machines.machines import REBOOT, MachineRequestPhase
-from holdfast.api.features.upgrades.upgrades import UpgradeTask
+from holdfast.api.features.machines.machines import REBOOT, MachineRequestPhase, UpgradeTask
 from holdfast.api.phrases import truncate
 
 if TYPE_CHECKING:

@@ -18,8 +18,8 @@ from holdfast.api import kubeconfig
 from holdfast.api.client import Client, Endpoint
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.machines import machines
+from holdfast.api.features.machines.machines import UpgradeTask
 from holdfast.api.features.upgrades import upgrades
-from holdfast.api.features.upgrades.upgrades import UpgradeTask
 from holdfast.api.objects import readiness
 from holdfast.api.package_files import ReleaseError
 from holdfast.api.tls import credentials

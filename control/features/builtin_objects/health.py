@@ -8,7 +8,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from holdfast.api.crd.definitions import CRD_RESOURCE
-from holdfast.api.features.builtin_objects import LOST_RESOURCES, STORAGE_GROUP
+from holdfast.api.features.backups.backups import LOST_RESOURCES
+from holdfast.api.features.builtin_objects import STORAGE_GROUP
 from holdfast.api.features.volumes import snapshots
 from holdfast.api.kinds.columns.storage import class_of
 from holdfast.api.objects.storage import claims

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api import kinds, names
 from holdfast.api.crd.definitions import CRD_RESOURCE
-from holdfast.api.features.builtin_objects import LOST_RESOURCES
+from holdfast.api.features.backups.backups import LOST_RESOURCES
 from holdfast.api.features.volumes import snapshots
 from holdfast.api.identity import CONTROLLER_PREFIX
 from holdfast.control.controllers import updates

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from holdfast.api.features.gateway.gateway import STALLED_MS
+from holdfast.api.objects.stalled_requests import STALLED_MS
 from holdfast.control.features.rollouts.analysis import ERRORS, RATIO
 from holdfast.control.sessions.request_metrics import FinishedRequests, HangingRequests
 

@@ -22,13 +22,14 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api.features.machines.disruption import BlockerReason, disruption_blocker
 from holdfast.api.features.machines.machines import (
     MachineRequestPhase,
+    UpgradeTask,
     has_open_request,
     is_ready,
     is_rebooting,
 )
 from holdfast.api.features.storagepool import disruption as pool_disruption
 from holdfast.api.features.upgrades import plan, upgrades
-from holdfast.api.features.upgrades.upgrades import UpgradeAction, UpgradePhase, UpgradeTask
+from holdfast.api.features.upgrades.upgrades import UpgradeAction, UpgradePhase
 from holdfast.api.machines.v1.machines_pb2 import Machine, MachineRequest
 from holdfast.api.messages import copy_of
 from holdfast.api.phrases import join_first

@@ -13,7 +13,8 @@ from holdfast.api import release
 from holdfast.api.concurrency import in_background
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.machines import machines
-from holdfast.api.features.upgrades.upgrades import RESOURCE, UpgradeTask
+from holdfast.api.features.machines.machines import UpgradeTask
+from holdfast.api.features.upgrades.upgrades import RESOURCE
 from holdfast.api.identity import Identity
 from holdfast.api.machines.v1.machines_pb2 import Machine
 from holdfast.api.objects.conditions import set_condition

@@ -12,8 +12,9 @@ from dataclasses import dataclass
 import pytest
 
 from holdfast.api.features.machines import machines
+from holdfast.api.features.machines.machines import UpgradeTask
 from holdfast.api.features.upgrades import plan, upgrades
-from holdfast.api.features.upgrades.upgrades import UpgradeAction, UpgradePhase, UpgradeTask
+from holdfast.api.features.upgrades.upgrades import UpgradeAction, UpgradePhase
 from holdfast.api.machines.v1.machines_pb2 import Machine, MachineRequest, MachineStatus
 from holdfast.api.messages import copy_of
 from holdfast.api.objects.conditions import set_condition

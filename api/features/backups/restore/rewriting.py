@@ -14,6 +14,7 @@ from typing import Any
 
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.features.backups import backups
+from holdfast.api.features.backups.backups import LOST_RESOURCES
 from holdfast.api.features.backups.restore import settings
 from holdfast.api.features.backups.restore.objects import (
     JOBS,
@@ -25,7 +26,6 @@ from holdfast.api.features.backups.restore.objects import (
     is_finished_job,
     value_at,
 )
-from holdfast.api.features.builtin_objects import LOST_RESOURCES
 from holdfast.api.features.federation import placements
 from holdfast.api.features.images import images
 from holdfast.api.features.network import cluster_network

@@ -14,10 +14,10 @@ from collections import Counter
 from enum import StrEnum
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.features.gateway.gateway import STALLED_MS
 from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.api.objects import owners, readiness
 from holdfast.api.objects.references import selects
+from holdfast.api.objects.stalled_requests import STALLED_MS
 from holdfast.control.cache.indexes import OWNER
 from holdfast.control.features.gateway.health import gateway_api, ingresses, policies
 from holdfast.control.features.gateway.health.wording import owner_key
