@@ -49,6 +49,7 @@ FIRST = (
 UNPRIVILEGED = (
     "tests/bundle/",
     "tests/control/",
+    "tests/features/",
     "tests/integration/gateway/haproxy/",
     "tests/integration/store/test_etcd_",
     "tests/integration/store/test_store_migrate.py",

@@ -165,7 +165,7 @@ SUITES = (
             "bin/sim --quiet --seeds 1..150",
             "bin/sim --quiet --nodes --seeds 1..100",
             "bin/sim --quiet --federation --seeds 1..100",
-            "python -m tests.control.nodepools.simulation 1 1000",
+            "python -m tests.features.nodepools.simulation 1 1000",
         ),
     ),
     LongSuite(

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from tests.cli import objects
-from tests.cli.compose import corpus
 from tests.cli.harness import Cluster
+from tests.features.compose import corpus
 
 PROJECT = """
 name: shop

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.cli.harness import Cluster
-from tests.control.controllers.dependencies.manifests import service, workload
+from tests.features.dependencies.manifests import service, workload
 
 
 def _apply(cluster: Cluster, kind: str, manifest: dict[str, Any]) -> None:

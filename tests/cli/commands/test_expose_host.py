@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 
 from tests.cli.harness import Cluster
-from tests.control.controllers.gateway.ingress.cluster import ingress, ingress_class
+from tests.features.gateway.controllers.ingress.cluster import ingress, ingress_class
 
 EXPOSE = ("expose", "deployment/web")
 

@@ -14,7 +14,7 @@ from holdfast.api.storagepools.v1.storagepools_pb2 import PoolDisk, StoragePool
 from holdfast.cli.features.storagepool.changes import PoolChange
 from tests.cli.harness import Cluster
 from tests.control.rpc.server import site
-from tests.control.storagepool.samples import GI, NODES, failed, healthy, store
+from tests.features.storagepool.samples import GI, NODES, failed, healthy, store
 
 
 def _given(text: str) -> list[PoolDisk]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 
 from tests.cli.harness import Cluster
-from tests.control.controllers.gateway.ingress.cluster import backend, ingress, path
+from tests.features.gateway.controllers.ingress.cluster import backend, ingress, path
 
 
 def test_an_ingress_is_planned_described_and_explained(web: Cluster) -> None:

@@ -5,7 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 from holdfast.api.objects.dependencies import DEPLOYMENTS, JOBS
-from tests.control.controllers.dependencies.manifests import (
+from tests.control.planning.test_plan import creation, plan
+from tests.control.planning.test_why import cluster, node_manifest, why_reply
+from tests.features.dependencies.manifests import (
     job,
     pods,
     running_world,
@@ -13,8 +15,6 @@ from tests.control.controllers.dependencies.manifests import (
     settle,
     workload,
 )
-from tests.control.planning.test_plan import creation, plan
-from tests.control.planning.test_why import cluster, node_manifest, why_reply
 
 
 async def test_why_follows_the_chain_to_the_failing_pod() -> None:

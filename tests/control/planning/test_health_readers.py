@@ -14,7 +14,6 @@ from holdfast.api.rpc.v1.overview_pb2 import OverviewRequest
 from holdfast.cli.checks.objects import ObjectsFact, check_objects
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.readiness.targets import wait_result
-from tests.control.controllers.gateway.ingress.cluster import backend, ingress, path
 from tests.control.controllers.world import World, pod, replica_set
 from tests.control.planning.test_diagnosis import (
     ago,
@@ -24,7 +23,6 @@ from tests.control.planning.test_diagnosis import (
     set_status,
     why_reply,
 )
-from tests.control.planning.test_gateway import ExplainedWorld, populate
 from tests.control.planning.test_overview import (
     CRASHING,
     DEPLOYMENTS,
@@ -35,6 +33,8 @@ from tests.control.planning.test_overview import (
     with_web,
 )
 from tests.control.planning.test_why import cluster, node_manifest
+from tests.features.gateway.controllers.ingress.cluster import backend, ingress, path
+from tests.features.gateway.test_gateway import ExplainedWorld, populate
 
 AGE_S = 40
 FAILED, WAITS, READY = wire.WAIT_FAILED, wire.WAIT_IN_PROGRESS, wire.WAIT_READY

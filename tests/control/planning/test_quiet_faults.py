@@ -10,10 +10,7 @@ from holdfast.control.controllers.namespace import NamespaceController
 from holdfast.control.planning.diagnosis import signals
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.registry import Intent, IntentVerb
-from tests.control.controllers.gateway.gateway_api.cluster import terminating
-from tests.control.controllers.gateway.ingress.cluster import ingress, key_pair
 from tests.control.controllers.world import START, pod
-from tests.control.planning.test_connections import named
 from tests.control.planning.test_diagnosis import (
     ago,
     named_manifest,
@@ -22,7 +19,6 @@ from tests.control.planning.test_diagnosis import (
     why,
     why_reply,
 )
-from tests.control.planning.test_gateway import TLS, ExplainedWorld, populate
 from tests.control.planning.test_overview import (
     DEPLOYMENTS,
     HEALTHY,
@@ -32,6 +28,10 @@ from tests.control.planning.test_overview import (
     allow_viewer,
     with_web,
 )
+from tests.features.gateway.controllers.gateway_api.cluster import terminating
+from tests.features.gateway.controllers.ingress.cluster import ingress, key_pair
+from tests.features.gateway.test_gateway import TLS, ExplainedWorld, populate
+from tests.features.networkpolicy.test_connections import named
 
 CENTURY_S = 100 * 365 * 86400
 

@@ -11,13 +11,17 @@ from holdfast.api.features.objectives import slo
 from holdfast.api.objects.storage.claims import CLAIMS
 from holdfast.control.features.gateway.certificates.secrets import ORDER_ANNOTATION
 from holdfast.control.planning.diagnosis.autoscalers import AUTOSCALERS
-from tests.control.backups.test_backup_schedules import hourly, take
-from tests.control.controllers.dependencies import manifests
-from tests.control.controllers.gateway.ingress.cluster import ingress, key_pair
 from tests.control.controllers.world import World
-from tests.control.gateway.objects import annotate, label_node
 from tests.control.planning.test_diagnosis import claim, named_manifest, report
-from tests.control.planning.test_gateway import (
+from tests.control.planning.test_health_readers import OBJECTIVE, condition, with_object
+from tests.control.planning.test_overview import CRASHING, DEPLOYMENTS, HEALTHY, set_pods, with_web
+from tests.control.planning.test_survey import NO_IMAGE, WEB, SurveyLab
+from tests.control.planning.test_why import cluster
+from tests.features.backups.test_backup_schedules import hourly, take
+from tests.features.dependencies import manifests
+from tests.features.gateway.controllers.ingress.cluster import ingress, key_pair
+from tests.features.gateway.objects import annotate, label_node
+from tests.features.gateway.test_gateway import (
     ISSUER,
     REFUSAL,
     TLS,
@@ -25,10 +29,6 @@ from tests.control.planning.test_gateway import (
     fail_order,
     populate,
 )
-from tests.control.planning.test_health_readers import OBJECTIVE, condition, with_object
-from tests.control.planning.test_overview import CRASHING, DEPLOYMENTS, HEALTHY, set_pods, with_web
-from tests.control.planning.test_survey import NO_IMAGE, WEB, SurveyLab
-from tests.control.planning.test_why import cluster
 
 DAY_S = 86400
 CERTIFICATE = f"{INGRESSES}/default/shop/certificate"

@@ -13,8 +13,8 @@ from holdfast.api.objects.dependencies import DEPENDS_ON, DEPLOYMENTS, STATUS
 from holdfast.control.registry import Intent, IntentVerb, WriteResult
 from holdfast.control.store import formats
 from holdfast.control.store.commands import ANY, Commit, StoreWrite
-from tests.control.controllers.dependencies.manifests import running_world, service, workload
 from tests.control.controllers.world import ADMIN, World
+from tests.features.dependencies.manifests import running_world, service, workload
 
 
 def creation(resource: str, tree: dict[str, Any]) -> Intent:

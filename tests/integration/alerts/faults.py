@@ -16,7 +16,7 @@ from holdfast.api.features.gateway.gateway import ISSUER_ANNOTATION
 from holdfast.api.objects.dependencies import DEPENDS_ON
 from holdfast.control.features.gateway.certificates.issuers import SETTINGS_NAME
 from holdfast.control.features.gateway.certificates.secrets import ORDER_ANNOTATION
-from tests.control.controllers.gateway.ingress.cluster import key_pair
+from tests.features.gateway.controllers.ingress.cluster import key_pair
 from tests.integration.observability import failures
 from tests.integration.observability.failures import (
     LOST_NODE,

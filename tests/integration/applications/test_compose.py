@@ -1,4 +1,4 @@
-"""Run the projects of tests/cli/compose/projects/ on real containers.
+"""Run the projects of tests/features/compose/projects/ on real containers.
 
 No registry is reachable, so the images are stand-ins that contain Debian's nginx, PostgreSQL, Redis
 and Python. Each build copies a Flask program onto the Python image.
@@ -18,7 +18,7 @@ import pytest
 
 from holdfast.runtime.images.archive import LayerEntry
 from tests.busybox import static_busybox
-from tests.cli.compose import corpus
+from tests.features.compose import corpus
 from tests.machines.light import public_images
 from tests.machines.light.clusters import HOLDFAST, Cluster, cluster, node_address
 from tests.machines.light.public_images import RECIPES, Recipe

@@ -15,9 +15,9 @@ from holdfast.control.features.gateway.certificates import orders
 from holdfast.control.features.gateway.certificates.dns01 import lookups, records
 from holdfast.control.features.gateway.certificates.dns01.protocol import ZoneChange
 from holdfast.control.features.gateway.certificates.fulfillment import ACCOUNT_KEY, ACCOUNT_PREFIX
-from tests.control.certificates.cluster import ACME, CertificateWorld, certificate_world
-from tests.control.controllers.gateway.gateway_api.cluster import terminating
-from tests.control.controllers.gateway.ingress.cluster import ingress, secret
+from tests.features.gateway.certificates.cluster import ACME, CertificateWorld, certificate_world
+from tests.features.gateway.controllers.gateway_api.cluster import terminating
+from tests.features.gateway.controllers.ingress.cluster import ingress, secret
 from tests.integration.certificates import servers
 from tests.integration.certificates.servers import ZONE, AcmeServer, NameServer
 from tests.integration.store.etcd_servers import free_ports

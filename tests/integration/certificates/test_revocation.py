@@ -15,7 +15,7 @@ from josepy import jwa, jwk
 
 from holdfast.api.tls import keys
 from holdfast.control.features.gateway.certificates.status import CertificateState
-from tests.control.certificates.cluster import ACME, certificate_world
+from tests.features.gateway.certificates.cluster import ACME, certificate_world
 from tests.integration.certificates import servers
 from tests.integration.certificates.servers import AcmeServer, NameServer
 from tests.integration.certificates.test_dns01 import SHOP, ZONES, DnsLab

@@ -20,7 +20,7 @@ import pytest
 from holdfast.api.features.gateway.gateway import ISSUER_ANNOTATION
 from holdfast.control.features.gateway.certificates.federated.sharing import SHARE_ANNOTATION
 from holdfast.control.features.gateway.certificates.issuers import SETTINGS_NAME
-from tests.control.controllers.gateway.ingress.cluster import Tree, ingress, secret, service
+from tests.features.gateway.controllers.ingress.cluster import Tree, ingress, secret, service
 from tests.integration.certificates import servers
 from tests.integration.certificates.servers import ZONE
 from tests.machines.light.clusters import HOLDFAST

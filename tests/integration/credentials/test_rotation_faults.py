@@ -24,7 +24,14 @@ from holdfast.api.transport import tls_contexts
 from holdfast.control.access.ca import open_ca
 from holdfast.control.features.federation import federation_tokens
 from holdfast.control.registry import AddressRanges
-from tests.control.rotation.clusters import admin, join_target, new_config, reaches, rotate, running
+from tests.features.rotation.clusters import (
+    admin,
+    join_target,
+    new_config,
+    reaches,
+    rotate,
+    running,
+)
 from tests.integration.store.etcd_servers import EtcdServers
 from tests.integration.versions import builds
 from tests.integration.versions.builds import CURRENT

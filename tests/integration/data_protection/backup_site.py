@@ -26,9 +26,9 @@ from holdfast.control.sessions.volume_tasks import VolumeTaskCaller
 from holdfast.node.cgroups import CgroupManager
 from holdfast.node.volumedata.context import VolumeContext
 from holdfast.node.volumedata.executor import VolumeTaskExecutor
-from tests.control.backups.backup_objects import REPOSITORY, write
-from tests.control.backups.test_backup_contents import add_claim
 from tests.control.controllers.world import ADMIN, World
+from tests.features.backups.backup_objects import REPOSITORY, write
+from tests.features.backups.test_backup_contents import add_claim
 from tests.integration.data_protection.storage_servers import Storage
 
 PASSWORD = "correct horse"

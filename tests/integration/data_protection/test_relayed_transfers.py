@@ -11,8 +11,8 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backups
 from holdfast.api.features.backups.restic import layout, process
 from holdfast.control.registry import Intent, IntentVerb
-from tests.control.backups.restic_files import create_repository, lock_exclusively
 from tests.control.controllers.world import deployment
+from tests.features.backups.restic_files import create_repository, lock_exclusively
 from tests.integration.data_protection.backup_site import PASSWORD, backup_site, eventually
 from tests.integration.data_protection.storage_servers import Storage, s3_server, sftp_server
 

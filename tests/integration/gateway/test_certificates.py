@@ -23,8 +23,8 @@ from cryptography import x509
 
 from holdfast.api.features.gateway.gateway import GROUP, ISSUER_ANNOTATION
 from holdfast.control.features.gateway.certificates.issuers import SETTINGS_NAME
-from tests.control.controllers.gateway.gateway_api.cluster import listener, terminating
-from tests.control.controllers.gateway.ingress.cluster import Tree, ingress, secret
+from tests.features.gateway.controllers.gateway_api.cluster import listener, terminating
+from tests.features.gateway.controllers.ingress.cluster import Tree, ingress, secret
 from tests.integration.certificates.servers import PEBBLE_ENVIRONMENT, configure_pebble
 from tests.machines.light import traffic
 from tests.machines.light.clusters import Cluster, cluster, node_address

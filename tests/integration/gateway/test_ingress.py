@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.control.controllers.gateway.ingress.cluster import (
+from tests.features.gateway.controllers.ingress.cluster import (
     Tree,
     backend,
     ingress,

@@ -19,8 +19,8 @@ from holdfast.api.features.networkpolicy.connectivity import PolicyEvaluator
 from holdfast.api.objects.network_policy import RESOURCE
 from tests.api.objects import policy_worlds
 from tests.api.objects.policy_worlds import AddressPlan, PolicyWorld
-from tests.control.networkpolicy import model
-from tests.control.networkpolicy.model import IncrementalCluster
+from tests.features.networkpolicy import model
+from tests.features.networkpolicy.model import IncrementalCluster
 from tests.integration.netproxy.policy_lab import (
     DNS,
     NODE,

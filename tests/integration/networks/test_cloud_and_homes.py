@@ -12,7 +12,7 @@ import pytest
 
 from holdfast.api import kubeconfig
 from holdfast.api.tls import credentials
-from tests.control.controllers.gateway.ingress.cluster import backend, ingress, path
+from tests.features.gateway.controllers.ingress.cluster import backend, ingress, path
 from tests.integration.networks import workloads
 from tests.machines.light.clusters import HOLDFAST
 from tests.machines.light.waiting import until

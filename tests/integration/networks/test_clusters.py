@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.control.controllers.gateway.ingress.cluster import key_pair
+from tests.features.gateway.controllers.ingress.cluster import key_pair
 from tests.integration.networks import endpoint, flows
 from tests.integration.networks.workloads import (
     NODE_PORT_BASE,

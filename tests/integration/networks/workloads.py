@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from holdfast.runtime.images.archive import LayerEntry
-from tests.control.controllers.gateway.ingress.cluster import (
+from tests.features.gateway.controllers.ingress.cluster import (
     Tree,
     backend,
     ingress,

@@ -18,7 +18,7 @@ from typing import Any
 
 import psutil
 
-from tests.control.controllers.gateway.ingress.cluster import key_pair
+from tests.features.gateway.controllers.ingress.cluster import key_pair
 from tests.machines.light.clusters import Cluster
 
 NAMESPACE = "failures"

@@ -20,15 +20,15 @@ from tests.control.controllers.applications.application import (
     SUPERVISED,
     Application,
 )
-from tests.control.controllers.dependencies import manifests
-from tests.control.controllers.rollouts.releases import (
+from tests.features.dependencies import manifests
+from tests.features.objectives.test_objective_controller import objective
+from tests.features.rollouts.releases import (
     DAEMON_SETS,
     DEPLOYMENTS,
     RESOURCES,
     STATEFUL_SETS,
     image_of,
 )
-from tests.control.controllers.slo.test_objective_controller import objective
 
 each_kind = pytest.mark.parametrize("resource", RESOURCES)
 

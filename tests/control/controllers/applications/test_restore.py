@@ -11,7 +11,7 @@ from holdfast.api.features.backups.restore.objects import BackupContents, Restor
 from holdfast.api.objects import configuration
 from holdfast.api.rollout import history, status
 from tests.control.controllers.applications.application import FOLLOWING, SUPERVISED, Application
-from tests.control.controllers.rollouts.releases import RESOURCES
+from tests.features.rollouts.releases import RESOURCES
 
 
 def back_up(app: Application, resource: str) -> BackupContents:

@@ -15,8 +15,8 @@ import pytest
 from holdfast.api.features.gateway.routing.keys import backend_key, validation_id
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem
 from holdfast.gateway.haproxy.trust_quota import NAMESPACE_MAX
-from tests.control.controllers.gateway.ingress import cluster
-from tests.control.controllers.gateway.ingress.cluster import HOST, ingress, path
+from tests.features.gateway.controllers.ingress import cluster
+from tests.features.gateway.controllers.ingress.cluster import HOST, ingress, path
 from tests.integration.gateway.haproxy.harness import (
     Reply,
     backend,

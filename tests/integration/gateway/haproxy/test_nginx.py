@@ -11,8 +11,8 @@ import psutil
 import pytest
 
 from holdfast.api.features.gateway.routing.keys import backend_key
-from tests.control.controllers.gateway.ingress import cluster
-from tests.control.controllers.gateway.ingress.cluster import HOST, Tree, ingress, path
+from tests.features.gateway.controllers.ingress import cluster
+from tests.features.gateway.controllers.ingress.cluster import HOST, Tree, ingress, path
 from tests.integration.gateway.haproxy.harness import backend, route, to, until
 from tests.integration.gateway.haproxy.shared import Site
 

@@ -1,0 +1,156 @@
+"""Test the Ingresses that Traefik's labels become."""
+
+from __future__ import annotations
+
+import json
+import re
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from holdfast.api import codec
+from holdfast.api.features.gateway.ingress.annotations import NGINX_PREFIX, parse_options
+from holdfast.api.objects.dependencies import DEPENDS_ON
+from holdfast.cli.features.compose import conversion
+from holdfast.cli.features.compose.context import ComposeConversion, ConvertOptions
+from holdfast.cli.features.compose.files import LocalFiles
+from tests.control.controllers.world import World
+from tests.features.compose import corpus
+
+TRAEFIK = {
+    "image": "traefik:v3.1",
+    "volumes": ["/var/run/docker.sock:/var/run/docker.sock:ro"],
+    "ports": ["80:80", "127.0.0.1:8000:8000", "443:443"],
+    "command": [
+        "--providers.docker.exposedByDefault=false",
+        "--entryPoints.web.address=:80",
+        "--entryPoints.http.address=:8000",
+        "--entryPoints.tls.address=:443",
+        "--certificatesResolvers.acme.acme.tlsChallenge",
+    ],
+    "labels": {
+        "traefik.http.middlewares.login.basicauth.users": "ann:$$apr1$$a$$b",
+        "traefik.http.middlewares.office.ipAllowList.sourceRange": "192.0.2.7, 10.0.0.0/8",
+        "traefik.http.middlewares.both.chain.middlewares": "login@docker,office",
+        "traefik.http.middlewares.loop.chain.middlewares": "loop",
+        "traefik.http.middlewares.sso.forwardauth.address": "http://sso",
+        "traefik.http.middlewares.secure.redirectscheme.scheme": "https",
+    },
+}
+ROUTER = "http.routers.a.rule=Host(`a.test`)"
+
+
+async def _convert(directory: Path, *labels: str) -> tuple[ComposeConversion, list[Any]]:
+    """Return the conversion and its Ingresses, which the API server and the gateway accept."""
+    app = {"image": "app", "expose": [9000, 8000], "depends_on": ["proxy"]}
+    app["labels"] = [f"traefik.{label}" for label in ("enable=true", *labels)]
+    (directory / "compose.yaml").write_text(
+        json.dumps({"services": {"proxy": TRAEFIK, "app": app}})
+    )
+    project, world = corpus.load(directory), await World().boot()
+    converted = conversion.convert(
+        project, project.select(), ConvertOptions("default"), LocalFiles()
+    )
+    for tree in converted.objects.values():
+        await world.create(codec.decode_object(tree)[0].resource, tree)
+    ingresses = world.all("ingresses.networking.k8s.io")
+    assert not [problem for ingress in ingresses for problem in parse_options(ingress).problems]
+    return converted, ingresses
+
+
+def _path(ingress: Any) -> Any:
+    return ingress.spec.rules[0].ingressRuleValue.http.paths[0]
+
+
+async def test_the_gateway_replaces_traefik_and_reaches_the_service(tmp_path: Path) -> None:
+    converted, (ingress,) = await _convert(tmp_path, ROUTER)
+    (warning,) = converted.warnings
+    assert warning.startswith("services.proxy: not started")
+    assert ("Deployment", "proxy") not in converted.objects
+    assert DEPENDS_ON not in converted.objects["Deployment", "app"]["metadata"]["annotations"]
+    backend = _path(ingress).backend.service
+    (rule,) = converted.objects["NetworkPolicy", backend.name]["spec"]["ingress"]
+    assert backend.port.number == rule["ports"][0]["port"] == 8000
+
+
+@pytest.mark.parametrize(
+    ("label", "expected"),
+    [
+        ('http.routers.a.rule=Host(`A.test`, "b.test")', "a.test/ b.test/"),
+        ("http.routers.a.rule=Host(`a`) || Host(`b`) && Path(`/c`)", "a/ b/c"),
+        ("http.routers.a.rule=(Host(`a`) || Host(`b`)) && PathPrefix(`/c`)", "a/c b/c"),
+        ("http.routers.a.rule=HostRegexp(`.+`) && PathPrefix(`/c`) && Path(`/cd`)", "/cd"),
+        ("frontend.rule=Host:a, b;PathPrefix:/c", "a/c b/c"),
+    ],
+)
+async def test_rules(tmp_path: Path, label: str, expected: str) -> None:
+    _, ingresses = await _convert(tmp_path, label)
+    assert sorted(i.spec.rules[0].host + _path(i).path for i in ingresses) == expected.split()
+    assert not (await _convert(tmp_path, label, "enable=false"))[1]
+
+
+async def test_a_redirecting_and_a_secure_router_become_one_ingress(tmp_path: Path) -> None:
+    _, (ingress,) = await _convert(
+        tmp_path,
+        ROUTER,
+        "http.routers.a.middlewares=secure",
+        "http.routers.b.rule=Host(`a.test`)",
+        "http.routers.b.tls.certResolver=acme",
+        "http.routers.b.middlewares=both",
+        "http.services.s.loadbalancer.server.port=81",
+        "http.services.s.loadbalancer.sticky.cookie=true",
+    )
+    options = parse_options(ingress)
+    assert options.rule.redirect_to_https
+    assert options.auth_secret
+    assert options.rule.allowed_sources == ["192.0.2.7/32", "10.0.0.0/8"]
+    assert ingress.metadata.annotations["holdfast.dev/certificate-issuer"] == "letsencrypt"
+    assert _path(ingress).backend.service.port.number == 81
+
+
+@pytest.mark.parametrize(
+    ("sent", "received"),
+    [("/api", "/"), ("/api/", "/"), ("/api/x/y", "/x/y"), ("/api/v2/x", "/api/v2/x"), ("/x", "/x")],
+)
+async def test_prefixes_are_stripped(tmp_path: Path, sent: str, received: str) -> None:
+    _, ingresses = await _convert(
+        tmp_path,
+        ROUTER,
+        "http.routers.a.middlewares=strip",
+        "http.middlewares.strip.stripprefix.prefixes=/api",
+        "http.routers.b.rule=Host(`a.test`) && PathPrefix(`/api/v2`)",
+    )
+    matching = [ingress for ingress in ingresses if re.match(_path(ingress).path, sent)]
+    chosen = max(matching, key=lambda ingress: len(_path(ingress).path))
+    target = chosen.metadata.annotations.get(NGINX_PREFIX + "rewrite-target", sent)
+    assert re.sub(_path(chosen).path, target.replace("$", "\\"), sent) == received
+
+
+@pytest.mark.parametrize(
+    ("options", "reason"),
+    [
+        ("middlewares=sso", "forwardauth.address"),
+        ("middlewares=login@file", 'defines the middleware "login@file"'),
+        ("middlewares=loop", "more than 64 middlewares"),
+        ("middlewares=login priority=9", "the order of its routers"),
+        ("middlewares=login rule=Host(`a.test`)", "the same host and path differently"),
+        ("entrypoints=http", 'the entry point "http"'),
+        ("entrypoints=vpn", 'the entry point "vpn"'),
+        ("tls.options=mutual@file", "client certificates"),
+        ("service=other@file", "must name one of the services"),
+        ("rule=Host(`a`)&&!Path(`/b`)", '"!"'),
+        ("rule=ClientIP(`192.0.2.1`)", "ClientIP"),
+        ("rule=Host(``)", "not a host name"),
+        ("rule=Path(`/{id}`)", "not a plain path"),
+        ("rule=(Host(`a`)", "closing parenthesis"),
+        ("rule=" + "(" * 30, '"("'),
+    ],
+)
+async def test_no_route_bypasses_a_router_that_cannot_be_served(
+    tmp_path: Path, options: str, reason: str
+) -> None:
+    admin = ("rule=Host(`a.test`) && PathPrefix(`/admin`)", *options.split())
+    converted, ingresses = await _convert(tmp_path, ROUTER, *(f"http.routers.b.{o}" for o in admin))
+    assert not ingresses
+    assert reason in converted.warnings[-1]

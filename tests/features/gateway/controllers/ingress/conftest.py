@@ -1,0 +1,13 @@
+"""The `world` fixture of the Ingress controller's tests."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.features.gateway.controllers.ingress.cluster import IngressWorld
+
+
+@pytest.fixture
+async def world() -> IngressWorld:
+    """Return an in-memory cluster that runs the Ingress controller."""
+    return await IngressWorld().boot()

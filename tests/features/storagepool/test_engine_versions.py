@@ -1,0 +1,52 @@
+"""Which versions of Ceph may share a pool, and what is reported about the others."""
+
+from __future__ import annotations
+
+import pytest
+
+from holdfast.api.features.storagepool import pools
+from holdfast.api.rpc.v1.storage_reports_pb2 import StorageReport
+from holdfast.control.features.storagepool.diagnosis import diagnose
+from holdfast.control.planning.diagnosis.context import DiagnosisContext
+from tests.features.storagepool.samples import NODES, healthy, world_with
+from tests.features.storagepool.test_pool_status import ScriptedPool
+
+
+@pytest.mark.parametrize(
+    ("installed", "running", "expected"),
+    [
+        ("", "", []),
+        ("17.2.9", "17.2.9", []),
+        ("17.2.9", "17.2.1", []),
+        ("19.2.3", "17.2.1", [("EngineRestartNeeded", True)]),
+        ("19.2.3", "19.2.3", [("EngineVersionsDiffer", True)]),
+        ("20.2.0", "17.2.1", [("EngineVersionUnsupported", False)]),
+        ("16.2.15", "", [("EngineVersionUnsupported", False)]),
+    ],
+)
+async def test_only_a_release_that_cannot_work_is_an_alert(installed, running, expected):
+    pool = healthy((*NODES, "n4"))
+    for node in pool.status.nodes:
+        versions = (installed, running) if node.name == "n4" else ("17.2.1", "17.2.1")
+        node.installedVersion, node.runningVersion = versions
+    world = await world_with(pool)
+    found = diagnose(DiagnosisContext(world.cache, world.now), world.cache.get(*pools.KEY))
+    assert [(problem.reason, problem.is_quiet) for problem in found.lasting()] == expected
+
+
+def test_a_pool_is_founded_only_by_one_release():
+    pool = ScriptedPool("abc")
+    pool.derive()
+
+    def install(*versions):
+        for disk, version in zip(pool.status.disks, versions, strict=True):
+            report = StorageReport(installed_version=version)
+            report.disks.add(uid=disk.uid, state="Preparing")
+            pool.reports.add(disk.disk.node, report, 2, pool.now)
+        pool.derive()
+
+    install("16.2.15", "18.2.7", "18.2.7")
+    assert (pool.monitors(), pool.status.disks[0].state) == ("", "Rejected")
+    assert "a has Ceph 16.2.15, but the pool needs release 18" in pool.status.disks[0].message
+    install("18.2.4", "18.2.7", "18.2.7")
+    assert pool.monitors() == "abc"

@@ -1,0 +1,77 @@
+"""Which nodes the leader gives keys to, and whose reports it believes."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+
+import pytest
+
+from holdfast.api.concurrency import in_background
+from holdfast.api.core.v1.core_pb2 import Secret
+from holdfast.api.errors import ApiError
+from holdfast.api.features.storagepool.pools import NAME, RESOURCE
+from holdfast.api.objects.storage import claims, csi, replicated
+from holdfast.api.rpc.v1.storage_reports_pb2 import StorageReport
+from holdfast.control.features.storagepool.assignments import SECRET_FIELD, SECRET_KEY
+from holdfast.control.features.storagepool.keeper import PoolKeeper
+from holdfast.control.informer import wait_until
+from holdfast.control.registry import Intent, IntentVerb
+from tests.features.storagepool.samples import NODES, add_volume, healthy, send, world_with
+
+
+async def leader_of(cluster_id):
+    pool = healthy((*NODES, "n4"))
+    pool.status.clusterID, pool.status.ownerID = "pool", "original"
+    world = await world_with(pool)
+    await send(world, Intent(IntentVerb.CREATE, *SECRET_KEY, Secret(data={SECRET_FIELD: b"s"})))
+    engine = SimpleNamespace(status=lambda: SimpleNamespace(cluster_id=cluster_id))
+    manager = SimpleNamespace(
+        cache=world.cache, registry=world.registry, engine=engine, clock=lambda: world.now
+    )
+    return world, PoolKeeper(manager, SimpleNamespace(number=0))
+
+
+async def test_a_node_gets_a_volumes_key_only_while_that_is_attached_to_it():
+    world, keeper = await leader_of("original")
+    await add_volume(world, "data")
+    pool, name = (
+        world.get(RESOURCE, NAME),
+        csi.attachment_name(world.get(claims.VOLUMES, "data"), "n4"),
+    )
+    spec = {
+        "attacher": replicated.DRIVER,
+        "nodeName": "n4",
+        "source": {"persistentVolumeName": "data"},
+    }
+    keys = set()
+    for finalizers in ([], [csi.ON_NODE]):
+        metadata = {"name": name, "finalizers": finalizers}
+        await world.create(csi.ATTACHMENTS, {"metadata": metadata, "spec": spec})
+        keys.add(keeper.volume_key("n4", "data", pool).key)
+        with pytest.raises(ApiError, match="not attached"):
+            keeper.volume_key("n1", "data", pool)
+        await world.delete(csi.ATTACHMENTS, name)
+        with pytest.raises(ApiError, match="not attached"):
+            keeper.volume_key("n4", "data", pool)
+    assert len(keys) == 2
+
+
+async def test_only_a_node_with_a_monitor_describes_and_operates_the_pool():
+    world, keeper = await leader_of("original")
+    for node, is_believed in (("n4", False), ("n2", True)):
+        report = StorageReport(cluster_id="pool", observation={"quorum": NODES})
+        assert keeper.receive(node, report, world.get(RESOURCE, NAME)).operates == is_believed
+        assert (keeper.reports.observation is not None) == is_believed
+
+
+@pytest.mark.parametrize(("known", "owner"), [("", "original"), ("pool", "restored")])
+async def test_a_restored_cluster_runs_the_pool_only_with_its_machines(known, owner):
+    world, keeper = await leader_of("restored")
+    for node in NODES[:2]:
+        with pytest.raises(ApiError, match="does not run the storage pool"):
+            keeper.receive(node, StorageReport(cluster_id=known), world.get(RESOURCE, NAME))
+    async with in_background(keeper.run(world.get(RESOURCE, NAME).metadata.uid)):
+        await wait_until(
+            world.cache, lambda: not world.get(RESOURCE, NAME).status.nodes[0].okToStop, RESOURCE
+        )
+    assert world.get(RESOURCE, NAME).status.ownerID == owner
