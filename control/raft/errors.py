@@ -21,28 +21,28 @@ class CompactedError(StorageError):
     """The index precedes the first retained entry: it was compacted into a snapshot."""
 
     def __init__(self) -> None:
-        super().__init__("requested index is unavailable due to compaction")
+        super().__init__("a snapshot has replaced that entry")
 
 
 class UnavailableError(StorageError):
     """The index is beyond the last entry."""
 
     def __init__(self) -> None:
-        super().__init__("requested entry at index is unavailable")
+        super().__init__("the log ends before that entry")
 
 
 class SnapshotUnavailableError(StorageError):
     """No snapshot is available yet. Retry later."""
 
     def __init__(self) -> None:
-        super().__init__("snapshot is temporarily unavailable")
+        super().__init__("no snapshot is ready yet")
 
 
 class SnapshotOutOfDateError(StorageError):
     """A newer snapshot is already in place."""
 
     def __init__(self) -> None:
-        super().__init__("requested index is older than the existing snapshot")
+        super().__init__("a newer snapshot is already in place")
 
 
 class StepError(Exception):
@@ -53,18 +53,18 @@ class ProposalDroppedError(StepError):
     """There is no leader, leadership is being transferred, or too much is uncommitted. Retry."""
 
     def __init__(self) -> None:
-        super().__init__("raft proposal dropped")
+        super().__init__("this member cannot take a proposal now")
 
 
 class StepLocalError(StepError):
     """A local message type arrived from the network."""
 
     def __init__(self) -> None:
-        super().__init__("raft: cannot step raft local message")
+        super().__init__("a peer sent a message that only this member may create")
 
 
 class StepPeerNotFoundError(StepError):
     """A response came from a node that is not in the configuration."""
 
     def __init__(self) -> None:
-        super().__init__("raft: cannot step as peer not found")
+        super().__init__("the response comes from outside the group")

@@ -53,11 +53,11 @@ class RaftConfig:
         if self.id == NONE or self.id in LOCAL_TARGETS:
             raise ValueError(f"{self.id} cannot be the id of a node")
         if self.heartbeat_tick <= 0:
-            raise ValueError("heartbeat_tick must be greater than 0")
+            raise ValueError("heartbeat_tick must be positive")
         if self.election_tick <= self.heartbeat_tick:
-            raise ValueError("election_tick must be greater than heartbeat_tick")
+            raise ValueError("election_tick must exceed heartbeat_tick")
         if self.max_inflight_msgs <= 0:
-            raise ValueError("max_inflight_msgs must be greater than 0")
+            raise ValueError("max_inflight_msgs must be positive")
         if self.max_inflight_bytes and self.max_inflight_bytes < self.max_size_per_msg:
             raise ValueError("max_inflight_bytes must be at least max_size_per_msg")
         if self.read_only_option is ReadOnlyOption.LEASE_BASED and not self.check_quorum:

@@ -59,7 +59,7 @@ def _on_forget_leader(state: RaftState, _message: RaftMessage) -> None:
 
 
 def _on_timeout_now(state: RaftState, _message: RaftMessage) -> None:
-    # Skip the pre-vote: the leader requested this, so we are not recovering from a partition.
+    # Skip the pre-vote: it protects a working leader, and this one has asked to be replaced.
     start_campaign(state, CampaignType.TRANSFER)
 
 

@@ -145,9 +145,9 @@ class RaftState:
         if kind in _ELECTION_TYPES:
             # The term may differ from ours, because a pre-vote is for a future term.
             if message.term == 0:
-                raise RaftPanic(f"the term must be set when sending {kind}")
+                raise RaftPanic(f"an outgoing {kind} lacks the term of its election")
         elif message.term != 0:
-            raise RaftPanic(f"the term must not be set when sending {kind}")
+            raise RaftPanic(f"an outgoing {kind} has a term already")
         elif kind not in _TERMLESS_TYPES:
             message.term = self.term
         if kind in _AFTER_APPEND_TYPES:

@@ -86,7 +86,7 @@ class RaftLog(RaftLogView):
             if self.last_index() < index:
                 raise RaftPanic(
                     f"commit index {index} lies beyond the last entry {self.last_index()}: "
-                    "was the log corrupted, truncated or lost?"
+                    "this member has lost entries that it had acknowledged"
                 )
             self.committed = index
 

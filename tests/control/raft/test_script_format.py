@@ -200,7 +200,10 @@ def test_command_errors_appear_in_the_script_output(
 
 def test_errors_are_printed_at_log_level_none(tmp_path: Path) -> None:
     quiet_script = "log-level none\n----\nok\n\nadd-nodes 1 voters=(1) index=3\n----\nok\n\n"
-    text = quiet_script + "propose 1 x\n----\nraft proposal dropped\n\nraft-state\n----\nok\n"
+    text = (
+        quiet_script
+        + "propose 1 x\n----\nthis member cannot take a proposal now\n\nraft-state\n----\nok\n"
+    )
     outcome = run(_script(tmp_path, text))
     assert not outcome.problem, outcome.problem
 
