@@ -117,6 +117,8 @@ class RevisionRecord(NamedTuple):
     """Whether the workload has asked for another template since this one failed."""
     before: tuple[tuple[str, float, float], ...] = ()
     """For each criterion: its name, the last good revision's bad share, and a bound on that."""
+    is_undo: bool = False
+    """Whether this unfinished rollout returns to a revision that was good before."""
 
     def encode(self) -> str:
         """Return the value of the annotation `RECORD`."""
@@ -143,6 +145,7 @@ def record_of(revision: Any) -> RevisionRecord | None:
                 (str(name), float(share), float(bound))
                 for name, share, bound in fields.get("before", ())
             ),
+            bool(fields.get("is_undo")),
         )
         return records.checked(record)
     except (ValueError, TypeError, KeyError, OverflowError, RecursionError):

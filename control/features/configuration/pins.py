@@ -76,7 +76,7 @@ class PinReview:
         has_stable = RevisionPhase.STABLE in map(_phase, workload.revisions)
         for revision in workload.revisions:
             phase, recorded = _phase(revision), last_good.record_of(revision.message)
-            may_return = phase is RevisionPhase.STABLE or revision is workload.new or not has_stable
+            may_return = _is_proven(revision) or revision is workload.new or not has_stable
             if is_supervised and may_return and phase is not RevisionPhase.FAILED:
                 yield revision, self._record(revision, recorded)
             else:
@@ -151,7 +151,7 @@ class PinReview:
     def _has_settled(self, revision: CacheEntry, key: SourceKey, source: CacheEntry | None) -> bool:
         """Return whether a change counts as a live update, and note it in `unsettled`."""
         now, store_revision = self._now, source.revision if source else 0
-        is_proven = _phase(revision) is RevisionPhase.STABLE
+        is_proven = _is_proven(revision)
         change = self._earlier.get((revision.key.name, key))
         if change is None or change.store_revision != store_revision:
             first_seen_at = change.first_seen_at if change else now
@@ -184,6 +184,14 @@ def _with_revisions(view: ClusterView, entry: CacheEntry) -> RevisionedWorkload:
     else:
         new, olds = history.load(view, uid, workload.spec.template)
     return RevisionedWorkload(entry, new, olds, replicas=0)
+
+
+def _is_proven(revision: CacheEntry) -> bool:
+    """Return whether a revision is the last good one, or an earlier one that an undo returns to."""
+    record = rollouts.record_of(revision.message)
+    if record is None or record.superseded:
+        return False
+    return record.phase is RevisionPhase.STABLE or record.is_undo
 
 
 def _phase(revision: CacheEntry) -> RevisionPhase | None:

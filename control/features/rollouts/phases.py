@@ -72,8 +72,9 @@ def canary_percent(record: RevisionRecord, facts: RolloutFacts) -> int:
 
 def start(previous: RevisionRecord | None) -> RevisionRecord:
     """Return the first record of a rollout. A revision that was good before skips the steps."""
-    was_good = previous is not None and previous.phase is RevisionPhase.RETIRED
-    return RevisionRecord(RevisionPhase.REPLACING if was_good else RevisionPhase.CANARY)
+    if previous is not None and previous.phase is RevisionPhase.RETIRED:
+        return RevisionRecord(RevisionPhase.REPLACING, is_undo=True)
+    return RevisionRecord(RevisionPhase.CANARY)
 
 
 def perform(record: RevisionRecord, action: RolloutAction) -> RevisionRecord:
@@ -84,7 +85,7 @@ def perform(record: RevisionRecord, action: RolloutAction) -> RevisionRecord:
         case _, RevisionPhase.STABLE:
             return record
         case RolloutAction.PROMOTE_FULL, _:
-            return RevisionRecord(RevisionPhase.FORCED)
+            return RevisionRecord(RevisionPhase.FORCED, is_undo=record.is_undo)
         case RolloutAction.ABORT, phase if phase is not RevisionPhase.FAILED:
             return _failed("aborted on request")
         case RolloutAction.PROMOTE, RevisionPhase.CANARY:

@@ -6,7 +6,8 @@ share of requests is therefore stored before its first pod exists, and nothing i
 leader would not find recorded.
 
 The stable revision is the last good one. Without one there is nothing to return to, so the rollout
-is an ordinary one.
+is an ordinary one. If another template interrupts an undo, the undo's revision becomes the stable
+one at once, so that a failure cannot bring back what the user has undone.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -213,6 +214,10 @@ class _Review:
         record = self._records[revision]
         return record is not None and record.phase is RevisionPhase.FAILED
 
+    def _is_sound_undo(self, revision: CacheEntry) -> bool:
+        record = self._records[revision]
+        return record is not None and record.is_undo and not record.suspected_at
+
     def _find_stable(self) -> CacheEntry | None:
         """Return the recorded stable revision, or else the old one that has most ready pods."""
         recorded = [
@@ -221,7 +226,9 @@ class _Review:
             if record is not None and record.phase is RevisionPhase.STABLE
         ]
         if recorded:
-            return max(recorded, key=number_of)
+            stable = max(recorded, key=number_of)
+            undos = filter(self._is_sound_undo, self._workload.olds)
+            return stable if stable is self._workload.new else next(undos, stable)
         serving = [
             old for old in self._workload.olds if not self._has_failed(old) and self._ready(old)
         ]
@@ -391,6 +398,7 @@ class _Review:
 
     def _old_revision_writes(self, new_record: RevisionRecord | None) -> list[WriteAction]:
         new_phase = None if new_record is None else new_record.phase
+        good_phases = RevisionPhase.STABLE, RevisionPhase.RETIRED
         writes = []
         for old in self._workload.olds:
             record, percent, number = self._records[old], None, 0
@@ -401,7 +409,7 @@ class _Review:
                     number = self._undo_number(old)
             elif record is None:
                 continue
-            elif record.phase in (RevisionPhase.STABLE, RevisionPhase.RETIRED):
+            elif record.phase in good_phases or self._is_sound_undo(old):
                 record = RevisionRecord(RevisionPhase.RETIRED)
             else:
                 if rollouts.CANARY_TRAFFIC in old.message.metadata.annotations:

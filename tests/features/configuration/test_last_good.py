@@ -225,3 +225,15 @@ def test_a_status_update_cannot_pin_a_revision() -> None:
     sent = ReplicaSet(metadata={"uid": "u", "annotations": {last_good.RECORD: "{}", "a": "b"}})
     status_metadata.copy_metadata(stored, sent, kinds.by_resource("replicasets.apps"))
     assert dict(stored.metadata.annotations) == {"a": "b"}
+
+
+@all_kinds
+async def test_a_failure_during_an_undo_returns_to_its_configuration(resource: str) -> None:
+    chart = await Chart.install(resource)
+    await chart.set_image("web:2")
+    await chart.rest()
+    await chart.undo()
+    await chart.upgrade("broken", "bad")
+    await chart.rest()
+    await chart.lose_pods()
+    assert chart.running() == GOOD

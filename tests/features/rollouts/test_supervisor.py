@@ -269,6 +269,45 @@ async def test_undo_after_two_failures_finds_the_last_good_revision(resource: st
     assert release.shares == {"web:3": 5}
 
 
+async def _during_an_undo(resource: str) -> Release:
+    """Return a workload that went from "web:1" to "web:2", and is observing its way back."""
+    release = await Release.create(resource, AUTO)
+    await release.update("web:2")
+    await release.world.wait(100)
+    await release.update("web:1")
+    assert (release.images, release.status.done) == (OLD, False)
+    return release
+
+
+@all_kinds
+async def test_a_failure_during_an_undo_does_not_bring_back_the_undone(resource: str) -> None:
+    release = await _during_an_undo(resource)
+    await release.update("web:3")
+    release.change_leader()
+    await release.act("abort")
+    assert release.images == OLD
+    outcomes = [history.outcome_of(revision) for _, revision in release.revisions]
+    assert outcomes == ["good", "last good", release.failure]
+
+
+@all_kinds
+async def test_an_undo_can_fail_itself(resource: str) -> None:
+    release = await _during_an_undo(resource)
+    await release.act("abort")
+    await release.update("web:3")
+    await release.act("abort")
+    assert release.images == NEW
+
+
+@all_kinds
+async def test_a_second_undo_returns_at_once_and_leaves_both_revisions_good(resource: str) -> None:
+    release = await _during_an_undo(resource)
+    await release.update("web:2")
+    assert (release.images, release.status.done) == (NEW, True)
+    outcomes = [history.outcome_of(revision) for _, revision in release.revisions]
+    assert outcomes == ["good", "last good"]
+
+
 @pytest.mark.parametrize(("resource", "old_pods"), [(DEPLOYMENTS, 12), (STATEFUL_SETS, 9)])
 async def test_scaling_during_a_canary(resource: str, old_pods: int) -> None:
     release = await Release.create(resource, {rollouts.CANARY_STEPS: "25%:manual"})
