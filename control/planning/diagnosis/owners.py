@@ -17,7 +17,6 @@ from holdfast.api.errors import ApiError
 from holdfast.api.kinds.cells import duration
 from holdfast.api.objects import readiness, terminations
 from holdfast.api.objects.rollouts import ROLLED_BACK
-from holdfast.api.recovery_steps import RecoveryStep
 from holdfast.control.cache.indexes import OWNER
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import controllers, cron_runs, pod_states, revisions
@@ -79,8 +78,9 @@ def diagnose_replicated(
         unstable = [pod for pod in current if not pod_states.is_stable(context, pod.message)]
         is_idle = bool(diagnosis.progress) and not unstable
         _check_rejection(context, entry, creator, diagnosis, blocks=is_idle)
-        _check_deadline(entry, diagnosis)
+        _check_deadline(context, entry, diagnosis)
         _inherit_obstacle(context, unstable, diagnosis)
+        _suggest_undo(context, entry, unstable, diagnosis)
         if is_idle:
             diagnosis.update("Paused", state=context.failed_after(), is_muted=True)
         elif unstable and not diagnosis.progress:
@@ -141,18 +141,31 @@ def fail_rollout(entry: CacheEntry, diagnosis: Diagnosis, reason: str) -> None:
     )
 
 
-def _check_deadline(entry: CacheEntry, diagnosis: Diagnosis) -> None:
-    workload, (_, namespace, name) = entry.message, entry.key
-    spec, status, reason = workload.spec, workload.status, "ProgressDeadlineExceeded"
+def _check_deadline(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
+    spec, status, reason = entry.message.spec, entry.message.status, "ProgressDeadlineExceeded"
     progressing = readiness.condition(status.conditions, "Progressing")
     if progressing is None or progressing.reason != reason or _has_condition(entry, ROLLED_BACK):
         return
     diagnosis.note(reason, f"its rollout made no progress for {spec.progressDeadlineSeconds} s")
-    if status.updatedReplicas < status.replicas:
-        command = f"holdfast rollout undo deployment/{name} -n {namespace}"
-        diagnosis.propose(reason, RecoveryStep("go back to the previous revision", (command,)))
+    if step := revisions.undo_step(context.cluster, entry):
+        diagnosis.propose(reason, step)
     if revisions.has_failed(entry):
         fail_rollout(entry, diagnosis, reason)
+
+
+def _suggest_undo(
+    context: DiagnosisContext, entry: CacheEntry, new: Sequence[CacheEntry], diagnosis: Diagnosis
+) -> None:
+    """Show the way back once a new pod fails by itself, since the deadline is minutes away."""
+    is_failing = any(
+        problem.pod in new and not (problem.is_quiet or problem.origins)
+        for problem in diagnosis.lasting()
+    )
+    if not is_failing or any(problem.steps for problem in diagnosis.problems):
+        return
+    if step := revisions.undo_step(context.cluster, entry):
+        diagnosis.note("NewPodsFailing", "its rollout cannot finish, because the new pods fail")
+        diagnosis.propose("NewPodsFailing", step)
 
 
 def _check_rejection(

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import readiness
+from holdfast.api.recovery_steps import RecoveryStep
 from holdfast.api.rollout import status as rollout_status
 from holdfast.control.cache.indexes import OWNER
 from holdfast.control.controllers import history
@@ -74,6 +75,29 @@ def revisions_of(cluster: ClusterView, entry: CacheEntry) -> list[CacheEntry]:
         return sorted(replica_sets, key=lambda item: rollout_status.revision_of(item.message))
     revisions = cluster.by_index("controllerrevisions.apps", OWNER, uid)
     return sorted(revisions, key=lambda item: item.message.revision)
+
+
+def undo_step(cluster: ClusterView, entry: CacheEntry) -> RecoveryStep | None:
+    """Return the way back from a Deployment's unfinished rollout, or None if it has none.
+
+    It leads to the newest revision that has ready pods, because the previous one may be broken too.
+    """
+    workload, (resource, namespace, name) = entry.message, entry.key
+    if resource != workloads.DEPLOYMENTS or (
+        workload.status.updatedReplicas >= workload.status.replicas
+    ):
+        return None
+    earlier = revisions_of(cluster, entry)[:-1]
+    if not earlier:
+        return None
+    target = f"deployment/{name} -n {namespace}"
+    commands = [f"holdfast rollout resume {target}"] if workload.spec.paused else []
+    serving = [item for item in earlier if item.message.status.readyReplicas]
+    text, undo = "go back to the previous revision", f"holdfast rollout undo {target}"
+    if serving and serving[-1] is not earlier[-1]:
+        number = rollout_status.revision_of(serving[-1].message)
+        text, undo = "go back to the revision that still serves", f"{undo} --to-revision={number}"
+    return RecoveryStep(text, (*commands, undo))
 
 
 def _hash(entry: CacheEntry) -> str:
