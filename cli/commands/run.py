@@ -31,6 +31,11 @@ RESTARTS = ["Always", "OnFailure", "Never"]
     help="Image to run. If omitted, the first argument is the image, and a name is generated.",
 )
 @click.option(
+    "--image-pull-policy",
+    type=click.Choice(["Always", "IfNotPresent", "Never"]),
+    help="Image pull policy for the container.",
+)
+@click.option(
     "--command",
     "as_command",
     is_flag=True,
@@ -93,6 +98,8 @@ def _pod_json(name: str, arguments: tuple[str, ...], opts: dict[str, Any]) -> Tr
     )
     tree = generators.pod(name, opts["image"], labels, opts["restart"])
     container = tree["spec"]["containers"][0]
+    if opts["image_pull_policy"]:
+        container["imagePullPolicy"] = opts["image_pull_policy"]
     if arguments:
         container["command" if opts["as_command"] else "args"] = list(arguments)
     if opts["stdin"]:

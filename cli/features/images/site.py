@@ -16,6 +16,7 @@ from holdfast.api import codec
 from holdfast.api.core.v1.core_pb2 import Service
 from holdfast.api.features.gateway import exposure, gateway
 from holdfast.api.objects import configuration, rollouts, skeletons, templates
+from holdfast.api.objects.labels import LAST_APPLIED
 from holdfast.api.objects.skeletons import Tree
 
 if TYPE_CHECKING:
@@ -59,7 +60,9 @@ def with_previous(site: Site, deployment: Deployment | None, ingress: Ingress | 
         previous["port"] = next((port.containerPort for port in container.ports), None)
         previous["health_path"] = container.readinessProbe.handler.httpGet.path
     if ingress is not None:
-        site = replace(site, ingress_class=ingress.spec.ingressClassName)
+        # A class that the server has filled in stays out of the manifest, which is then unchanged.
+        is_applied = '"ingressClassName"' in ingress.metadata.annotations.get(LAST_APPLIED, "")
+        site = replace(site, ingress_class=ingress.spec.ingressClassName if is_applied else "")
         previous["host"] = next((rule.host for rule in ingress.spec.rules), None)
         previous["issuer"] = ingress.metadata.annotations.get(gateway.ISSUER_ANNOTATION, NO_ISSUER)
     return replace(

@@ -165,6 +165,8 @@ def test_expose_and_run(web: Cluster) -> None:
     )
     shown = web.run("get", "pod/one", "-o", "jsonpath={.spec.containers[0].args}{.metadata.labels}")
     assert shown == '["sleep","9"]{"run":"one"}'
+    web.run("run", "two", "--image=demo", "--image-pull-policy=Never")
+    assert web.run("get", "pod/two", "-o", "jsonpath={..imagePullPolicy}") == "Never"
 
 
 def test_logs_and_exec_name_what_is_missing(web: Cluster) -> None:

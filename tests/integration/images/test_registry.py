@@ -176,6 +176,16 @@ def test_images_that_no_revision_names_are_collected(admin, team, tmp_path):
     assert send(user, "GET", f"/v2/collected/web/blobs/{largest_blob(user)}")[0] == 200
 
 
+def test_a_repeated_deploy_changes_nothing(team, tmp_path):
+    user = team("repeated")
+    push(user, tmp_path)
+    deploy = "deploy", "--image=holdfast.internal/web:1", "--timeout=1s"
+    first = user.attempt(*deploy, "--host=web.test", "--port=80", "--issuer=none")
+    assert first.out.count(" created") == 3, first.err
+    again = user.attempt(*deploy)
+    assert again.out.count(" unchanged") == 3, again.out
+
+
 def test_a_restored_copy_gets_the_layers_from_the_backup(admin, team, tmp_path):
     user = team("saved")
     push(user, tmp_path)
