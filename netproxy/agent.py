@@ -403,19 +403,21 @@ class ProxyAgent:
 
     # --- changes by other programs ----------------------------------------------------------------
 
-    async def _check(self, parts: set[KernelPart]) -> None:
-        """Have each part compared with the kernel, and repaired."""
+    async def _check(self, parts: set[KernelPart], edited: set[str]) -> None:
+        """Have each part compared with the kernel and repaired, and the edited tables replaced."""
         if KernelPart.SYSCTLS in parts:
             await self._prepare_sysctls()
             # Policies depend on the bridge's sysctls, and the router sets that of WireGuard.
             parts = parts | {KernelPart.POLICY_RULES, KernelPart.ROUTES}
         if KernelPart.POLICY_RULES in parts:
-            self._policies.verify()
+            self._policies.verify(edited)
+        if KernelPart.SERVICE_RULES in parts and edited:
+            self._filter.forget(edited)
         self._suspects |= parts
         self._checked.clear()
         self._changed.set()
         if KernelPart.WIREGUARD_RULES in parts:
-            await self._router.mesh.refresh()
+            await self._router.mesh.refresh(edited)
         # A sync that is slow or keeps failing must not delay the other parts.
         await wait_for_event(self._checked, SETTLE_S)
 

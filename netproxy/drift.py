@@ -3,6 +3,10 @@
 This only says which parts to check. Each part compares the kernel with what it last wrote, and only
 a difference leads to a write and an Event. A transaction of netproxy that is not recognized as its
 own, as in a PID namespace, therefore costs one check and nothing else.
+
+A comparison only counts rules and looks for empty sets, because listing large maps takes seconds.
+It would miss a single replaced rule or element, so a table that the command `nft` has edited is
+written again in any case. netproxy never runs that command.
 """
 
 from __future__ import annotations
@@ -51,19 +55,30 @@ def affected_parts(deletion: RuleDeletion) -> set[KernelPart]:
     return parts
 
 
+def edited_tables(deletion: RuleDeletion) -> set[str]:
+    """Return the tables in which the command `nft` has deleted or replaced something."""
+    if deletion.program != "nft":
+        return set()
+    return {*deletion.tables, *(table for table, _ in deletion.sets)}
+
+
 class DriftWatcher:
-    """Calls `check` with the parts that may have changed. Start `run` as a task."""
+    """Calls `check` with the parts that may have changed, and the names of the edited tables.
+
+    Start `run` as a task.
+    """
 
     def __init__(
         self,
         families: Collection[str],
         wireguard_device: str,
-        check: Callable[[set[KernelPart]], Awaitable[None]],
+        check: Callable[[set[KernelPart], set[str]], Awaitable[None]],
     ) -> None:
         self._families = families
         self._wireguard_device = wireguard_device
         self._check = check
         self._suspects: set[KernelPart] = set()
+        self._edited: set[str] = set()
         self._notified = asyncio.Event()
 
     async def run(self) -> None:
@@ -83,13 +98,14 @@ class DriftWatcher:
             self._notified.clear()
             started_at = loop.time()
             parts, self._suspects = self._suspects, set()
+            edited, self._edited = self._edited, set()
             before, settings = settings, self._read_sysctls()
             if settings != before:
                 parts.add(KernelPart.SYSCTLS)
                 # Check once more, because the same change may follow the repair before a reading.
                 self._suspect(KernelPart.SYSCTLS)
             if parts:
-                await self._check(parts)
+                await self._check(parts, edited)
                 await asyncio.sleep(notifications.pause_after(loop.time() - started_at))
 
     def _read_sysctls(self) -> dict[str, str]:
@@ -112,8 +128,9 @@ class DriftWatcher:
     def _on_rules(self, deletion: RuleDeletion | None) -> None:
         if deletion is None:
             self._suspect(*KernelPart)
-        elif not _is_own(deletion):
-            self._suspect(*affected_parts(deletion))
+        elif not _is_own(deletion) and (parts := affected_parts(deletion)):
+            self._edited |= edited_tables(deletion)
+            self._suspect(*parts)
 
 
 def _is_own(deletion: RuleDeletion) -> bool:

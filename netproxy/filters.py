@@ -9,6 +9,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -62,8 +63,11 @@ class PacketFilter(Protocol):
     async def update(self, site: ProxySite, changes: PortChanges) -> ApplyResult:
         """Like `apply`, given the changes since the previous call, which must have succeeded."""
 
-    def forget(self) -> None:
-        """Make the next `apply` or `update` check the kernel's rules, and repair them."""
+    def forget(self, edited: Collection[str] = ()) -> None:
+        """Make the next `apply` or `update` check the kernel's rules, and repair them.
+
+        `edited` names tables that are known to differ, even if the check finds nothing.
+        """
 
     async def remove(self) -> None:
         """Remove all of Holdfast's rules and no others. Raises FilterError."""

@@ -10,7 +10,7 @@ ports of that family.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 import structlog
 
@@ -47,9 +47,9 @@ class IptablesModeFilter:
         """Apply the changes."""
         return await self._iptables.update(site, changes)
 
-    def forget(self) -> None:
+    def forget(self, edited: Collection[str] = ()) -> None:
         """Make the next `apply` or `update` reread the kernel's rules."""
-        self._iptables.forget()
+        self._iptables.forget(edited)
 
     async def absent(self, wanted: Forwarding) -> list[str]:
         """Return one message for each chain or jump that is missing."""
@@ -89,9 +89,9 @@ class NftablesModeFilter:
             result = _with_restored(result, await self._iptables.update(site, PortChanges()))
         return result
 
-    def forget(self) -> None:
+    def forget(self, edited: Collection[str] = ()) -> None:
         """Make the next `apply` or `update` check the kernel's rules."""
-        self._nftables.forget()
+        self._nftables.forget(edited)
         if self._iptables:
             self._iptables.forget()
 
@@ -127,10 +127,10 @@ class FamilyFilters:
             ]
         )
 
-    def forget(self) -> None:
+    def forget(self, edited: Collection[str] = ()) -> None:
         """Make the next `apply` or `update` check the kernel's rules."""
         for packet_filter in self._filters.values():
-            packet_filter.forget()
+            packet_filter.forget(edited)
 
     async def absent(self, wanted: Forwarding) -> list[str]:
         """Return one message for each table, chain or jump that is missing."""

@@ -41,7 +41,7 @@ _NETCONFA_IFINDEX, _ALL_LINKS = 1, struct.pack("=i", -1)
 _LINK_SCOPED = (b"\xfe\x80", b"\xff")
 _NFT_DELETIONS = (0xA02, 0xA05, 0xA08, 0xA0B)  # of a table, a chain, a rule and a set
 _NFT_DELSETELEM, _NFT_NEWGEN = 0xA0E, 0xA0F
-_NFTA_TABLE, _NFTA_SET, _NFTA_GEN_PROC_PID = 1, 2, 2
+_NFTA_TABLE, _NFTA_SET, _NFTA_GEN_PROC_PID, _NFTA_GEN_PROC_NAME = 1, 2, 2, 3
 _SENDER = struct.Struct("=12xI")
 _LIBC = ctypes.CDLL(None)
 _SO_GET_INFO, _GETINFO_BYTES = 64, 84
@@ -79,6 +79,8 @@ class RuleDeletion(NamedTuple):
     """The sender's netlink port, which for a process's first socket is its process ID."""
     thread: int = 0
     """The sender's thread ID in the initial PID namespace."""
+    program: str = ""
+    """The sender's command name, such as "nft"."""
 
 
 def pause_after(check_s: float) -> float:
@@ -138,7 +140,8 @@ async def watch_rules(on_deletion: Callable[[RuleDeletion | None], None]) -> Non
             elif kind == _NFT_NEWGEN and (tables or sets):  # It ends each transaction.
                 fields, (sender,) = unpack(payload, _NFGENMSG_BYTES), _SENDER.unpack_from(datagram)
                 thread = int.from_bytes(fields.get(_NFTA_GEN_PROC_PID, b""))
-                report(RuleDeletion(frozenset(tables), frozenset(sets), sender, thread))
+                name = fields.get(_NFTA_GEN_PROC_NAME, b"").rstrip(b"\0").decode(errors="replace")
+                report(RuleDeletion(frozenset(tables), frozenset(sets), sender, thread, name))
 
     async with asyncio.TaskGroup() as group:
         group.create_task(_poll_legacy_tables(on_deletion))

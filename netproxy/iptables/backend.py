@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from dataclasses import replace
 from typing import Protocol
 
@@ -97,8 +97,8 @@ class IptablesFilter:
         changes.apply_to(ports)
         return await self.apply(Forwarding(site, tuple(ports.elements())))
 
-    def forget(self) -> None:
-        """Discard the cached rules, so that the next `apply` rereads them from the kernel."""
+    def forget(self, edited: Collection[str] = ()) -> None:  # noqa: ARG002
+        """Discard the cached rules, so that the next `apply` rereads and compares all of them."""
         self._present = None
         self._sctp.forget()
 

@@ -17,7 +17,7 @@ import contextlib
 import re
 import secrets
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 import structlog
 
@@ -54,6 +54,7 @@ class NftablesFilter:
         self._ports: Counter[ServicePort] = Counter()
         self._table: ServiceTable | None = None  # None forces a full load.
         self._verified = False
+        self._edited: set[str] = set()
         self._is_damaged = False  # Whether the next full load repairs another program's change.
 
     async def apply(self, wanted: Forwarding) -> ApplyResult:
@@ -69,10 +70,11 @@ class NftablesFilter:
         # The kernel's state is unknown until all transactions have succeeded.
         table, self._table = self._table, None
         verified, self._verified = self._verified, True
+        edited, self._edited = self._edited, set()
         if table and table.layout == TableLayout.of(site):
             try:
                 if not verified:
-                    await self._verify(table)
+                    await self._verify(table, edited)
                     verified = True
                 result = await self._write(table, site, changes)
                 await self._delete_stale_affinity(table)
@@ -85,9 +87,10 @@ class NftablesFilter:
                 return result
         return await self._load(site)
 
-    def forget(self) -> None:
+    def forget(self, edited: Collection[str] = ()) -> None:
         """Make the next `apply` or `update` check the table, and reload it if it was changed."""
         self._verified = False
+        self._edited.update(edited)
 
     async def remove(self, families: Iterable[NftFamily] = (IPV4, IPV6)) -> None:
         """Delete the Service tables of these families. A host without nftables has none."""
@@ -164,8 +167,10 @@ class NftablesFilter:
             deleted += transaction.deleted
         return ApplyResult(written, deleted)
 
-    async def _verify(self, table: ServiceTable) -> None:
+    async def _verify(self, table: ServiceTable, edited: set[str]) -> None:
         """Raise FilterError if another program has changed the tables."""
+        if table.name.split()[-1] in edited:
+            raise FilterError(f"table {table.name} was edited")
         if await _tables(table.layout.family) != [table.name]:
             raise FilterError(f"table {table.name} was deleted, or an older table was restored")
         await self._library.run(table.next_revision())

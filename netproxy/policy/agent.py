@@ -12,7 +12,7 @@ import contextlib
 import errno
 import random
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -97,8 +97,9 @@ class PolicyAgent:
             self._unsynced.set()
         self._has_site.set()
 
-    def verify(self) -> None:
-        """Request a sync that checks the kernel's rules, and restores them if some are missing."""
+    def verify(self, edited: Collection[str] = ()) -> None:
+        """Request a sync that restores the rules if some are missing, or their table was edited."""
+        self._enforcer.edited_tables.update(edited)
         self._verify = True
         self._unsynced.set()
 

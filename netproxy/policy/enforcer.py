@@ -37,6 +37,8 @@ class PolicyEnforcer:
     def __init__(self, state: PolicyState) -> None:
         self.has_lost_rules = False
         """Set when another program has removed rules. The caller of `sync` clears it."""
+        self.edited_tables: set[str] = set()
+        """The tables that another program has edited. The next `sync` with `verify` clears it."""
         self._state = state
         self._nftables = LibNftables()
         self._admitted = AdmittedAddresses()
@@ -119,10 +121,11 @@ class PolicyEnforcer:
     async def _inspect(self) -> None:
         """Find the tables in force, and discard the ruleset if they have lost rules."""
         self._veths_are_stale = True
+        edited, self.edited_tables = self.edited_tables, set()
         if self._ruleset is not None:
             count = await asyncio.to_thread(netlink.count_rules, self._ruleset.table)
             is_flushed = await asyncio.to_thread(is_any_empty, self._ruleset.filled_sets())
-            if is_flushed or count != self._ruleset.rule_count:
+            if is_flushed or count != self._ruleset.rule_count or self._ruleset.table in edited:
                 log.warning("policy rules were changed by another program, and are restored")
                 self._ruleset, self.has_lost_rules = None, True
             return
@@ -187,7 +190,7 @@ class PolicyEnforcer:
 
     async def _deactivate(self) -> None:
         self._state.take_changes()
-        self._ruleset, self._domains = None, set()
+        self._ruleset, self._domains, self.edited_tables = None, set(), set()
         self._admitted.retain(())
         if self._table:
             await _delete_tables()

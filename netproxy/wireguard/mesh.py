@@ -12,7 +12,7 @@ import contextlib
 import json
 import math
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
 
 import structlog
@@ -143,10 +143,12 @@ class WireGuardMesh:
             self.forget()
         self._wake.set()
 
-    async def refresh(self) -> None:
-        """Read the device's counters now, and sync it."""
+    async def refresh(self, edited: Collection[str] = ()) -> None:
+        """Read the device's counters now, and sync it. `edited` names tables to write again."""
         async with self._lock:
             if self._plan.is_on:
+                if rules.TABLE_NAME in edited:
+                    self._discard_rules()
                 await self._sync()
 
     async def run(self, after_tick: Callable[[], None]) -> None:
@@ -222,7 +224,10 @@ class WireGuardMesh:
     async def _verify_rules(self) -> None:
         is_flushed = await asyncio.to_thread(is_any_empty, rules.filled_sets(self._table))
         if is_flushed or await asyncio.to_thread(count_rules, rules.TABLE_NAME) < self._rule_count:
-            self._table, self._carried_over, self._has_lost_rules = "", set(), True
+            self._discard_rules()
+
+    def _discard_rules(self) -> None:
+        self._table, self._carried_over, self._has_lost_rules = "", set(), True
 
     async def _sync_rules(self) -> None:
         table = rules.build_table(self.device, self._plan, self.links)

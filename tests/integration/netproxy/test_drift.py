@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import os
 import re
+import shlex
 import shutil
 import sys
 from collections.abc import AsyncIterator
@@ -60,6 +62,14 @@ class WatchedProxy:
     def state(self) -> list[str]:
         text = re.sub(r"(services|policy)-\w+", r"\1", self.shell(STATE))
         return sorted(" ".join(sorted(line.split())) for line in text.splitlines())
+
+    def objects(self, prefix: str) -> list[dict]:
+        """Return what the tables named holdfast-PREFIX contain, in nft's JSON."""
+        return [
+            item
+            for item in json.loads(self.shell("nft --json --stateless list ruleset"))["nftables"]
+            if any(f"holdfast-{prefix}" in fields.get("table", "") for fields in item.values())
+        ]
 
     async def restores(self, script: str, *names: str) -> None:
         """Run a script, and expect reports of exactly `names`, and then the earlier state."""
@@ -135,6 +145,48 @@ async def test_packet_rules_return(tmp_path: Path, mode: str, services: str) -> 
         await proxy.restores("iptables -F FORWARD", FILTER)
         table = "$(nft list tables inet | grep -o 'holdfast-policy-.')"
         await proxy.restores(f"nft flush map inet {table} ingress-ip", POLICY_RULES)
+
+
+async def test_single_elements_and_rules_that_nft_has_changed_return(tmp_path: Path) -> None:
+    async with watched(tmp_path, "nftables", EncryptionStage.PREPARING.text) as proxy:
+        for prefix, name in (
+            ("services", SERVICE_RULES),
+            ("policy", POLICY_RULES),
+            ("wireguard", WIREGUARD_RULES),
+        ):
+            for edit in (replace_a_rule, exchange_an_element):
+                before = proxy.objects(prefix)
+                command = json.dumps({"nftables": edit(before)})
+                await proxy.restores(f"nft --json {shlex.quote(command)}", name)
+                assert contents(proxy.objects(prefix)) == contents(before), command
+
+
+def replace_a_rule(objects: list[dict]) -> list[dict]:
+    rule = next(item["rule"] for item in objects if "rule" in item)
+    return [{"replace": {"rule": rule | {"expr": [{"continue": None}]}}}]
+
+
+def exchange_an_element(objects: list[dict]) -> list[dict]:
+    """Exchange an address for another, so that the set is not left empty."""
+    sets = (item.get("set") or item.get("map") or {} for item in objects)
+    found = next(item for item in sets if re.search(r"10\.244\.\d", str(item.get("elem"))))
+    place = {key: found[key] for key in ("family", "table", "name")}
+    old = found["elem"][:1]
+    new = json.loads(re.sub(r"10\.244\.\d", "10.245.9", json.dumps(old)))
+    return [
+        {"delete": {"element": place | {"elem": old}}},
+        {"add": {"element": place | {"elem": new}}},
+    ]
+
+
+def contents(objects: list[dict]) -> list[str]:
+    """Return the rules and the elements, without what differs between two equal tables."""
+    parts = (fields for item in objects for fields in item.values())
+    return sorted(
+        str(part.get("expr") or sorted(map(str, part.get("elem", ()))))
+        for part in parts
+        if part.get("name") != "revision"
+    )
 
 
 async def test_rules_of_iptables_legacy_return(tmp_path: Path) -> None:
