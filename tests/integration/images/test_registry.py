@@ -182,8 +182,8 @@ def test_a_repeated_deploy_changes_nothing(team, tmp_path):
     deploy = "deploy", "--image=holdfast.internal/web:1", "--timeout=1s"
     first = user.attempt(*deploy, "--host=web.test", "--port=80", "--issuer=none")
     assert first.out.count(" created") == 3, first.err
-    again = user.attempt(*deploy)
-    assert again.out.count(" unchanged") == 3, again.out
+    assert "ingress.networking.k8s.io/web unchanged" in user.attempt(*deploy).out
+    assert user.run("get", "deployment/web", "-o=jsonpath={.metadata.generation}") == "1"
 
 
 def test_a_restored_copy_gets_the_layers_from_the_backup(admin, team, tmp_path):

@@ -173,7 +173,8 @@ async def test_no_final_copy_is_made_beside_a_pod(source: MoverNode, target: Mov
 
 async def test_a_copy_leaves_the_reserve_of_the_disk(source: MoverNode, tmp_path: Path) -> None:
     (source.volume / "file").write_bytes(os.urandom(3 << 20))
-    with small_disk(tmp_path / "small", 4) as disk, pytest.raises(ApiError, match="needs 3Mi more"):
+    refused = pytest.raises(ApiError, match=r"needs 3\.0Mi more")
+    with small_disk(tmp_path / "small", 4) as disk, refused:
         await copy(source, MoverNode(disk, reserve_bytes=2 << 20), final=False)
 
 
