@@ -11,6 +11,7 @@ import http.client
 import json
 import socket
 import ssl
+import sys
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -145,5 +146,15 @@ def under_load(
         wait_for_rows()
         yield users
         wait_for_rows()
-    assert requests_may_fail or not users.failures, users.failures_since(began)
+    if users.failures and not requests_may_fail:
+        _print_journals(cluster, time.time() - time.monotonic() + min(users.failures)[0])
+        raise AssertionError(users.failures_since(began))
     assert set(users.acknowledged) <= users.stored_rows(), "acknowledged rows were lost"
+
+
+def _print_journals(cluster: InstalledCluster, failed_at: float) -> None:
+    """Print what each machine logged around a Unix time, because the machines are about to go."""
+    period = f"--since=@{failed_at - 15:.0f}", f"--until=@{failed_at + 5:.0f}"
+    for name in filter(cluster.machines.on, cluster.names):
+        journal = cluster.attempt(name, "journalctl", "--output=short-precise", *period)
+        sys.stdout.write(f"--- {name}\n{journal.stdout}")
