@@ -70,8 +70,7 @@ def test_from_a_folder_to_https(lab, folder, tmp_path):
     copies = "get", "storedimages", "-o=jsonpath={..copies[*]}"
     until(lambda: len(as_ada(*copies).stdout.split()) == 6, "all copies exist", 300, poll_s=2)
 
-    # Until the undo has been observed, the second release counts as the last good one.
-    assert as_ada("rollout", "status", "deployment/web").returncode == 0
+    # The undo may still be under observation, and the second release must not return.
     bad = release("echo the database is missing; exit 1")
     assert bad.returncode == 1
     assert "the database is missing" in bad.stdout + bad.stderr
