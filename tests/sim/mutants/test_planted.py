@@ -6,9 +6,11 @@ checkers that should detect it, each by its letter.
 
 from __future__ import annotations
 
+import subprocess
+import sys
 from collections import Counter
 
-from tests.sim.mutants.hunt import ROOT
+from tests.sim.mutants.hunt import ROOT, copy
 from tests.sim.mutants.planted import MUTANTS
 from tests.sim.violations import Checker
 
@@ -30,3 +32,10 @@ def test_mutated_texts_occur_exactly_once_in_the_source() -> None:
 def test_mutants_name_existing_checkers() -> None:
     letters = {str(checker) for checker in Checker}
     assert all(set(mutant.checker) <= letters for mutant in MUTANTS)
+
+
+def test_the_copied_source_can_be_imported(tmp_path) -> None:
+    copy(tmp_path)
+    script = "import holdfast, tests.sim; print(holdfast.__file__)"
+    output = subprocess.check_output([sys.executable, "-c", script], cwd=tmp_path, text=True)
+    assert output.startswith(str(tmp_path))
