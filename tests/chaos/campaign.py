@@ -90,14 +90,15 @@ def main(
                     run = subprocess.run([*machines.prioritize(), *command])
                 codes.append(abs(run.returncode))
         finally:
-            _save_journals(machines, directory)
+            save_journals(machines, directory)
     for seed, code in zip(seeds, codes, strict=True):
         result = {0: "no violation", 1: "invariant violated"}.get(code, "the run did not finish")
         click.echo(f"seed {seed}: {result}")
     sys.exit(max(codes))
 
 
-def _save_journals(machines: sets.Machines, directory: Path) -> None:
+def save_journals(machines: sets.Machines, directory: Path) -> None:
+    """Write the journal of each machine that is on to a file in the directory."""
     for member in machines.members:
         if machines.on(member.name):
             command = ["journalctl", "--no-pager", "--output=short-precise"]

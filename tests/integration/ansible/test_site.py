@@ -6,11 +6,13 @@ A playbook result's `broken` is the set of machines that failed or were unreacha
 from __future__ import annotations
 
 import logging
+import shutil
 import subprocess
 import time
 
 import pytest
 
+from tests.chaos.campaign import save_journals
 from tests.integration.ansible.playbooks import (
     ROOT,
     apply_web,
@@ -28,6 +30,8 @@ log = logging.getLogger(__name__)
 """Logs the measurements. Run `pytest --log-cli-level=info` to see them."""
 
 CHAOS_MINUTES = 3
+FAILED_RUN = ROOT / "chaos-report/ansible"
+"""Where the report and the journals of a failed chaos run outlast the machines."""
 WATCH_S = 10
 """How long the pods and the Service are observed around a power loss."""
 REPLICAS = 6  # Enough for both nodes to get some.
@@ -157,7 +161,11 @@ def _check_chaos(machines: sets.Machines) -> None:
     result = subprocess.run(
         [*machines.prioritize(), *chaos, *flags, *report], capture_output=True, text=True
     )
-    assert result.returncode == 0, result.stdout + result.stderr
+    if result.returncode:
+        FAILED_RUN.mkdir(parents=True, exist_ok=True)
+        save_journals(machines, FAILED_RUN)
+        shutil.copytree(machines.directory / "chaos", FAILED_RUN, dirs_exist_ok=True)
+    assert result.returncode == 0, f"{result.stdout}{result.stderr}kept in {FAILED_RUN}"
 
 
 def _check_reset(machines: sets.Machines) -> None:
