@@ -58,7 +58,8 @@ def page(root: Path, names: Iterable[str]) -> str:
 
 def summary_of(output: str) -> str:
     """Return the last line of a command's output that has a number, and no path or markup."""
-    lines = re.findall(r"(?m)^(?=.*\d)[\w ,.:;()%-]{1,200}$", output)
+    unframed = re.sub(r"(?m)^=+ (.*) =+$", r"\1", output)  # as pytest prints it with --verbose
+    lines = re.findall(r"(?m)^(?=.*\d)[\w ,.:;()%-]{1,200}$", unframed)
     return re.sub(r" in [\d.]+s\b.*", "", lines[-1]).strip() if lines else ""
 
 

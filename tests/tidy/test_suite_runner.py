@@ -58,3 +58,8 @@ def test_a_change_touches_the_suites_that_use_it(path, touched, untouched):
 def test_the_features_name_suites_that_exist():
     named = {*suite_inputs.ACROSS_FEATURES, *" ".join(suite_inputs.BY_FEATURE.values()).split()}
     assert named <= {suite.name for suite in SUITES}
+
+
+@pytest.mark.parametrize("last", ["4 passed in 9.07s", "==== 4 passed in 547.99s (0:09:07) ===="])
+def test_the_summary_is_that_of_pytest_with_and_without_verbose(last) -> None:
+    assert suite_results.summary_of(f"collected 4 items\n{last}\n") == "4 passed"
