@@ -14,14 +14,34 @@ import pytest_asyncio
 from aiohttp import web
 
 from holdfast.api import installed_programs, outside_programs
+from holdfast.api.features.gateway.routing.keys import SETTINGS_KEY
+from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem
 from tests.integration.gateway.haproxy.conftest import site  # noqa: F401
-from tests.integration.gateway.haproxy.harness import backend, free_port, route, to, until
+from tests.integration.gateway.haproxy.harness import backend, connect, free_port, route, to, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.asyncio(loop_scope="module")]
 
 SILENCE_S = 3
 LIMITS = {"none": 0, "1m": 1 << 20, "10g": 10 << 30}
 PROTOCOLS = ("--http1.1", "--http2-prior-knowledge")
+PROXY = "127.0.0.2"
+TRUSTED = (PROXY, "10.0.0.0/8")
+FORWARDED_FOR = {
+    "none": [],
+    "one proxy": ["192.0.2.7"],
+    "appended to the client's own": ["198.51.100.1, 192.0.2.7"],
+    "on a line of its own": ["198.51.100.1", "192.0.2.7"],
+    "with the balancer and no space": ["192.0.2.7,10.0.0.1"],
+    "with a port": ["192.0.2.7:50123"],
+    "IPv6": ["2001:db8::7"],
+    "IPv6 with a port": ["[2001:db8::7]:50123"],
+    "through a dual-stack socket": ["192.0.2.7, ::ffff:10.0.0.1"],
+    "withheld": ["unknown, 10.0.0.1"],
+    "from a Unix socket": ["192.0.2.7, unix:"],
+    "only proxies": ["10.0.0.2, 10.0.0.1"],
+    "empty": [""],
+}
+"""The lines of X-Forwarded-For, in the forms that proxies and load balancers write."""
 NGINX = """
 daemon off; master_process off; pid pid; events {}
 http {
@@ -29,6 +49,7 @@ http {
   client_body_temp_path .; proxy_temp_path .; fastcgi_temp_path .; uwsgi_temp_path .;
   scgi_temp_path .; proxy_read_timeout %d;
   proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection $http_connection;
+  real_ip_header X-Forwarded-For; real_ip_recursive on; proxy_set_header X-Real-IP $remote_addr;
   %s
 }
 """
@@ -36,6 +57,8 @@ completed: list[int] = []
 
 
 async def handle(request):
+    if request.path == "/headers":
+        return web.json_response({name.lower(): text for name, text in request.headers.items()})
     if request.path == "/socket":
         await (socket := web.WebSocketResponse()).prepare(request)
         async for message in socket:
@@ -70,8 +93,9 @@ async def ports(site, tmp_path_factory):  # noqa: F811
     routes = (
         route(f"{name}.test", rule | {"body_bytes_max": size}) for name, size in LIMITS.items()
     )
-    await site.plane.put(backend("origin", origin), *routes)
-    servers = "".join(
+    settings = RoutingItem(key=SETTINGS_KEY, settings={"trusted_sources": TRUSTED})
+    await site.plane.put(settings, backend("origin", origin), *routes)
+    servers = "".join(f"set_real_ip_from {source};" for source in TRUSTED) + "".join(
         f"server {{ listen 127.0.0.1:{plain}; listen 127.0.0.1:{http2} http2;"
         f" server_name {name}.test; client_max_body_size {size};"
         f" location / {{ proxy_pass http://127.0.0.1:{origin}; }} }}"
@@ -144,6 +168,38 @@ async def test_downloads(ports, protocol, path, request):
         request.applymarker(pytest.mark.xfail(reason="HAProxy 2.6 ends the stream", strict=True))
     nginx, gateway = await asyncio.gather(*map(outcome, ports[protocol]))
     assert gateway == nginx
+
+
+async def headers_at_backend(port, source, headers):
+    async with connect(port, source=source) as client:
+        return (await client.get("none.test", "/headers", headers)).seen
+
+
+@pytest.mark.parametrize("source", [PROXY, "127.0.0.1"])
+@pytest.mark.parametrize("form", FORWARDED_FOR)
+async def test_the_client_behind_a_proxy(ports, form, source):
+    headers = [("X-Forwarded-For", line) for line in FORWARDED_FOR[form]]
+    nginx, gateway = [
+        await headers_at_backend(port, source, headers) for port in ports[PROTOCOLS[0]]
+    ]
+    assert gateway["x-real-ip"] == nginx["x-real-ip"]
+
+
+async def test_a_trusted_proxys_other_headers_reach_the_backend(ports):
+    headers = {
+        "cf-connecting-ip": "192.0.2.7",
+        "cf-visitor": '{"scheme":"https"}',
+        "cdn-loop": "cloudflare; loops=1",
+        "via": "1.1 google",
+        "x-amzn-trace-id": "Root=1-00000001-000000000000000000000001",
+        "x-forwarded-prefix": "/shop",
+        "x-forwarded-proto": "https",
+        "x-forwarded-port": "443",
+        "x-forwarded-user": "ann",
+        "x-request-id": "from-the-proxy",
+    }
+    for port in ports[PROTOCOLS[0]]:
+        assert headers.items() <= (await headers_at_backend(port, PROXY, headers)).items()
 
 
 async def test_a_websocket_is_not_limited_like_a_body(ports):
