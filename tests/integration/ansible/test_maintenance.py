@@ -123,6 +123,8 @@ def _check_lost_store(machines: sets.Machines) -> None:
 
 def _check_remove_and_restore(machines: sets.Machines, backup: Path) -> None:
     """Remove a dead machine, then restore a backup of the cluster on a new machine."""
+    # A new leader keeps the old one's node Ready for 10 s, so the playbook begins before that ends.
+    holdfast(machines, "member", "transfer", "control-3")
     machines.power_off("control-3")
     removed = run_playbook(machines, "remove", "-e", "holdfast_remove=control-3")
     assert not removed.broken, removed.output

@@ -101,10 +101,22 @@ def _state(cluster: InstalledCluster) -> object:
     return nodes, cluster.holdfast("member", "list").count("\n"), cluster.containers()
 
 
+def _check_lost_login(cluster: InstalledCluster) -> None:
+    """A running machine does not count as dead because Ansible cannot reach it."""
+    before, variables = _state(cluster), cluster.machines.directory / f"host_vars/{NODE}.yml"
+    variables.parent.mkdir(exist_ok=True)
+    variables.write_text("ansible_port: 2222")
+    result = run_playbook(cluster.machines, "remove", _removing(NODE))
+    variables.unlink()
+    assert result.broken and f"{NODE} is running" in result.output, result.output
+    assert _state(cluster) == before
+
+
 def test_the_command_and_the_playbook_refuse_alike() -> None:
     with sets.booted(3, 1, same=True, prepared=True, storage=True) as machines:
         cluster = InstalledCluster(machines)
         play(machines, "site")
+        _check_lost_login(cluster)
         for situation, name, reason, is_dead in REFUSALS:
             with situation(cluster):
                 before = _state(cluster)
