@@ -112,8 +112,17 @@ class ProxyWorker:
         await send_commands(self.admin, _CLEAR_SHORTCUTS)
 
     async def delete_drained(self) -> None:
-        """Delete some of the disabled servers that have no connections left."""
-        for path in list(itertools.islice(self._draining, _DELETIONS_MAX)):
+        """Delete some of the disabled servers that have no connections or requests left.
+
+        HAProxy 2.6 checks only for connections. It would free the server of a request that waits
+        for a retry, or whose client is still reading the response.
+        """
+        if not self._draining:
+            return
+        streams = await send_command(self.admin, "show sess")
+        in_use = set(map("/".join, re.findall(r" be=(\w+) srv=(\w+)", streams)))
+        unused = (path for path in self._draining if path not in in_use)
+        for path in list(itertools.islice(unused, _DELETIONS_MAX)):
             response = await send_command(self.admin, f"del server {path}")
             del self._draining[path]
             if "Server deleted" not in response and "No such" not in response:
