@@ -49,7 +49,8 @@ async def record_forever(directory: Path, address: str, admitted: asyncio.Event)
     await admitted.wait()
     while True:
         try:
-            machine_identity.save(directory, machine_identity.observe(address))
+            identity = machine_identity.observe(address)
+            await asyncio.to_thread(machine_identity.save, directory, identity)
         except OSError as error:
             log.warning("the machine's identity was not saved", why=str(error))
         await asyncio.sleep(RECORD_EVERY_S)

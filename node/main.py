@@ -379,12 +379,20 @@ async def _serve_until_renewal(
     agent: NodeAgent, config: NodeConfig, endpoint: Endpoint, listeners: Sequence[socket]
 ) -> Endpoint:
     """Serve with one certificate until it is renewed, and return the new credentials."""
+    is_unsaved, is_renewed = asyncio.Event(), False
+
+    async def save_changes() -> None:
+        """Save in a thread, because a busy disk must not hold up the heartbeats."""
+        while is_unsaved.is_set() or not is_renewed:
+            await is_unsaved.wait()
+            is_unsaved.clear()
+            await asyncio.to_thread(credentials.save, config.credentials, endpoint)
 
     def save_addresses(addresses: tuple[str, ...]) -> None:
         """Save the control nodes' addresses, which the client has just discovered."""
         nonlocal endpoint
         endpoint = replace(endpoint, addresses=addresses, cluster_id=client.cluster_id)
-        credentials.save(config.credentials, endpoint)
+        is_unsaved.set()
         for task in tasks:
             task.refresh()
 
@@ -407,10 +415,12 @@ async def _serve_until_renewal(
     tasks = [new(client, endpoint.ca_pem, config.directory) for new in node_hooks().connected_tasks]
     client.on_learned(save_addresses)
     async with client, asyncio.TaskGroup() as group:
+        group.create_task(save_changes())
         serving = group.create_task(serve())
         endpoint = await agent.renewal.renew_when_due(lambda: endpoint, has_session)
-        credentials.save(config.credentials, endpoint)
-        serving.cancel()
+        serving.cancel()  # The session must not confirm a renewal that is not on the disk yet.
+        is_renewed = True
+        is_unsaved.set()
     return endpoint
 
 
