@@ -90,22 +90,11 @@ def main(
                     run = subprocess.run([*machines.prioritize(), *command])
                 codes.append(abs(run.returncode))
         finally:
-            save_journals(machines, directory)
+            machines.save_journals(directory)
     for seed, code in zip(seeds, codes, strict=True):
         result = {0: "no violation", 1: "invariant violated"}.get(code, "the run did not finish")
         click.echo(f"seed {seed}: {result}")
     sys.exit(max(codes))
-
-
-def save_journals(machines: sets.Machines, directory: Path) -> None:
-    """Write the journal of each machine that is on to a file in the directory."""
-    for member in machines.members:
-        if machines.on(member.name):
-            command = ["journalctl", "--no-pager", "--output=short-precise"]
-            with (directory / f"{member.name}.log").open("wb") as log:
-                subprocess.run(
-                    [*machines.entering(member.name), *command], stdout=log, timeout=sets.COMMAND_S
-                )
 
 
 if __name__ == "__main__":

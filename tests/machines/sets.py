@@ -29,6 +29,8 @@ from tests.machines.light.waiting import until
 
 MEMBERS_MAX = 100
 COMMAND_S = 120.0
+JOURNALS = Path(__file__).parents[2] / "machine-journals"
+"""Where the journals of a failed test outlast its machines."""
 PACKAGES = {
     "debootstrap": "debootstrap",
     "systemd-nspawn": "systemd-container",
@@ -232,6 +234,14 @@ class Machines:
         self._processes_of("").set_cpu_weight(PRIORITY_WEIGHT)
         return [*self._processes_of("test").set_cpu_weight(len(self.members)), *self.entering()]
 
+    def save_journals(self, directory: Path) -> None:
+        """Write the journal of each machine that is on to a file in the directory."""
+        directory.mkdir(parents=True, exist_ok=True)
+        for name in filter(self.on, (member.name for member in self.members)):
+            command = [*self.entering(name), "journalctl", "--no-pager", "--output=short-precise"]
+            with (directory / f"{name}.log").open("wb") as log:
+                subprocess.run(command, stdout=log, timeout=COMMAND_S)
+
     def run(self, name: str, *command: str) -> str:
         """Run a command that must succeed as root on a machine, and return its output."""
         result = subprocess.run(
@@ -400,6 +410,11 @@ def booted(
         machines = up(directory / "set", control, nodes, same, networks, system)
         try:
             yield machines
+        except Exception as error:
+            with contextlib.suppress(OSError, RuntimeError, subprocess.TimeoutExpired):
+                machines.save_journals(JOURNALS / directory.name)
+                error.add_note(f"The machines' journals are in {JOURNALS / directory.name}.")
+            raise
         finally:
             machines.down()
         remaining = leftovers.list_resources(machines.directory, machines.lan.name)

@@ -12,7 +12,6 @@ import time
 
 import pytest
 
-from tests.chaos.campaign import save_journals
 from tests.integration.ansible.playbooks import (
     ROOT,
     apply_web,
@@ -31,7 +30,7 @@ log = logging.getLogger(__name__)
 
 CHAOS_MINUTES = 3
 FAILED_RUN = ROOT / "chaos-report/ansible"
-"""Where the report and the journals of a failed chaos run outlast the machines."""
+"""Where the report of a failed chaos run outlasts the machines."""
 WATCH_S = 10
 """How long the pods and the Service are observed around a power loss."""
 REPLICAS = 6  # Enough for both nodes to get some.
@@ -162,8 +161,6 @@ def _check_chaos(machines: sets.Machines) -> None:
         [*machines.prioritize(), *chaos, *flags, *report], capture_output=True, text=True
     )
     if result.returncode:
-        FAILED_RUN.mkdir(parents=True, exist_ok=True)
-        save_journals(machines, FAILED_RUN)
         shutil.copytree(machines.directory / "chaos", FAILED_RUN, dirs_exist_ok=True)
     assert result.returncode == 0, f"{result.stdout}{result.stderr}kept in {FAILED_RUN}"
 
