@@ -27,7 +27,7 @@ def check(evidence: Evidence) -> CheckResult:
     ]
     summary = (
         f"{ledger.bindings:,} pods bound to {len(ledger.offers)} nodes; at most "
-        f"{ledger.fullest:.0%} of a node's CPU was requested"
+        f"{ledger.fullest:.0%} of a node's memory was requested"
     )
     title = "A node's pods never request more than its capacity"
     return check_result("I4", title, ledger.bindings, summary, violations)
@@ -42,7 +42,7 @@ class _Ledger:
     """Tracks the allocatable resources of each node (`offers`) and the requests of its pods.
 
     `bindings` counts the pods that were seen bound to a node. `fullest` is the highest fraction of
-    a node's CPU that was requested at any time.
+    a node's memory that was requested at any time.
     """
 
     def __init__(self) -> None:
@@ -89,5 +89,5 @@ class _Ledger:
                     f"{node} has {allocatable} of {resource}, and its pods request "
                     f"{used[resource]} after {cause.name} changed (revision {cause.revision})",
                 )
-            if resource == requests.CPU and allocatable:
+            if resource == requests.MEMORY and allocatable:
                 self.fullest = max(self.fullest, used.get(resource, 0) / allocatable)

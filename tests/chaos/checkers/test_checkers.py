@@ -89,6 +89,15 @@ def test_an_overcommitted_node_is_a_violation(evidence: Evidence) -> None:
     assert violation.startswith("node-2 has 2000 of cpu, and its pods request 2100 after greedy")
 
 
+def test_memory_counts_like_cpu(evidence: Evidence) -> None:
+    crowded = [pod(f"crowd-{number}", "node-2", "10m") for number in range(2)]
+    for number, crowd_pod in enumerate(crowded):
+        crowd_pod.spec.containers[0].resources.requests["memory"].string = "768Mi"
+        evidence.object_changes.append(object_change(20.0, 11 + number, "pods", crowd_pod))
+    (violation,) = broken(evidence)["I4"]
+    assert violation.startswith(f"node-2 has {1 << 30} of memory, and its pods request {3 << 29}")
+
+
 def test_a_finished_pod_uses_no_capacity(evidence: Evidence) -> None:
     finished = pod("ended", "node-2", "1600m")
     finished.status.phase = "Succeeded"

@@ -40,7 +40,10 @@ ONE_TIME_MANIFESTS = Path(__file__).with_name("one-time.yaml")
 LASTING = ("job", "bare")
 """The `app` labels of the one-time pods that run until their machine goes down."""
 SHARE = 0.3
-"""The share of a node's CPU that a pod of the CROWD Deployment requests, so that three fit."""
+"""The share of a node's memory that a pod of the CROWD Deployment requests, so that three fit.
+
+The crowd does not compete for CPU, so that the Service's pods always find room for their request.
+"""
 SURPLUS = 2
 """The number of CROWD pods that stay pending even when all nodes are up."""
 ROLL_EVERY_S = 30.0
@@ -69,14 +72,14 @@ async def remove(client: Client) -> None:
 async def start(client: Client) -> str:
     """Create the workload and return the Service's address once ready. Raises TimeoutError."""
     nodes = (await client.list("nodes")).objects
-    allocatable_cpus = [requests.amounts(node.status.allocatable)[requests.CPU] for node in nodes]
+    memory_bytes = min(requests.amounts(n.status.allocatable)[requests.MEMORY] for n in nodes)
     address = ""
     for document in codec.load_yaml(MANIFESTS.read_text()):
         kind, message = codec.decode_object(document.tree)
         if message.metadata.name == CROWD:
             message.spec.replicas = len(nodes) * int(1 / SHARE) + SURPLUS
             wanted = message.spec.template.spec.containers[0].resources.requests
-            wanted["cpu"].string = f"{int(min(allocatable_cpus) * SHARE)}m"
+            wanted["memory"].string = f"{int(memory_bytes * SHARE) >> 20}Mi"
         created = await client.create(kind.resource, message, message.metadata.namespace)
         if kind.resource == "services":
             address = created.spec.clusterIP

@@ -94,7 +94,9 @@ spec:
             periodSeconds: 1
           resources:
             requests:
-              cpu: 10m
+              # The probers of three nodes make it use 10 to 15m. With a request that low, it waits
+              # for the CPU whenever other pods start on a busy machine.
+              cpu: 100m
               memory: 16Mi
 ---
 apiVersion: apps/v1
@@ -122,7 +124,8 @@ spec:
             - name: UID
               valueFrom: {fieldRef: {fieldPath: metadata.uid}}
           resources:
-            requests: {}
+            requests:
+              cpu: 10m
 ---
 apiVersion: apps/v1
 kind: StatefulSet
