@@ -105,7 +105,13 @@ class ControlProcess:
 
     @property
     def workers(self) -> list[psutil.Process]:
-        return sorted(self.process.children(), key=lambda worker: worker.pid)
+        """Return the running workers, without brief children such as `restic version`."""
+        workers = []
+        for child in self.process.children():
+            with contextlib.suppress(psutil.NoSuchProcess):
+                if "holdfast.control.workers" in child.cmdline():
+                    workers.append(child)
+        return sorted(workers, key=lambda worker: worker.pid)
 
     def metric(self, name: str, **labels: str) -> float:
         """Return the sum of the series that have these labels."""
