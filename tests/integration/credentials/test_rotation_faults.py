@@ -39,14 +39,13 @@ from tests.integration.versions.cluster import cluster
 from tests.machines.light.waiting import until
 from tests.node.test_fleet import free_port
 from tests.node.test_fleet import until as eventually
-from tests.released import commits
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 SECRET = Secret(metadata={"name": "kept", "namespace": "default"}, data={"a": b"b"})
 
 
 def test_it_outlasts_leaders_and_waits_for_every_machine(tmp_path: Path) -> None:
-    older = builds.released(tmp_path, commits.RELEASES[-1])
+    older = builds.released(tmp_path, "5b574466")  # The last release without rotations.
     with cluster() as lab:
 
         def waits_for(text: str) -> None:
