@@ -18,6 +18,7 @@ import structlog
 
 from holdfast.api import phrases
 from holdfast.api.backoff import next_backoff_s
+from holdfast.api.concurrency import in_background
 from holdfast.api.features.gateway.routing.keys import backend_key
 from holdfast.gateway.dataplane import LOG_SOCKET, DataPlaneStatus, RequestTarget
 from holdfast.gateway.haproxy import backend_names, process
@@ -47,7 +48,10 @@ log = structlog.get_logger()
 _MAINTENANCE_INTERVAL_S = 0.5
 _SWEEP_INTERVAL_S = 60.0
 _UPDATE_INTERVAL_S = 5.0
-_LOOPS_INTERVAL_S = 2.0
+_POLL_INTERVAL_S = 2.0
+_POLL_TIMEOUT_S = 8.0
+_POLL_TIMEOUTS_MAX = 3
+"""After this many in a row, HAProxy hangs. One alone may mean that the agent itself was paused."""
 _RETRY_S_MAX = 10.0
 _PROBLEMS_SHOWN_MAX = 5
 _NO_TARGET = RequestTarget(None, None, None)
@@ -83,11 +87,15 @@ class HaproxyDataPlane:
         self._status = DataPlaneStatus(frozenset())
         self._status_changed = asyncio.Event()
         self._waiting: dict[str, str] = {}
-        self._next_loops_at = self._next_admission_at = 0.0
+        self._next_admission_at = 0.0
         self.redirect_loops: Mapping[str, str] = {}
 
     async def run(self) -> None:
         """Adopt the running HAProxy, or start one with the saved table, and keep it running."""
+        async with in_background(self._poll_worker()):
+            await self._keep_running()
+
+    async def _keep_running(self) -> None:
         async with self._lock:
             await self._open()
         async with (
@@ -240,7 +248,6 @@ class HaproxyDataPlane:
                 with contextlib.suppress(HaproxyError):
                     await self._worker.delete_drained()
                     await self._sweep(self._worker)
-                    await self._read_loops(self._worker)
         if self._journal.needs_flush:
             try:
                 await asyncio.to_thread(self._journal.flush)
@@ -285,12 +292,37 @@ class HaproxyDataPlane:
             self._table.pool.sweep(worker.draining_slots())
             await worker.clear_shortcuts()
 
-    async def _read_loops(self, worker: ProxyWorker) -> None:
-        if self._is_synced and time.monotonic() >= self._next_loops_at:
-            self._next_loops_at = time.monotonic() + _LOOPS_INTERVAL_S
-            if (loops := await worker.redirect_loops()) != self.redirect_loops:
-                self.redirect_loops = loops
-                self._status_changed.set()
+    async def _poll_worker(self) -> None:
+        """Read the redirect loops, and kill a HAProxy that hangs, so that it is started again.
+
+        The kernel accepts connections for a worker that hangs, so the nodes' probes do not notice.
+        This runs without the lock, which a change holds while it waits for such a worker.
+        """
+        timeouts = 0
+        while True:
+            await asyncio.sleep(_POLL_INTERVAL_S)
+            try:
+                await self._read_loops()
+                timeouts = 0
+            except HaproxyError:  # It has exited or is being replaced.
+                continue
+            except TimeoutError:
+                timeouts += 1
+            if timeouts == _POLL_TIMEOUTS_MAX:
+                timeouts = 0
+                self._proxy_problem = "HAProxy has not responded for 30 s, and is being restarted"
+                log.error(self._proxy_problem)
+                self._publish_status()
+                await process.terminate(self._directory)
+
+    async def _read_loops(self) -> None:
+        if self._loader.layout is None:
+            return
+        async with asyncio.timeout(_POLL_TIMEOUT_S):
+            loops = await ProxyWorker(self._loader.admin).redirect_loops()
+        if loops != self.redirect_loops:
+            self.redirect_loops = loops
+            self._status_changed.set()
 
     def _verify_backend(self, words: list[bytes]) -> str:
         server, *chain = words

@@ -73,6 +73,20 @@ def test_netproxy_hangs(single: Drill) -> None:
     assert single.recover([f"nodes/{FIRST}"]) is DrillOutcome.CURED
 
 
+def test_haproxy_hangs(single: Drill) -> None:
+    single.cluster.run(FIRST, "pkill", "-STOP", "-f", "haproxy.cfg -W")
+    assert single.observer.symptoms()
+    single.wait_until_well()
+    assert "HAProxy has not responded" in single.cluster.run(
+        FIRST, "holdfast", "get", "events", "-A"
+    )
+
+
+def test_the_gateway_hangs_together_with_haproxy(single: Drill) -> None:
+    single.cluster.run(FIRST, "systemctl", "kill", "--signal=STOP", "holdfast-gateway")
+    assert single.recover([f"nodes/{FIRST}", "cluster/gateway*"]) is DrillOutcome.CURED
+
+
 def test_ufw_is_enabled_on_the_only_machine(single: Drill) -> None:
     single.is_reusable = False
     single.cluster.run(FIRST, "sh", "-ec", ENABLE_UFW)

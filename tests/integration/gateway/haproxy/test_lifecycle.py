@@ -197,3 +197,17 @@ async def test_a_missing_haproxy_is_a_problem(directory: Path) -> None:
         await plane.put(*frontend("http", free_port()))
         assert plane.status.listening_ports == set()
         assert "install the package haproxy" in plane.status.problem
+
+
+async def test_a_haproxy_that_hangs_is_replaced(directory: Path) -> None:
+    port = free_port()
+    async with echo_server() as server, agent(directory) as plane:
+        await plane.put(*frontend("http", port), route("a.test"), backend("echo", server.port))
+        (worker,) = workers(directory)
+        worker.suspend()
+        change = asyncio.create_task(plane.put(route("b.test")))
+        await until(lambda: "HAProxy has not responded" in plane.status.problem)
+        await change
+        await until(lambda: plane.status == ({port}, ""))
+        assert not worker.is_running() or worker.status() == psutil.STATUS_ZOMBIE
+        assert [(await get(port, host)).status for host in ("a.test", "b.test")] == [200, 200]
