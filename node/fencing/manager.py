@@ -26,6 +26,7 @@ import structlog
 
 from holdfast.api import atomic_files
 from holdfast.api.atomic_files import ORDINARY_MODE, Durability
+from holdfast.api.errors import ApiError
 from holdfast.api.objects.pods import mirrors
 from holdfast.api.objects.storage import claims, fencing
 from holdfast.api.objects.storage.fencing import ClaimedVolume
@@ -33,6 +34,7 @@ from holdfast.node import host
 from holdfast.node.fencing import protocol
 from holdfast.node.fencing.lease import FencingLease
 from holdfast.node.machine.instructions import RecordPodEvent
+from holdfast.node.machine.state import SandboxState
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
@@ -97,6 +99,7 @@ class FencingManager:
         self._held_pods: dict[str, protocol.FencedPod] = {}
         self._saved: tuple[protocol.FencedPod, ...] = ()  # The pods that the watchdog's file lists.
         self._loaded = False
+        self._has_checked_running_pods = False
         self._needed = asyncio.Event()  # Set while there are pods to fence.
         self._watchdog_start_lock = asyncio.Lock()
         self._process: subprocess.Popen[bytes] | None = None
@@ -107,7 +110,11 @@ class FencingManager:
             renewed = False
             try:
                 await self._load()
-                await self._needed.wait()
+                if await self._hold_running_pods():
+                    await self._needed.wait()
+                elif not self._needed.is_set():
+                    await asyncio.sleep(RETRY_S)
+                    continue
                 await self._release_gone_pods()
                 if not self._held_pods:
                     await self._await_watchdog_exit()
@@ -123,15 +130,9 @@ class FencingManager:
         """Return why the pod's containers must not start now, or "". Raises ApiError or OSError."""
         await self._load()
         uid = pod.metadata.uid
-        if not fencing.asks_for_fencing(pod) or mirrors.is_static(pod):
+        if not await self._needs_fencing(pod):
             return ""
-        if uid not in self._held_pods and await self._has_local_data(pod):
-            return ""
-        cgroup_path = self._cgroups.path
-        self._held_pods[uid] = protocol.FencedPod(
-            uid, cgroup_path(uid), cgroup_path(uid, sandbox_id)
-        )
-        self._needed.set()
+        self._hold(uid, sandbox_id)
         await self._save()
         await self._ensure_watchdog()
         if not self._lease.allows_start(boottime()) and not await self._renew():
@@ -142,6 +143,31 @@ class FencingManager:
             self._lease.confirmed.add(uid)
         self._started.add(uid)
         return ""
+
+    async def _needs_fencing(self, pod: core.Pod) -> bool:
+        if not fencing.asks_for_fencing(pod) or mirrors.is_static(pod):
+            return False
+        return pod.metadata.uid in self._held_pods or not await self._has_local_data(pod)
+
+    def _hold(self, uid: str, sandbox_id: str) -> None:
+        path = self._cgroups.path
+        self._held_pods[uid] = protocol.FencedPod(uid, path(uid), path(uid, sandbox_id))
+        self._needed.set()
+
+    async def _hold_running_pods(self) -> bool:
+        """Hold the running pods that the file has lost. Return whether all have been checked."""
+        if self._has_checked_running_pods or (machines := self._synced_pods()) is None:
+            return self._has_checked_running_pods
+        with contextlib.suppress(ApiError):
+            for uid, machine in list(machines.items()):
+                is_running = machine.sandbox_state is SandboxState.READY
+                is_unlisted = is_running and uid not in self._held_pods
+                if is_unlisted and await self._needs_fencing(machine.pod):
+                    await self._renew()  # The watchdog would stop the pod without a lease.
+                    self._hold(uid, machine.sandbox_id)
+                    self._started.add(uid)
+            self._has_checked_running_pods = True
+        return self._has_checked_running_pods
 
     async def _has_local_data(self, pod: core.Pod) -> bool:
         """Return whether the pod's volumes tie it to this node, so that it needs no fencing."""
@@ -197,6 +223,10 @@ class FencingManager:
         """Start the watchdog if it is needed and not running. Raises OSError."""
         async with self._watchdog_start_lock:
             if self._held_pods and (self._process is None or self._process.poll() is not None):
+                # A watchdog also exits if its files are deleted or truncated.
+                async with self._write_lock:
+                    await asyncio.to_thread(self._write_until, self._lease.until_s)
+                await self._save(is_forced=True)
                 self._process = await asyncio.to_thread(start_watchdog, self._directory)
 
     async def _await_watchdog_exit(self) -> None:
@@ -230,11 +260,11 @@ class FencingManager:
             until_s = protocol.parse_expiry((self._directory / protocol.UNTIL).read_text())
         return (fenced_pods.pods, until_s) if fenced_pods.boot == self._boot else ((), 0.0)
 
-    async def _save(self) -> None:
+    async def _save(self, *, is_forced: bool = False) -> None:
         """Write the held pods to the watchdog's file if they have changed. Raises OSError."""
         async with self._write_lock:
             pods = tuple(self._held_pods.values())
-            if pods != self._saved:
+            if is_forced or pods != self._saved:
                 await asyncio.to_thread(self._write_held, pods)
                 self._saved = pods
 
@@ -248,6 +278,7 @@ class FencingManager:
 
         The text has a fixed length, so a reader sees either the old or the new value.
         """
+        self._directory.mkdir(mode=0o700, exist_ok=True)
         flags = os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC
         file = os.open(self._directory / protocol.UNTIL, flags, 0o600)
         try:

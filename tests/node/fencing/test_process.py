@@ -6,18 +6,24 @@ the fenced pods.
 
 from __future__ import annotations
 
+import asyncio
 import os
+import shutil
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from holdfast.api.concurrency import in_background
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.objects.storage.fencing import ANNOTATION
 from holdfast.node import host
 from holdfast.node.fencing import __main__ as program
 from holdfast.node.fencing import manager, protocol, signals
 from holdfast.node.fencing.protocol import FencedPod, FencedPods
+from holdfast.node.machine.state import SandboxState
 
 
 def test_new_watchdog_takes_over_and_exits_with_the_last_pod(tmp_path: Path) -> None:
@@ -102,3 +108,36 @@ async def test_agent_does_not_overwrite_unreadable_state(tmp_path: Path) -> None
     fencing = manager.FencingManager(tmp_path, None, None, dict)
     with pytest.raises(IsADirectoryError):
         await fencing.check_start(core.Pod(), "sandbox")
+
+
+async def test_a_running_pod_is_fenced_again_after_the_files_are_lost(tmp_path: Path) -> None:
+    def machine(uid: str, annotations: dict[str, str]) -> SimpleNamespace:
+        pod = core.Pod(metadata={"uid": uid, "annotations": annotations})
+        return SimpleNamespace(pod=pod, sandbox_id="s", sandbox_state=SandboxState.READY)
+
+    async def grant() -> bool:
+        return True
+
+    def held() -> list[str]:
+        return [pod.uid for pod in protocol.parse(program._text(f"{directory}/held")).pods]
+
+    async def until_fenced() -> None:
+        async with asyncio.timeout(30):
+            while held() != ["database"] or not program._text(f"{directory}/lock"):  # noqa: ASYNC110
+                await asyncio.sleep(0.01)
+        assert protocol.parse_expiry(program._text(f"{directory}/until")) > manager.boottime()
+
+    machines = {"database": machine("database", {ANNOTATION: "true"}), "web": machine("web", {})}
+    cgroups = SimpleNamespace(path=lambda *names: "/".join(("none", *names)))
+    directory = tmp_path / protocol.DIRECTORY
+    fencing = manager.FencingManager(tmp_path, None, cgroups, lambda: machines, request_lease=grant)
+    async with in_background(fencing.run()):
+        try:
+            await until_fenced()  # The agent has started without the files.
+            shutil.rmtree(directory)
+            await until_fenced()
+        finally:
+            machines.clear()
+            async with asyncio.timeout(30):
+                while held() or (fencing._process and fencing._process.returncode is None):  # noqa: ASYNC110
+                    await asyncio.sleep(0.01)
