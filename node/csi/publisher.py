@@ -19,7 +19,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.csi.v1 import csi_pb2 as wire
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.messages import copy_of, remove_where
-from holdfast.api.objects.storage import csi, replicated
+from holdfast.api.objects.storage import csi, csi_migration, replicated
 from holdfast.api.storage.v1 import storage_pb2 as storage
 from holdfast.node.csi import layout, records
 from holdfast.node.csi.records import CsiVolumeRecord
@@ -156,8 +156,7 @@ class CsiPublisher:
             group=str(fs_group) if driver_applies_fs_group else "",
         )
         if STAGES in driver.node and not options.ephemeral:
-            directory = layout.staging_directory(self._data, source.driver, source.volumeHandle)
-            record = replace(record, staged=str(directory / "globalmount"))
+            record = replace(record, staged=str(self._staging_path(source)))
         await asyncio.to_thread(records.write, folder, record)
         staging = await self._stage(volume, driver, record, capability, publish_context)
         await driver.socket.call(
@@ -235,8 +234,10 @@ class CsiPublisher:
     async def release(self, uid: str) -> None:
         """Unpublish all of a pod's volumes, if it has any. Raises OSError if one remains."""
         for folder in await asyncio.to_thread(records.pod_volumes, self._data, uid):
-            record = await asyncio.to_thread(records.read, folder)
+            record = await asyncio.to_thread(records.read, folder) or await self._derive(folder)
             if record is None:
+                log.warning("unmounted a volume whose record is lost", folder=str(folder))
+                await asyncio.to_thread(records.remove_unknown, folder)
                 continue
             try:
                 async with self._volume_lock(record.driver, record.handle):
@@ -251,6 +252,33 @@ class CsiPublisher:
                 mountpoints.unmount_and_remove, layout.kubelet_dir(self._data) / "pods" / uid
             )
         await asyncio.to_thread(records.remove_pod, self._data, uid)
+
+    async def _derive(self, folder: Path) -> CsiVolumeRecord | None:
+        """Return what a lost record held, if this node can read its volume. Raises OSError."""
+        try:
+            volume = await self._objects.volume(folder.name)
+        except ApiError as error:
+            if error.reason is Reason.FORBIDDEN or self._leaving_cluster:
+                return None
+            raise OSError(f'the record of the volume "{folder.name}" is lost: {error}') from None
+        if volume is None:
+            return None
+        volume = csi_migration.volume(volume)
+        source = volume.spec.persistentVolumeSource.csi
+        if not source.driver:
+            return None
+        staging = self._staging_path(source)
+        staged = str(staging) if await asyncio.to_thread(staging.parent.exists) else ""
+        try:
+            is_attached = csi.requires_attach(await self._objects.storage_driver(source.driver))
+        except ApiError:
+            is_attached = True
+        attachment = csi.attachment_name(volume, self._node) if is_attached else ""
+        return CsiVolumeRecord(source.driver, source.volumeHandle, staged, attachment)
+
+    def _staging_path(self, source: core.CSIPersistentVolumeSource) -> Path:
+        directory = layout.staging_directory(self._data, source.driver, source.volumeHandle)
+        return directory / "globalmount"
 
     async def leave_cluster(self) -> None:
         """Prepare this node for leaving the cluster.

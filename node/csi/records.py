@@ -1,7 +1,8 @@
 """On-disk records of the CSI volumes of pods.
 
 A record is written before the driver is called, so the volume can be cleaned up after any crash of
-the agent. Functions here block on the disk.
+the agent. A lost record is written again when the volume is next published, and derived from the
+PersistentVolume when it is released. Functions here block on the disk.
 
 In this module, `folder` is the directory of one volume of one pod, which holds the record and the
 target path. `data` is the agent's data directory, and `uid` is a pod's UID.
@@ -54,13 +55,11 @@ def write(folder: Path, record: CsiVolumeRecord) -> None:
 
 
 def read(folder: Path) -> CsiVolumeRecord | None:
-    """Return the record, or None if there is none. Raises OSError if it is damaged."""
+    """Return the record, or None if it is missing or damaged. Raises OSError."""
     try:
         return CsiVolumeRecord(**json.loads((folder / layout.RECORD).read_text()))
-    except FileNotFoundError:
+    except (FileNotFoundError, ValueError, TypeError):
         return None
-    except (ValueError, TypeError) as error:
-        raise OSError(f"{folder / layout.RECORD} is damaged: {error}") from None
 
 
 def mark_published(folder: Path, record: CsiVolumeRecord) -> None:
@@ -79,18 +78,22 @@ def is_published(folder: Path, record: CsiVolumeRecord | None) -> bool:
 
 def pod_volumes(data: Path, uid: str) -> list[Path]:
     """Return the directories of a pod's CSI volumes."""
-    return sorted(
-        path.parent for path in layout.publish_directory(data, uid).glob(f"*/{layout.RECORD}")
-    )
+    return sorted(layout.publish_directory(data, uid).glob("*/"))
 
 
 def other_users(data: Path, folder: Path, record: CsiVolumeRecord) -> Iterator[Path]:
-    """Yield the directories through which pods use the volume of `record`, except `folder`."""
-    pods = layout.kubelet_dir(data) / "pods"
-    for path in pods.glob(f"*/volumes/kubernetes.io~csi/*/{layout.RECORD}"):
-        other = read(path.parent) if path.parent != folder else None
-        if other is not None and (other.driver, other.handle) == (record.driver, record.handle):
-            yield path.parent
+    """Yield the directories through which pods use the volume of `record`, except `folder`.
+
+    A directory that has lost its record counts if it has the same name, which is the volume's.
+    """
+    for path in (layout.kubelet_dir(data) / "pods").glob("*/volumes/kubernetes.io~csi/*/"):
+        if path == folder:
+            continue
+        if other := read(path):
+            if (other.driver, other.handle) == (record.driver, record.handle):
+                yield path
+        elif path.name == folder.name:
+            yield path
 
 
 def remove(folder: Path) -> None:
@@ -101,6 +104,13 @@ def remove(folder: Path) -> None:
     else:
         path.unlink(missing_ok=True)
     shutil.rmtree(folder)
+
+
+def remove_unknown(folder: Path) -> None:
+    """Unmount and remove a volume's directory without its driver. It deletes no data."""
+    for point in mountpoints.list_under(folder):
+        mountpoints.unmount(point)
+    remove(folder)
 
 
 def remove_pod(data: Path, uid: str) -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
-import json
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -18,7 +17,7 @@ from holdfast.storaged import commands
 from holdfast.storaged.commands import EngineError
 from holdfast.storaged.csi import handles
 from holdfast.storaged.csi.fsck import FileSystemDamageError
-from holdfast.storaged.csi.staging import RECORD, StagedVolume, StagingRecord
+from holdfast.storaged.csi.staging import StagedVolume, StagingRecord, read_record
 from holdfast.storaged.processes import DetachedProcess
 
 if TYPE_CHECKING:
@@ -42,8 +41,10 @@ class ReplicatedMounter:
         self._directory = directory
         self._client = client
         self._login = login
-        paths = directory.glob(f"*/{RECORD}")
-        records = [StagingRecord(**json.loads(path.read_bytes())) for path in paths]
+        records = [read_record(path, client) for path in directory.glob("*/")]
+        records.sort(
+            key=lambda record: bool(record.boot_id)
+        )  # A staged volume wins over a leftover.
         self.volumes = {record.volume_id: StagedVolume(directory, record) for record in records}
         self._probing: set[StagedVolume] = set()
         self._broken: set[StagedVolume] = set()
@@ -65,6 +66,9 @@ class ReplicatedMounter:
                 return
             if old.pods():
                 raise EngineError(errno.EBUSY, "a pod with a broken mount of it has yet to stop")
+            if old.may_have_unknown_pods(request.staging_target_path):
+                text = "this node has lost its record of it, so delete the pods that use it here"
+                raise EngineError(errno.EBUSY, text)
             await self._remove(old)
         path, is_raw = request.staging_target_path, request.volume_capability.HasField("block")
         record = StagingRecord(request.volume_id, key.user, self._client, path, is_raw)
@@ -107,6 +111,9 @@ class ReplicatedMounter:
         """Flush, unmount and disconnect a volume."""
         self.results.pop(request.volume_id, None)
         if volume := self.volumes.get(request.volume_id):
+            volume.path = Path(
+                request.staging_target_path or volume.path
+            )  # A lost record has none.
             await self._remove(volume)
 
     async def _remove(self, volume: StagedVolume) -> None:

@@ -33,6 +33,7 @@ if TYPE_CHECKING:
 
 CLIENTS: dict[str, type[VolumeClient]] = {"kernel": KernelClient, "fuse": FuseClient}
 RECORD = "record.json"
+_UNKNOWN_PATH = "unknown"
 
 log = structlog.get_logger()
 
@@ -55,6 +56,19 @@ class StagingRecord:
     """The UIDs of the pods that have the volume, by their target paths."""
 
 
+def read_record(directory: Path, client: str) -> StagingRecord:
+    """Return the record in a volume's directory.
+
+    If it is lost, return one with which the volume can be removed, but not used.
+    """
+    try:
+        return StagingRecord(**json.loads((directory / RECORD).read_bytes()))
+    except (FileNotFoundError, ValueError, TypeError):
+        log.warning("the record of a volume is lost", directory=str(directory))
+        volume_id, path = directory.name.rpartition(".")[0], str(directory / _UNKNOWN_PATH)
+        return StagingRecord(volume_id, directory.name, client, path, is_raw=False)
+
+
 class StagedVolume:
     """A volume whose files are below `parent`. The methods raise EngineError or OSError."""
 
@@ -73,6 +87,12 @@ class StagedVolume:
         self.directory.mkdir(parents=True, exist_ok=True)
         data = json.dumps(asdict(self.record)).encode()
         atomic_files.write(self.directory / RECORD, data, atomic_files.Durability.OLD_OR_NEW)
+
+    def may_have_unknown_pods(self, staging_path: str) -> bool:
+        """Return whether the record is lost while the volume is connected or mounted there."""
+        if self.record.path != str(self.directory / _UNKNOWN_PATH):
+            return False
+        return bool(self._client.device()) or commands.is_mounted(Path(staging_path))
 
     def source(self) -> Path | None:
         """Return the directory or device for pods, or None unless the volume is fully staged."""

@@ -8,10 +8,13 @@ import subprocess
 
 import pytest
 
+from holdfast.api.csi.v1 import csi_pb2 as csi
 from holdfast.api.rpc.v1.storage_reports_pb2 import StorageAssignment
 from holdfast.storaged import commands
 from holdfast.storaged.ceph import config
 from holdfast.storaged.csi import fsck
+from holdfast.storaged.csi.node import ReplicatedMounter
+from holdfast.storaged.csi.staging import RECORD
 from holdfast.storaged.pool import addresses
 from holdfast.storaged.pool.member import PoolMember
 
@@ -52,3 +55,13 @@ def test_ext4_is_repaired(tmp_path):
         asyncio.run(fsck.check(image, tmp_path))
     assert "e2fsck has repaired it" in asyncio.run(fsck.repair(image, tmp_path))
     asyncio.run(fsck.check(image, tmp_path))
+
+
+async def test_a_volume_whose_record_is_damaged_can_be_unstaged(tmp_path):
+    (tmp_path / "volumes/pvc-1.0123456789ab").mkdir(parents=True)
+    (tmp_path / "volumes/pvc-1.0123456789ab" / RECORD).touch()
+    (staging := tmp_path / "globalmount").mkdir()
+    mounter = ReplicatedMounter(tmp_path / "volumes", "fuse", None)
+    request = csi.NodeUnstageVolumeRequest(volume_id="pvc-1", staging_target_path=str(staging))
+    await mounter.unstage_volume(request)
+    assert list(tmp_path.rglob("*")) == [tmp_path / "volumes"]

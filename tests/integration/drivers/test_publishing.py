@@ -34,9 +34,13 @@ pytestmark = [
 
 
 class FakeObjectCache(NodeObjectCache):
-    """An object cache that holds only a CSIDriver with `attachRequired: false`."""
+    """An object cache with a CSIDriver that has `attachRequired: false`, and maybe a volume."""
+
+    known_volume: core.PersistentVolume | None = None
 
     async def _fetch(self, resource: str, namespace: str, name: str) -> Any:
+        if resource == "persistentvolumes":
+            return self.known_volume
         return storage.CSIDriver(spec=storage.CSIDriverSpec(attachRequired=False))
 
 
@@ -166,3 +170,28 @@ async def test_volume_is_published_shared_expanded_and_released(
     await publisher.release("u1")
     assert not mountpoints.list_under(tmp_path)
     assert not [*(layout.kubelet_dir(tmp_path) / "pods").iterdir()]
+
+
+@pytest.mark.parametrize("accident", [Path.unlink, lambda path: path.write_text("")])
+@pytest.mark.parametrize("is_volume_known", [True, False])
+async def test_a_lost_record_harms_neither_its_pod_nor_others(
+    publisher: CsiPublisher, tmp_path: Path, accident: Any, is_volume_known: bool
+) -> None:
+    volume = await create_volume(publisher, "ReadWriteOnce")
+    publisher._objects.known_volume = volume if is_volume_known else None
+    pods = [core.Pod(metadata={"uid": uid}) for uid in ("first", "second")]
+    first, _ = [await publisher.publish(pod, volume, readonly=False) for pod in pods]
+    (first / "file").write_text("data")
+
+    accident(first.with_name(layout.RECORD))
+    await publisher.release("second")
+    assert list(layout.kubelet_dir(tmp_path).rglob("globalmount")), "the volume is still staged"
+    assert await publisher.publish(pods[0], volume, readonly=False) == first
+    assert (first / "file").read_text() == "data"
+
+    accident(first.with_name(layout.RECORD))
+    await publisher.release("first")
+    assert not [*(layout.kubelet_dir(tmp_path) / "pods").iterdir()]
+    assert not mountpoints.list_under(tmp_path)
+    assert bool(list(layout.kubelet_dir(tmp_path).rglob("globalmount"))) is not is_volume_known
+    assert [path.read_text() for path in (tmp_path / "data").rglob("file")] == ["data"]
