@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import hashlib
 import os
 import subprocess
 from collections.abc import AsyncIterator
@@ -27,6 +28,8 @@ from holdfast.api.features.images.images import CHUNK_BYTES
 from holdfast.api.transport.channel import GrpcChannel
 
 CALL_S = 60.0
+NO_SUCH_BLOB = "the namespace has no such blob"
+_BLOB_FILES = "root/io.containerd.content.v1.content/blobs"
 _KEEP = {"containerd.io/gc.root": "holdfast"}
 _CONFIG = """\
 version = 2
@@ -124,6 +127,17 @@ class ContentEngine:
             async with self._content() as stub:
                 await stub.Delete(content.ContentDigest(digest=digest), **_options(scope))
 
+    async def discard_if_damaged(self, digest: str) -> bool:
+        """Delete a blob in all scopes unless their shared file is intact. Return whether it did."""
+        path = self.directory / _BLOB_FILES / digest.replace(":", "/")
+        if await asyncio.to_thread(_digest_of, path) == digest:
+            return False
+        for scope in await self.scopes():
+            await self.delete(scope, digest)
+        # containerd deletes the file only later, and until then would prefer it to a new upload.
+        await asyncio.to_thread(path.unlink, missing_ok=True)
+        return True
+
     @contextlib.asynccontextmanager
     async def _content(self) -> AsyncIterator[Any]:
         async with self._channel() as channel:
@@ -144,7 +158,7 @@ class ContentEngine:
             yield self._running[1]
         except grpc.aio.AioRpcError as error:
             if error.code() is grpc.StatusCode.NOT_FOUND:
-                raise ApiError(Reason.NOT_FOUND, "the namespace has no such blob") from None
+                raise ApiError(Reason.NOT_FOUND, NO_SUCH_BLOB) from None
             raise ApiError(Reason.INTERNAL, f"the image store failed: {error.details()}") from None
 
     async def _start(self) -> tuple[asyncio.subprocess.Process, GrpcChannel]:
@@ -214,6 +228,17 @@ class UploadWriter:
             if error.code() is not grpc.StatusCode.ALREADY_EXISTS:
                 raise
         return True
+
+
+def _digest_of(path: Path) -> str:
+    """Return the digest of a file, or "" if it is missing."""
+    try:
+        with path.open("rb") as file:
+            return f"sha256:{hashlib.file_digest(file, 'sha256').hexdigest()}"
+    except FileNotFoundError:
+        return ""
+    except OSError as error:
+        raise ApiError(Reason.INTERNAL, f"cannot read {path}: {error.strerror}") from None
 
 
 def _options(scope: str) -> dict[str, Any]:

@@ -13,11 +13,14 @@ from collections import Counter
 from collections.abc import AsyncGenerator, AsyncIterable, Iterable, Iterator
 from typing import TYPE_CHECKING
 
+import structlog
+
 from holdfast.api.errors import ApiError, Reason, not_found, tolerating
 from holdfast.api.features.images import images
 from holdfast.api.phrases import size_text
 from holdfast.control.features.images import policy
-from holdfast.control.features.images.engine import ContentEngine
+from holdfast.control.features.images.engine import NO_SUCH_BLOB, ContentEngine
+from holdfast.control.features.images.verification import BlobVerifier
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -34,6 +37,8 @@ BLOB_BYTES_MIN = 256 << 10
 """Each blob and upload counts this much at least, so that the quota also limits their number."""
 TRANSFERS_MAX, NAMESPACE_TRANSFERS_MAX = 64, 16
 
+log = structlog.get_logger()
+
 
 class BlobStore:
     """The blobs on this control node."""
@@ -47,6 +52,7 @@ class BlobStore:
         self._leased_at: dict[tuple[str, str], float] = {}  # by scope, and digest or upload
         self._used_bytes: dict[str, int] = {}  # by scope
         self._transfers = Counter[str]()
+        self._verifier = BlobVerifier()
 
     def new_upload(self) -> str:
         """Return an ID for `append`."""
@@ -95,8 +101,25 @@ class BlobStore:
             offset += len(data)
 
     async def read_chunk(self, namespace: str, digest: str, offset: int) -> bytes:
-        """Return the part of a blob at an offset, which is empty at its end."""
-        return await self.engine.read(self.scope(namespace), _checked(digest), offset)
+        """Return the part of a blob at an offset, which is empty at its end.
+
+        A blob that turns out to be damaged is discarded, so that it is copied or pushed again.
+        """
+        scope, data = self.scope(namespace), b""
+        if offset:
+            data = await self.engine.read(scope, _checked(digest), offset)
+        elif (size := await self.engine.size(scope, _checked(digest))) is None:
+            raise ApiError(Reason.NOT_FOUND, NO_SUCH_BLOB)
+        else:
+            self._verifier.begin(digest, size)
+            with tolerating(Reason.NOT_FOUND):  # Its file is gone, which is damage too.
+                data = await self.engine.read(scope, digest, 0)
+        is_suspect = await self._verifier.shows_damage(digest, offset, data)
+        if is_suspect and await self.engine.discard_if_damaged(digest):
+            log.warning("discarded a damaged blob", digest=digest)
+            message = f"{self.name} has discarded its damaged copy of the blob {digest}: try again"
+            raise ApiError(Reason.INTERNAL, message)
+        return data
 
     async def add(
         self, namespace: str, chunks: AsyncIterable[bytes | str], *, is_copy: bool = False

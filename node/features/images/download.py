@@ -103,8 +103,7 @@ class ImageDownload:
                 checksum.update(data)
                 yield data
         if offset != blob.size or f"sha256:{checksum.hexdigest()}" != blob.digest:
-            message = f"the blob {blob.digest} is damaged: delete its StoredImages, and push again"
-            raise ApiError(Reason.INTERNAL, message)
+            raise ApiError(Reason.INTERNAL, f"the blob {blob.digest} has arrived damaged")
 
     async def _read_chunk(self, digest: str, offset: int) -> bytes:
         self._request.digest, self._request.offset = digest, offset

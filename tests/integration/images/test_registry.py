@@ -211,3 +211,23 @@ def test_a_restored_copy_gets_the_layers_from_the_backup(admin, team, tmp_path):
     assert stored(copy)["web:1"]["status"].keys() == {"copies"}, stored(copy)
     assert digest_of(send(copy, "GET", f"/v2/copy/web/blobs/{digest}")[1]) == digest
     assert "the images of saved" in admin.run("backup", "verify", name)
+
+
+@pytest.mark.parametrize("accident", ["overwrite", "truncate", "delete"])
+def test_a_damaged_layer_is_replaced_by_the_next_push(admin, team, tmp_path, accident):
+    owner, other = team(accident), team(f"{accident}-other")
+    layer = {"base": random.Random(accident).randbytes(3 << 20)}
+    path = write_image(tmp_path / "image.tar", "web:1", layer)
+    for user in (owner, other):
+        user.run("image", "push", path)
+    digest = largest_blob(owner)
+    (file,) = admin.kubeconfig.parent.rglob(digest.removeprefix("sha256:"))
+    size = file.stat().st_size
+    file.unlink()
+    if accident != "delete":
+        file.write_bytes(bytes(size if accident == "overwrite" else 1000))
+    with contextlib.suppress(OSError, http.client.HTTPException):
+        assert send(owner, "GET", f"/v2/{accident}/web/blobs/{digest}")[0] != 200
+    for user in (owner, other):
+        assert "(3.0Mi sent" in user.run("image", "push", path)
+        assert digest_of(send(user, "GET", f"/v2/{user.namespace}/web/blobs/{digest}")[1]) == digest
