@@ -1,4 +1,4 @@
-"""Tests on the leader whether fail-closed webhooks can be reached, even if nobody writes.
+"""Tests on the leader whether fail-closed and conversion webhooks can be reached, even if unused.
 
 A probe is a TLS handshake along the path of a call. Without such webhooks, nothing runs.
 """
@@ -6,10 +6,19 @@ A probe is a TLS handshake along the path of a call. Without such webhooks, noth
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
+from holdfast.api.apiextensions.v1 import apiextensions_pb2 as extensions
 from holdfast.api.concurrency import wait_for_event
-from holdfast.control.registry.admission.history import AdmissionHistory, fails_closed, webhook_id
+from holdfast.api.crd.definitions import CRD_RESOURCE
+from holdfast.control.cache import served_kinds
+from holdfast.control.registry.admission.history import (
+    AdmissionHistory,
+    conversion_id,
+    fails_closed,
+    webhook_id,
+)
 from holdfast.control.registry.admission.webhooks import MUTATING, VALIDATING
 
 if TYPE_CHECKING:
@@ -31,7 +40,7 @@ class WebhookProber:
         self._cache = cache
         self._client = client
         self._history = history
-        self._targets: dict[str, WebhookClientConfig] = {}
+        self._targets: dict[str, WebhookClientConfig | extensions.WebhookClientConfig] = {}
         self._slots = asyncio.Semaphore(CONCURRENT_MAX)
 
     async def run(self) -> None:
@@ -39,7 +48,7 @@ class WebhookProber:
         changed = asyncio.Event()
         subscriptions = [
             self._cache.subscribe(resource, lambda _: changed.set())
-            for resource in (MUTATING, VALIDATING)
+            for resource in (MUTATING, VALIDATING, CRD_RESOURCE)
         ]
         try:
             while True:
@@ -59,6 +68,7 @@ class WebhookProber:
         for entry in (*self._cache.list(MUTATING), *self._cache.list(VALIDATING)):
             for spec in filter(fails_closed, entry.message.Webhooks):
                 self._targets[webhook_id(entry.key, spec.name)] = spec.clientConfig
+        self._targets.update(_conversion_webhooks(self._cache))
         for webhook, config in before.items():
             if self._targets.get(webhook) != config:
                 self._history.forget(webhook)
@@ -74,3 +84,12 @@ class WebhookProber:
             error = await self._client.probe(self._targets[webhooks[0]], TIMEOUT_S)
         for webhook in webhooks:
             self._history.record_probe(webhook, error)
+
+
+def _conversion_webhooks(cache: Cache) -> Iterator[tuple[str, extensions.WebhookClientConfig]]:
+    """Yield the ID and the server of each conversion webhook that a request can need."""
+    for resource, crd in served_kinds.established_crds(cache):
+        if crd.storage.webhook and (entry := cache.get(CRD_RESOURCE, "", resource)):
+            definition = entry.message
+            if len({*crd.kinds, crd.storage.version, *definition.status.storedVersions}) > 1:
+                yield conversion_id(resource), definition.spec.conversion.webhook.clientConfig

@@ -14,6 +14,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 import holdfast.control.cache.served_kinds as served_kinds
+from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.errors import ApiError
 from holdfast.api.objects import readiness
 from holdfast.api.recovery_steps import RecoveryStep, shell_line
@@ -25,6 +26,7 @@ from holdfast.control.registry.admission.history import (
     RETRY_S_MAX,
     AdmissionHistory,
     FailureStreak,
+    conversion_id,
     fails_closed,
     webhook_id,
 )
@@ -125,6 +127,39 @@ def diagnose_api_service(context: DiagnosisContext, entry: CacheEntry, _pods: ob
             blocks=False,
         )
     return diagnosis
+
+
+def diagnose_conversions(context: DiagnosisContext) -> dict[str, Diagnosis]:
+    """Report each custom resource whose conversion webhook cannot be reached, under its name."""
+    history = context.find(AdmissionHistory)
+    found: dict[str, Diagnosis] = {}
+    for resource in history.probed_conversions() if history else ():
+        if entry := context.get(CRD_RESOURCE, "", resource):
+            add_conversion(context, entry, found.setdefault(resource, Diagnosis()))
+    return found
+
+
+def add_conversion(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
+    """Report a CustomResourceDefinition whose conversion webhook cannot be reached."""
+    history, resource = context.find(AdmissionHistory), entry.key.name
+    if history is None or (streak := history.probes.get(conversion_id(resource))) is None:
+        return
+    service = entry.message.spec.conversion.webhook.clientConfig.service
+    servers = context.once(_unready_servers, service.namespace, service.name)
+    if not _persists(streak, pod_states.START_S if servers else FAILING_S):
+        diagnosis.unmeasured = f"the last attempt to reach its webhook failed: {streak.error}"
+        return
+    deletion = _deletion_step(context, entry)
+    diagnosis.report(
+        "ConversionFailing",
+        f"requests for {resource} fail unless they use an object's stored version, because the "
+        f"conversion webhook cannot be called: {streak.error}",
+        "if you still need these objects, bring the webhook's server back",
+        steps=[replace(deletion, erases=f"{deletion.erases} and all of its objects")],
+        since=streak.first_at,
+        origins=servers,
+        blocks=False,
+    )
 
 
 def add_origins(context: DiagnosisContext, subject: Key, diagnosis: Diagnosis) -> None:

@@ -76,6 +76,7 @@ def health_rules() -> HealthRules:
     unlisted("resourcequotas", policies.diagnose_quota)
     unlisted("certificatesigningrequests.certificates.k8s.io", policies.certificate_request)
     unlisted(CRD_RESOURCE, generic.diagnose_definition, condition="Established")
+    rules.extend([CRD_RESOURCE], admission.add_conversion)
 
     rules.add(API_SERVICES, admission.diagnose_api_service, condition="Available")
     for resource in admission.CONFIGURATIONS:
@@ -83,7 +84,7 @@ def health_rules() -> HealthRules:
     for resource in admission.BINDINGS:
         add(resource, admission.diagnose_binding, rank=ProblemRank.NODE)
 
-    rules.cluster_rules += (database.diagnose, controllers.diagnose)
+    rules.cluster_rules += (database.diagnose, controllers.diagnose, admission.diagnose_conversions)
     rules.events[fault_events.VOLUME_FULL] = signals.read_full_volume
     register_features("control", "health", rules)
     rules.scalers.append(autoscalers.scalers_of)

@@ -27,6 +27,7 @@ RETRY_S_MAX = 90.0
 ERROR_CHARACTERS_MAX = 400
 WORKLOAD_PARTS = frozenset(("jobs.batch", "persistentvolumeclaims", "pods", "replicasets.apps"))
 """If one of these cannot be created, that is the problem of the object that needs it."""
+_CONVERSION = "conversion/"
 
 
 class FailureStreak(NamedTuple):
@@ -54,6 +55,11 @@ def fails_closed(webhook: MutatingWebhook | ValidatingWebhook) -> bool:
     return webhook.failurePolicy != "Ignore" and bool(webhook.rules)
 
 
+def conversion_id(resource: str) -> str:
+    """Return what identifies the conversion webhook of a custom resource among all webhooks."""
+    return _CONVERSION + resource
+
+
 class DeniedWrite(NamedTuple):
     """A write of a controller or a node agent, and what denies it."""
 
@@ -76,6 +82,11 @@ class AdmissionHistory:
         self.denials: dict[DeniedWrite, FailureStreak] = {}
         """The one that was denied last comes last."""
         self._clock = clock
+
+    def probed_conversions(self) -> list[str]:
+        """Return the custom resources whose conversion webhooks were probed."""
+        keys = (key for key in self.probes if key.startswith(_CONVERSION))
+        return [key.removeprefix(_CONVERSION) for key in keys]
 
     def record_probe(self, webhook: str, error: str) -> None:
         """Record why no connection to a webhook could be opened, or "" if one could."""

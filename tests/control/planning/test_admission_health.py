@@ -9,7 +9,9 @@ from typing import Any
 
 import pytest
 
+from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.identity import Identity, for_controller
+from holdfast.control.controllers.crd.controller import CrdController
 from holdfast.control.controllers.replicaset import ReplicaSetController
 from holdfast.control.registry.admission.bound_policies import (
     VALIDATING_BINDINGS,
@@ -120,3 +122,26 @@ async def test_a_policy_without_its_parameters(lab: AdmissionLab) -> None:
     assert await lab.after(20) == {BINDING: "PolicyParametersMissing"}
     await lab.world.create("secrets", {"metadata": {"namespace": "default", "name": "gone"}})
     assert await lab.reasons() == {}
+
+
+@pytest.mark.parametrize("versions", [["v1"], ["v1", "v2"]])
+async def test_a_conversion_webhook_is_probed_if_it_is_needed(
+    lab: AdmissionLab, versions: list[str]
+) -> None:
+    schema = {"openAPIV3Schema": {"type": "object"}}
+    webhook = {"clientConfig": GONE, "conversionReviewVersions": ["v1"]}
+    spec = {
+        "group": "example.com",
+        "scope": "Cluster",
+        "names": {"plural": "tools", "kind": "Tool"},
+        "versions": [
+            {"name": name, "served": True, "storage": name == "v1", "schema": schema}
+            for name in versions
+        ],
+        "conversion": {"strategy": "Webhook", "webhook": webhook},
+    }
+    await lab.world.create(CRD_RESOURCE, {"metadata": {"name": "tools.example.com"}, "spec": spec})
+    lab.world.start(CrdController())
+    await lab.world.step()
+    assert await lab.after(20) == {}
+    assert list((await lab.after(20)).values()) == ["ConversionFailing"] * (len(versions) - 1)
