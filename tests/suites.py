@@ -112,7 +112,7 @@ SUITES = (
         90,
         "operators' accidents on booted machines, cured with the commands that Holdfast prints",
         tests=("tests/integration/drills",),
-        packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS),
+        packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS, "faketime:faketime"),
     ),
     LongSuite(
         "large-objects",

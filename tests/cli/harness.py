@@ -13,8 +13,9 @@ import socket
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
 import yaml
@@ -105,7 +106,9 @@ class Cluster:
 
 
 @contextlib.contextmanager
-def cluster(directory: Path, *control: str) -> Iterator[Cluster]:
+def cluster(
+    directory: Path, *control: str, environment: Mapping[str, str] | None = None
+) -> Iterator[Cluster]:
     """Run a cluster, and yield it once both nodes are Ready.
 
     `control` holds additional flags for the control node. The cluster's processes are killed if the
@@ -116,24 +119,31 @@ def cluster(directory: Path, *control: str) -> Iterator[Cluster]:
     nodes.mkdir()
     token = nodes / "join-token"
     with contextlib.ExitStack() as stack:
+        start = partial(_start, stack, directory, environment)
         flags = ["--data-dir", str(directory / "control"), "--port", str(instance.port)]
         flags += ["--kubeconfig", str(instance.kubeconfig), *control]
-        _start(stack, directory, "control", *flags)
+        start("control", *flags)
         _until(instance.kubeconfig.exists, "the control node serves")
         token.write_text(instance.run("token", "create"))
         flags = ["--hollow", str(len(NODES)), "--name", "node", "--hollow-speed", "20"]
         flags += ["--dir", str(nodes), "--join-file", str(token)]
-        _start(stack, directory, "node", *flags, "--server", f"127.0.0.1:{instance.port + 1}")
+        start("node", *flags, "--server", f"127.0.0.1:{instance.port + 1}")
         _until(
             lambda: instance.run("get", "nodes").count(" Ready ") == len(NODES), "nodes are Ready"
         )
         yield instance
 
 
-def _start(stack: contextlib.ExitStack, directory: Path, program: str, *flags: str) -> None:
+def _start(
+    stack: contextlib.ExitStack,
+    directory: Path,
+    environment: Mapping[str, str] | None,
+    program: str,
+    *flags: str,
+) -> None:
     with (directory / f"{program}.log").open("wb") as log:
         argv = ["setpriv", "--pdeathsig", "KILL", sys.executable, "-m", f"holdfast.{program}"]
-        child = subprocess.Popen([*argv, *flags], stdout=log, stderr=log)
+        child = subprocess.Popen([*argv, *flags], stdout=log, stderr=log, env=environment)
     stack.callback(_stop, child)
 
 

@@ -8,7 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from holdfast.api.features.alerts import alerts
 from tests.alert_sinks import TOKEN, WebhookSink, wait_for
+from tests.cli.advice import follow_advice
 from tests.cli.harness import Cluster, cluster
 
 POLICY = {
@@ -102,6 +104,7 @@ def test_a_receiver_from_elsewhere_is_paused(admin: Cluster) -> None:
     declare_receiver(copy, "c", **{"holdfast.dev/alerts-origin": "another"})
     copy.eventually("holdfast alerts resume c -n copy", "why", "alertreceiver/c")
     assert "paused" in copy.refused("alerts", "test", "-n", "copy")
+    follow_advice(copy, alerts.RESTORED, "alerts resume")
     admin.run("alerts", "resume")
     copy.eventually("no Secret copy/lost", "alerts", "receivers", "-n", "copy")
     copy.run("alerts", "remove", "c", "-n", "copy")

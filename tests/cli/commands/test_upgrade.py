@@ -20,6 +20,7 @@ from holdfast.api.client import Client
 from holdfast.api.errors import ApiError
 from holdfast.api.features.upgrades.upgrades import CHUNK_BYTES
 from holdfast.cli.features.upgrades import packages
+from tests.cli.advice import cure
 from tests.cli.harness import Cluster, cluster
 
 RELEASE = f"{release.BASE_VERSION}+next"
@@ -128,5 +129,5 @@ def test_a_failed_upgrade_is_explained_and_can_be_given_up(site: Cluster) -> Non
     assert "holdfast upgrade rollback" in site.run("why", "clusterupgrade/upgrade-1")
     assert "has not upgraded every machine" in site.refused("upgrade", "finish")
     assert "cannot upgrade itself" in site.refused("upgrade", "resume")
-    assert "RolledBack" in site.run("upgrade", "rollback")
+    cure(site, "UpgradeFailed", "upgrade rollback")
     assert "RolledBack" in site.run("upgrade", "status")

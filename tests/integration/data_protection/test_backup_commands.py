@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
-import shlex
 import shutil
 from collections.abc import Iterator
 from http.client import HTTPConnection
@@ -18,6 +17,7 @@ from holdfast.api import kubeconfig
 from holdfast.api.client import Client
 from holdfast.api.features.backups import client as service
 from tests.cli import objects
+from tests.cli.advice import follow_advice
 from tests.cli.commands.test_namespace_users import BINDING
 from tests.cli.harness import Cluster, cluster
 from tests.integration.store.etcd_servers import free_ports
@@ -218,20 +218,6 @@ def test_a_repository_gets_only_credentials_that_work(lab: Cluster, tmp_path: Pa
     assert lab.run("get", "secrets", "-A", "-o", "name").count("backup-repository") == 1
     search = ("restore", "after", "--or-earlier", "--only=secret/absent")
     assert "has no secrets/absent" in lab.refused(*search)
-
-
-def follow_advice(lab: Cluster, reason: str, beginning: str) -> None:
-    """Take the step for a problem, once `why -A` proposes a command with this beginning."""
-
-    def commands() -> list[str]:
-        rows = json.loads(lab.run("why", "-A", "-o", "json")).get("problems", ())
-        problems = (row["problem"] for row in rows if row["problem"]["reason"] == reason)
-        steps = (step["lines"] for problem in problems for step in problem.get("steps", ())[:1])
-        return next((lines for lines in steps if lines[0].startswith(f"holdfast {beginning}")), [])
-
-    until(lambda: bool(commands()), f"advice for {reason}", WAIT_S)
-    for line in commands():
-        lab.run(*shlex.split(line)[1:], *(["--yes"] if beginning == "restore" else []))
 
 
 def test_a_shipped_crd_returns_with_its_objects_and_changes(lab: Cluster) -> None:
