@@ -1,12 +1,19 @@
-"""The Raft leader's view of one follower's log, and its replication state.
+"""What the Raft leader knows about one member's log, as a state machine.
 
-The leader keeps one `Progress` per member, including itself. A follower whose last index is unknown
-is probed: it gets one append, and no more until it responds to that append or to a heartbeat. Once
-it accepts, the leader streams appends to it, and `next` runs ahead of `match` as far as the
-inflight window allows. A follower that needs compacted entries gets a snapshot, and no appends
-until it responds.
+The leader keeps one `Progress` for each member, including itself, and tells it what was sent and
+what came back. These events change the state:
 
-Only the leader role updates a `Progress`. Nothing here sends messages.
+    from                event                                     to         next index
+    PROBE               an append is accepted                     REPLICATE  after `match`
+    PROBE               the latest append is rejected             PROBE      where the hint says
+    REPLICATE           a rejection, or a lost connection         PROBE      after `match`
+    PROBE, REPLICATE    a snapshot is sent                        SNAPSHOT   after the snapshot
+    SNAPSHOT            the member reaches the leader's log       REPLICATE  after `match`
+    SNAPSHOT            the snapshot has arrived                  PROBE      after the snapshot
+    SNAPSHOT            its transfer has failed                   PROBE      after `match`
+
+Messages can be lost, repeated and reordered, so each method ignores a response that later ones have
+overtaken. Whatever was lost, the response to a heartbeat lets one more append go out.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -42,109 +49,92 @@ class Progress:
     """The next index to send. All entries between `match` and `next` are in flight."""
     state: ProgressState = ProgressState.PROBE
     sent_commit: int = 0
-    """The highest commit index sent to the member.
-
-    It is lowered together with `next`, because later messages may not have arrived.
-    """
+    """The commit index in the latest message that can still be expected to arrive."""
     pending_snapshot: int = 0
-    """The index of the snapshot in flight, or 0 outside SNAPSHOT.
-
-    The leader leaves SNAPSHOT on any append response after which it can replicate from its own log.
-    That response need not reach this index, because the follower may have received a snapshot at
-    another index.
-    """
+    """The index of the snapshot in flight, or 0 outside SNAPSHOT."""
     recent_active: bool = False
     """Whether the member has responded since the last quorum check."""
-    msg_app_flow_paused: bool = False
-    """Set in PROBE after the probe is sent, and in REPLICATE while the inflight window is full.
-
-    No appends are sent until an append or heartbeat response clears it.
-    """
+    is_waiting: bool = False
+    """Whether the next append has to wait for a response, to an append or to a heartbeat."""
     is_learner: bool = False
 
-    def become_probe(self) -> None:
-        """Enter PROBE, starting after the pending snapshot if there is one, else after `match`."""
-        start = self.match + 1
-        if self.state is ProgressState.SNAPSHOT:
-            start = max(start, self.pending_snapshot + 1)
-        self._enter(ProgressState.PROBE)
-        self.next = start
-        self.sent_commit = min(self.sent_commit, start - 1)
-
-    def become_replicate(self) -> None:
-        """Enter REPLICATE, starting after `match`."""
-        self._enter(ProgressState.REPLICATE)
-        self.next = self.match + 1
-
-    def become_snapshot(self, index: int) -> None:
-        """Enter SNAPSHOT for the snapshot at `index`."""
-        self._enter(ProgressState.SNAPSHOT)
-        self.pending_snapshot = index
-        self.next = index + 1
-        self.sent_commit = index
-
-    def sent_entries(self, count: int, size_bytes: int) -> None:
-        """Record an append of `count` entries that starts at `next`.
-
-        In PROBE, an empty append does not pause the flow. In REPLICATE, any append pauses it if the
-        inflight window is full afterwards.
-
-        Raises:
-            AssertionError: The state is SNAPSHOT, in which no append may be sent.
-        """
-        if self.state is ProgressState.REPLICATE:
-            if count:
-                self.next += count
-                self.inflights.add(self.next - 1, size_bytes)
-            self.msg_app_flow_paused = self.inflights.full()
-        elif self.state is ProgressState.PROBE:
-            if count:
-                self.msg_app_flow_paused = True
-        else:
-            raise AssertionError(f"an append was sent to a member in state {self.state}")
-
-    def can_bump_commit(self, index: int) -> bool:
-        """Return whether sending this commit index could advance the member's commit index.
-
-        A member can commit at most the entries that it has, which is `next - 1` if all arrive. A
-        higher commit index is useless until more entries are sent.
-        """
-        return self.sent_commit < index and self.sent_commit < self.next - 1
-
-    def maybe_update(self, index: int) -> bool:
-        """Record that the member's log matches up to `index`.
-
-        Return False if that was already known, which means that the response arrived out of order.
-        """
-        if index <= self.match:
-            return False
-        self.match = index
-        self.next = max(self.next, index + 1)
-        self.msg_app_flow_paused = False
-        return True
-
-    def maybe_decr_to(self, rejected: int, match_hint: int) -> bool:
-        """Handle a rejected append by lowering `next`. Return False if the rejection is stale.
-
-        `rejected` is the index that precedes the rejected entries, and `match_hint` is the member's
-        guess at where the logs match. A rejection is stale in REPLICATE if it is at or below
-        `match`, and in PROBE if it does not answer the latest probe.
-        """
-        if self.state is ProgressState.REPLICATE:
-            if rejected <= self.match:
-                return False
-            self.next = self.match + 1
-        else:
-            if rejected != self.next - 1:
-                return False
-            self.next = max(min(rejected, match_hint + 1), self.match + 1)
-            self.msg_app_flow_paused = False
-        self.sent_commit = min(self.sent_commit, self.next - 1)
-        return True
-
     def is_paused(self) -> bool:
-        """Return whether sending appends to the member is paused."""
-        return self.state is ProgressState.SNAPSHOT or self.msg_app_flow_paused
+        """Return whether the member must not be sent an append now."""
+        return self.is_waiting or self.state is ProgressState.SNAPSHOT
+
+    def could_commit_more(self, committed: int) -> bool:
+        """Return whether the member was sent entries that it does not know to be committed."""
+        return self.sent_commit < min(committed, self.next - 1)
+
+    def append_sent(self, count: int, size_bytes: int, committed: int) -> None:
+        """Record an append of `count` entries from `next` on, which carries a commit index."""
+        assert self.state is not ProgressState.SNAPSHOT, "an append was sent during a snapshot"
+        self.sent_commit = committed
+        if self.state is ProgressState.PROBE:  # `next` stays, because it is only a guess.
+            self.is_waiting |= count > 0
+            return
+        if count:
+            self.next += count
+            self.inflights.add(self.next - 1, size_bytes)
+        self.is_waiting = self.inflights.full()
+
+    def append_accepted(self, index: int, first_index: int) -> bool:
+        """Record that the member has the log up to `index`, and return whether that is news.
+
+        `first_index` is where the leader's log begins. It is enough for a member in SNAPSHOT to get
+        that far, whichever snapshot has taken it there.
+        """
+        self.recent_active = True
+        is_probe_answered = self.state is ProgressState.PROBE and index == self.match
+        if index <= self.match and not is_probe_answered:
+            return False
+        self.match, self.next, self.is_waiting = index, max(self.next, index + 1), False
+        if self.state is ProgressState.REPLICATE:
+            self.inflights.free_le(index)
+        elif self.state is ProgressState.PROBE or index + 1 >= first_index:
+            self.restart(ProgressState.REPLICATE)
+        return True
+
+    def append_rejected(self, previous: int, hint: int) -> bool:
+        """Record that the member lacks the entry `previous`. Return whether to probe again.
+
+        Its log can equal the leader's at most up to `hint`.
+        """
+        self.recent_active = True
+        if self.state is ProgressState.REPLICATE and previous > self.match:
+            self.restart(ProgressState.PROBE)
+        elif self.state is ProgressState.PROBE and previous == self.next - 1:
+            self.restart(ProgressState.PROBE, after=min(previous - 1, hint))
+        else:
+            return False
+        return True
+
+    def heartbeat_answered(self) -> None:
+        """Record that the member is reachable, although the appends in flight may be lost."""
+        self.recent_active, self.is_waiting = True, False
+
+    def connection_lost(self) -> None:
+        """Record that the appends in flight will probably not arrive."""
+        if self.state is ProgressState.REPLICATE:
+            self.restart(ProgressState.PROBE)
+
+    def snapshot_sent(self, index: int) -> None:
+        """Record that the transfer of the snapshot at `index` has begun."""
+        self.restart(ProgressState.SNAPSHOT, after=index)
+        self.pending_snapshot = self.sent_commit = index
+
+    def snapshot_ended(self, *, has_arrived: bool) -> None:
+        """Record the end of the transfer. The member needs time to install the snapshot."""
+        if self.state is ProgressState.SNAPSHOT:
+            self.restart(ProgressState.PROBE, after=self.pending_snapshot if has_arrived else 0)
+            self.is_waiting = True
+
+    def restart(self, state: ProgressState, after: int = 0) -> None:
+        """Forget all that is in flight, and go on after `match` or after a later index."""
+        self.state, self.next = state, max(self.match, after) + 1
+        self.sent_commit = min(self.sent_commit, self.next - 1)
+        self.pending_snapshot, self.is_waiting = 0, False
+        self.inflights.reset()
 
     def fork(self) -> Progress:
         """Return a copy that shares `inflights`, for a membership change, which only reads it."""
@@ -153,9 +143,3 @@ class Progress:
     def clone(self) -> Progress:
         """Return a deep copy, for use in a status."""
         return replace(self, inflights=self.inflights.clone())
-
-    def _enter(self, state: ProgressState) -> None:
-        self.msg_app_flow_paused = False
-        self.pending_snapshot = 0
-        self.state = state
-        self.inflights.reset()

@@ -4,6 +4,9 @@ A decision needs a majority of the voters. During a joint configuration (Raft di
 needs a majority of both the old and the new voters. These rules exist only here; the progress
 tracker and ReadIndex use them.
 
+Both questions have one answer: the highest value that a majority has reached. An election is won if
+that is a granted vote, and lost if it is a rejection.
+
 A `MajorityConfig` without voters commits everything and wins every vote, so a joint configuration
 with an empty outgoing half behaves like its incoming half alone.
 
@@ -54,23 +57,7 @@ class MajorityConfig(tuple[int, ...]):
 
     def vote_result(self, votes: Mapping[int, bool]) -> VoteResult:
         """Return the election result for the `votes` received. Votes of non-members are ignored."""
-        if not self:
-            return VoteResult.WON
-        granted = rejected = 0
-        for voter in self:
-            vote = votes.get(voter)
-            if vote is None:
-                continue
-            if vote:
-                granted += 1
-            else:
-                rejected += 1
-        needed = len(self) // 2 + 1
-        if granted >= needed:
-            return VoteResult.WON
-        if len(self) - rejected >= needed:
-            return VoteResult.PENDING
-        return VoteResult.LOST
+        return _result(self.committed_index(_ranks(votes)))
 
 
 class JointConfig(NamedTuple):
@@ -105,10 +92,16 @@ class JointConfig(NamedTuple):
 
     def vote_result(self, votes: Mapping[int, bool]) -> VoteResult:
         """Return WON if both halves are won, LOST if either is lost, and otherwise PENDING."""
-        first = self.incoming.vote_result(votes)
-        second = self.outgoing.vote_result(votes)
-        if first == second:
-            return first
-        if VoteResult.LOST in (first, second):
-            return VoteResult.LOST
-        return VoteResult.PENDING
+        return _result(self.committed_index(_ranks(votes)))
+
+
+_RANKS = {False: 0, None: 1, True: 2}
+"""A missing vote lies between a rejection and a grant, because it can become either."""
+
+
+def _ranks(votes: Mapping[int, bool]) -> Callable[[int], int]:
+    return lambda voter: _RANKS[votes.get(voter)]
+
+
+def _result(rank: int) -> VoteResult:
+    return (VoteResult.LOST, VoteResult.PENDING, VoteResult.WON)[min(rank, _RANKS[True])]

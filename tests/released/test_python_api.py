@@ -152,6 +152,22 @@ def test_old_members_and_keywords_work_without_any_other_old_name() -> None:
     assert done.returncode == 0, done.stderr
 
 
+def test_a_program_can_drive_rafts_progress_with_its_old_methods() -> None:
+    program = (
+        "from holdfast.control.raft.inflights import Inflights\n"
+        "from holdfast.control.raft.progress import Progress\n"
+        "peer = Progress(Inflights(2), next=9, msg_app_flow_paused=True)\n"
+        "assert peer.maybe_decr_to(8, 4) and peer.next == 5 and not peer.msg_app_flow_paused\n"
+        "assert peer.maybe_update(6) and not peer.maybe_update(6)\n"
+        "peer.become_replicate(); peer.sent_entries(3, 30)\n"
+        "assert peer.next == 10 and peer.can_bump_commit(7)\n"
+        "peer.become_snapshot(20); peer.become_probe()\n"
+        "assert (peer.state, peer.next) == ('probe', 21)\n"
+    )
+    done = python("-c", program)
+    assert done.returncode == 0, done.stderr
+
+
 def test_a_program_for_the_second_release_runs() -> None:
     done = python(str(Path(__file__).with_name("old_internals.py")))
     assert done.returncode == 0, done.stderr[-2000:]

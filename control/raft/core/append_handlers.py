@@ -1,9 +1,14 @@
 """Handle the appends, heartbeats and snapshots that a Raft leader sends (Raft paper §5.3, §7).
 
-Followers and candidates share these handlers.
+Followers and candidates share these handlers. A message that reaches them has the current term,
+because older terms are ignored and newer ones make the node a follower first. It therefore ends a
+candidate's election.
 
 Pure module: no I/O, clock or randomness.
 """
+
+from collections.abc import Callable
+from typing import Final
 
 from holdfast.control.raft.core.membership import restore_configuration
 from holdfast.control.raft.core.state import RaftState
@@ -61,10 +66,6 @@ def _restore(state: RaftState, snapshot: RaftSnapshot) -> bool:
     log = state.log
     if snapshot.index <= log.committed:
         return False
-    if state.role is not RaftRole.FOLLOWER:
-        # Unreachable, because every caller becomes a follower first. Moving to a new term is safe.
-        state.become_follower(state.term + 1, 0)
-        return False
     if not _is_member(state.id, snapshot.conf_state):
         return False  # sent by mistake: this node is not in the snapshot's configuration
     if log.matches(snapshot.index, snapshot.term):
@@ -78,3 +79,21 @@ def _restore(state: RaftState, snapshot: RaftSnapshot) -> bool:
 def _is_member(member: int, conf: ConfState) -> bool:
     # Every member of learners_next is also in voters_outgoing.
     return member in conf.voters or member in conf.learners or member in conf.voters_outgoing
+
+
+_BY_TYPE: Final[dict[MessageType, Callable[[RaftState, RaftMessage], None]]] = {
+    MessageType.APP: handle_append,
+    MessageType.HEARTBEAT: handle_heartbeat,
+    MessageType.SNAP: handle_snapshot,
+}
+
+
+def _follow_sender(state: RaftState, message: RaftMessage) -> None:
+    if state.role is not RaftRole.FOLLOWER:
+        state.become_follower(message.term, message.sender)
+    state.leader, state.election_elapsed = message.sender, 0
+    _BY_TYPE[message.type](state, message)
+
+
+FROM_LEADER: Final = dict.fromkeys(_BY_TYPE, _follow_sender)
+"""The handlers of the messages that only a leader sends."""

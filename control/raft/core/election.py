@@ -14,6 +14,7 @@ from holdfast.control.raft.core.replication import append_entries, broadcast_app
 from holdfast.control.raft.core.state import RaftState
 from holdfast.control.raft.errors import RaftPanic
 from holdfast.control.raft.messages import NONE, MessageType, RaftEntry, RaftMessage
+from holdfast.control.raft.progress import ProgressState
 from holdfast.control.raft.quorum import VoteResult
 from holdfast.control.raft.ready import RaftRole
 
@@ -133,7 +134,7 @@ def become_leader(state: RaftState) -> None:
     state.leader = state.id
     state.role = RaftRole.LEADER
     progress = state.tracker.progress[state.id]
-    progress.become_replicate()
+    progress.restart(ProgressState.REPLICATE)
     progress.recent_active = True  # stays set, because quorum checks skip the leader itself
     # Assume that the tail of the log contains a configuration change instead of scanning it. It is
     # always safe to accept no new change until the tail is applied.

@@ -8,36 +8,12 @@ Pure module: no I/O, clock or randomness.
 from dataclasses import replace
 from typing import Final
 
-from holdfast.control.raft.core.append_handlers import (
-    handle_append,
-    handle_heartbeat,
-    handle_snapshot,
-)
+from holdfast.control.raft.core.append_handlers import FROM_LEADER
 from holdfast.control.raft.core.election import CampaignType, start_campaign
 from holdfast.control.raft.core.state import RaftState
 from holdfast.control.raft.errors import ProposalDroppedError
 from holdfast.control.raft.messages import NONE, MessageType, RaftMessage
 from holdfast.control.raft.ready import ReadState
-
-
-def _record_leader(state: RaftState, message: RaftMessage) -> None:
-    state.election_elapsed = 0
-    state.leader = message.sender
-
-
-def _on_append(state: RaftState, message: RaftMessage) -> None:
-    _record_leader(state, message)
-    handle_append(state, message)
-
-
-def _on_heartbeat(state: RaftState, message: RaftMessage) -> None:
-    _record_leader(state, message)
-    handle_heartbeat(state, message)
-
-
-def _on_snapshot(state: RaftState, message: RaftMessage) -> None:
-    _record_leader(state, message)
-    handle_snapshot(state, message)
 
 
 def _on_propose(state: RaftState, message: RaftMessage) -> None:
@@ -70,9 +46,7 @@ def _on_read_response(state: RaftState, message: RaftMessage) -> None:
 
 HANDLERS: Final = {
     MessageType.PROP: _on_propose,
-    MessageType.APP: _on_append,
-    MessageType.HEARTBEAT: _on_heartbeat,
-    MessageType.SNAP: _on_snapshot,
+    **FROM_LEADER,
     MessageType.TRANSFER_LEADER: _forward_to_leader,
     MessageType.READ_INDEX: _forward_to_leader,
     MessageType.FORGET_LEADER: _on_forget_leader,

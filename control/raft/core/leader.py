@@ -3,6 +3,7 @@
 Pure module: no I/O, clock or randomness.
 """
 
+from collections.abc import Callable
 from typing import Final
 
 from holdfast.control.raft.core import read_index
@@ -48,100 +49,76 @@ def _check_quorum(state: RaftState, _message: RaftMessage | None) -> None:
             progress.recent_active = False
 
 
-def _on_append_response(state: RaftState, message: RaftMessage) -> None:
-    progress = state.tracker.progress.get(message.sender)
-    if progress is None:
-        return
-    progress.recent_active = True
+def _about_member(
+    handler: Callable[[RaftState, RaftMessage, Progress], None],
+) -> Callable[[RaftState, RaftMessage], None]:
+    """Give a handler the sender's progress, and ignore a sender that is not a member."""
+
+    def handle(state: RaftState, message: RaftMessage) -> None:
+        if (progress := state.tracker.progress.get(message.sender)) is not None:
+            handler(state, message, progress)
+
+    return handle
+
+
+@_about_member
+def _on_append_response(state: RaftState, message: RaftMessage, progress: Progress) -> None:
     if message.reject:
-        _on_rejected(state, message, progress)
-    elif progress.maybe_update(message.index) or (
-        # A response with no new index still ends probing, because the follower is reachable again.
-        progress.match == message.index and progress.state is ProgressState.PROBE
-    ):
-        _on_accepted(state, message, progress)
+        if progress.append_rejected(message.index, _possible_match(state, message)):
+            send_append(state, message.sender)
+    elif progress.append_accepted(message.index, state.log.first_index()):
+        _use_acknowledgement(state, message.sender, progress)
 
 
-def _on_rejected(state: RaftState, message: RaftMessage, progress: Progress) -> None:
-    hint = message.reject_hint
-    if message.log_term > 0:
-        # The follower's entry at `hint` has the term `log_term`, and none before it has a higher
-        # one. So the logs differ wherever the leader's term is higher, and those entries can be
-        # skipped. Finding the match then takes one probe per term.
-        hint, _ = state.log.find_conflict_by_term(hint, message.log_term)
-    if progress.maybe_decr_to(message.index, hint):
-        if progress.state is ProgressState.REPLICATE:
-            progress.become_probe()
-        send_append(state, message.sender)
+def _possible_match(state: RaftState, rejection: RaftMessage) -> int:
+    """Return the highest index at which a member's log can equal the leader's.
+
+    Its entry at `reject_hint` has the term `log_term`, and none before it has a higher one. So the
+    logs differ wherever the leader's term is higher, and the search takes one probe for each term.
+    """
+    if not rejection.log_term:
+        return rejection.reject_hint
+    return state.log.find_conflict_by_term(rejection.reject_hint, rejection.log_term)[0]
 
 
-def _on_accepted(state: RaftState, message: RaftMessage, progress: Progress) -> None:
-    member = message.sender
-    _resume_replication(state, message, progress)
+def _use_acknowledgement(state: RaftState, member: int, progress: Progress) -> None:
+    """Commit what a quorum now has, and send the member whatever it can take next."""
+    is_peer = member != state.id
     if maybe_commit(state):
         read_index.release_pending_reads(state)
         broadcast_append(state)
-    elif member != state.id and progress.can_bump_commit(state.log.committed):
+    elif is_peer and progress.could_commit_more(state.log.committed):
         send_append(state, member)
-    if member == state.id:
-        return
-    # The window of in-flight messages may now have room for several more.
-    while maybe_send_append(state, member, progress, even_empty=False):
+    while is_peer and maybe_send_append(state, member, progress, even_empty=False):
         pass
     if member == state.transferee and progress.match == state.log.last_index():
         state.send(RaftMessage(MessageType.TIMEOUT_NOW, to=member))
 
 
-def _resume_replication(state: RaftState, message: RaftMessage, progress: Progress) -> None:
-    """Resume sending to a follower that has accepted an append, by updating its progress."""
-    if progress.state is ProgressState.REPLICATE:
-        progress.inflights.free_le(message.index)
-    elif progress.state is ProgressState.PROBE:
-        progress.become_replicate()
-    elif progress.match + 1 >= state.log.first_index():
-        # The state is SNAPSHOT, but the follower has caught up far enough to continue from the log,
-        # whether or not through our snapshot. Go through PROBE, which takes that snapshot's index
-        # into account.
-        progress.become_probe()
-        progress.become_replicate()
-
-
-def _on_heartbeat_response(state: RaftState, message: RaftMessage) -> None:
-    progress = state.tracker.progress.get(message.sender)
-    if progress is None:
-        return
-    progress.recent_active = True
-    progress.msg_app_flow_paused = False
-    # Send even if the in-flight window is full, or the member is caught up but in PROBE. If all
-    # earlier appends were lost, the response to an empty one unblocks replication.
+@_about_member
+def _on_heartbeat_response(state: RaftState, message: RaftMessage, progress: Progress) -> None:
+    progress.heartbeat_answered()
+    # A member in PROBE gets an append even if it is caught up, because only its response ends that.
     if progress.match < state.log.last_index() or progress.state is ProgressState.PROBE:
         send_append(state, message.sender)
     read_index.on_heartbeat_response(state, message)
 
 
-def _on_snapshot_status(state: RaftState, message: RaftMessage) -> None:
-    progress = state.tracker.progress.get(message.sender)
-    if progress is None or progress.state is not ProgressState.SNAPSHOT:
-        return
-    if message.reject:
-        progress.pending_snapshot = 0  # clear it first, or probing would start after the snapshot
-    progress.become_probe()
-    # On success, the follower responds once it has restored the snapshot. On failure, the next
-    # heartbeat response triggers the retry.
-    progress.msg_app_flow_paused = True
+@_about_member
+def _on_snapshot_status(_state: RaftState, message: RaftMessage, progress: Progress) -> None:
+    progress.snapshot_ended(has_arrived=not message.reject)
 
 
-def _on_unreachable(state: RaftState, message: RaftMessage) -> None:
-    progress = state.tracker.progress.get(message.sender)
-    if progress is not None and progress.state is ProgressState.REPLICATE:
-        progress.become_probe()  # the pipelined appends were probably lost
+@_about_member
+def _on_unreachable(_state: RaftState, _message: RaftMessage, progress: Progress) -> None:
+    progress.connection_lost()
 
 
-def _on_transfer(state: RaftState, message: RaftMessage) -> None:
+@_about_member
+def _on_transfer(state: RaftState, message: RaftMessage, progress: Progress) -> None:
     """Transfer leadership to the sender within one election timeout (dissertation 3.10)."""
     target = message.sender
-    progress = state.tracker.progress.get(target)
-    if progress is None or progress.is_learner or target == state.transferee:
+    if progress.is_learner or target == state.transferee:
         return
     state.transferee = NONE  # abort any other transfer in progress
     if target == state.id:

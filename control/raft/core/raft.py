@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping
 from typing import Final, TypeAlias
 
 from holdfast.control.raft.core import candidate, election, follower, leader
+from holdfast.control.raft.core.append_handlers import FROM_LEADER
 from holdfast.control.raft.core.config import RaftConfig
 from holdfast.control.raft.core.election import TRANSFER_CONTEXT
 from holdfast.control.raft.core.membership import (
@@ -24,8 +25,6 @@ from holdfast.control.raft.messages import NONE, HardState, MessageType, RaftMes
 from holdfast.control.raft.ready import RaftRole
 
 Handler: TypeAlias = Callable[[RaftState, RaftMessage], None]
-
-_FROM_LEADER: Final = frozenset((MessageType.APP, MessageType.HEARTBEAT, MessageType.SNAP))
 
 
 def _on_appended(state: RaftState, message: RaftMessage) -> None:
@@ -120,7 +119,7 @@ class Raft(RaftState):
             return True  # a pre-vote is for a future term, which no node has entered
         if kind is MessageType.PRE_VOTE_RESP and not message.reject:
             return True  # we enter the granted term only after winning the pre-vote
-        self.become_follower(message.term, message.sender if kind in _FROM_LEADER else NONE)
+        self.become_follower(message.term, message.sender if kind in FROM_LEADER else NONE)
         return True
 
     def _step_lower_term(self, message: RaftMessage) -> None:

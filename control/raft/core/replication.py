@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from holdfast.control.raft.core.state import RaftState
 from holdfast.control.raft.errors import CompactedError, RaftPanic, SnapshotUnavailableError
 from holdfast.control.raft.messages import MessageType, RaftEntry, RaftMessage, payload_size
-from holdfast.control.raft.progress import Progress, ProgressState
+from holdfast.control.raft.progress import Progress
 
 
 def append_entries(state: RaftState, entries: Sequence[RaftEntry]) -> bool:
@@ -77,7 +77,7 @@ def maybe_send_append(state: RaftState, to: int, progress: Progress, *, even_emp
     entries: Sequence[RaftEntry] = ()
     # While the in-flight window is full, send only empty appends. If everything in the window was
     # lost, the response to one of them frees it.
-    if progress.state is not ProgressState.REPLICATE or not progress.inflights.full():
+    if not progress.inflights.full():
         try:
             entries = log.entries(progress.next, state.max_size_per_msg)
         except CompactedError:
@@ -94,8 +94,7 @@ def maybe_send_append(state: RaftState, to: int, progress: Progress, *, even_emp
             commit=log.committed,
         )
     )
-    progress.sent_entries(len(entries), payload_size(entries))
-    progress.sent_commit = log.committed
+    progress.append_sent(len(entries), payload_size(entries), log.committed)
     return True
 
 
@@ -108,7 +107,7 @@ def _maybe_send_snapshot(state: RaftState, to: int, progress: Progress) -> bool:
         return False
     if snapshot.index == 0:
         raise RaftPanic(f"{to:x} needs compacted entries, and there is no snapshot of them")
-    progress.become_snapshot(snapshot.index)
+    progress.snapshot_sent(snapshot.index)
     state.send(RaftMessage(MessageType.SNAP, to=to, snapshot=snapshot))
     if state.logger:
         state.logger(f"{state.id:x} sends {to:x} the snapshot at {snapshot.index}")

@@ -121,7 +121,7 @@ def test_append_response_below_the_log_keeps_the_snapshot_state() -> None:
 def test_no_snapshot_is_sent_to_an_inactive_follower() -> None:
     group = _group_with_lagging_follower()
     progress = group.nodes[1].raft.tracker.progress[3]
-    progress.become_probe()
+    progress.restart(ProgressState.PROBE)
     progress.recent_active = False
     group.propose(1, b"x")
     assert not group.of_type(MessageType.SNAP)
