@@ -37,12 +37,16 @@ PARTS = ("pod", "create", "watch", "gateway")
 NODES, PODS, CREATES, WATCHERS, CHANGES = 20, 400, 960, 200, 20
 START_S = 600
 CONTROL_NODE = """
-import runpy
+import runpy, sys
+sys.argv[0] = "holdfast"
 from holdfast.control.loop_lag import LoopLag
 LoopLag.start = lambda _: None
 runpy.run_module("holdfast.control", run_name="__main__")
 """
-"""Under callgrind every step is a stall, and reporting those would be a sixth of the count."""
+"""Under callgrind every step is a stall, and reporting those would be a sixth of the count.
+
+A program with another name would get the wrappers that accept the arguments of earlier releases.
+"""
 
 
 class Callgrind:
