@@ -8,3 +8,5 @@ DAMAGE_NOTE = "damaged.txt"
 PEER_HINTS = "peer-hints.txt"
 """IP addresses, one on each line, at which a control node without a leader looks for the others."""
 PEER_HINTS_MAX = 18
+IMAGES = "images"
+"""The directory of the stored images. Backup files lack them, so a restore must leave it alone."""

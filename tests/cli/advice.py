@@ -24,7 +24,7 @@ def follow_advice(cluster: Cluster, reason: str, beginning: str = "", subject: s
 
     def commands() -> list[str]:
         found = (each for each in problems(cluster, subject) if each["reason"] == reason)
-        steps = (step["lines"] for problem in found for step in problem.get("steps", ()))
+        steps = (step.get("lines", [""]) for problem in found for step in problem.get("steps", ()))
         return next((lines for lines in steps if lines[0].startswith(f"holdfast {beginning}")), [])
 
     try:

@@ -127,11 +127,11 @@ def start_control(settings: MachineSettings, target: JoinTarget | None) -> None:
     cluster_calls.wait(as_admin, partial(control_problem, settings.name))
 
 
-def quarantine_control_data() -> None:
-    """Stop the control node, and move its data away."""
+def quarantine_control_data(kept: Path | None = None) -> None:
+    """Stop the control node, and move its data away, except for one file or directory."""
     systemd.systemctl("stop", layout.CONTROL_UNIT)
     _FIRST_START.unlink(missing_ok=True)  # With it, the next start could create a cluster.
-    quarantine(layout.CONTROL_DIR)
+    quarantine(layout.CONTROL_DIR, kept=kept)
 
 
 async def control_problem(name: str, client: Client) -> str:

@@ -156,7 +156,7 @@ def _commands_of(problem: LastingProblem) -> str:
     """
     others = ((f"# Or {step.sentence}:", *step.commands) for step in problem.steps[1:])
     blocks = [problem.step.command, *("\n#   ".join(map(printable, lines)) for lines in others)]
-    text = "\n".join(blocks)
+    text = "\n".join(filter(None, blocks))
     while len(text.encode()) > TEXT_BYTES_MAX:
         blocks.pop()
         text = "\n".join((*blocks, _MORE_STEPS))

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from holdfast.api import imports
+from holdfast.api import imports, recovery_files
 from holdfast.api.concurrency import cancel_and_wait, wait_for_event
 from holdfast.api.errors import ApiError
 from holdfast.api.features.images.images import RESOURCE
@@ -35,7 +35,7 @@ class ImageComponent:
         self.manager = manager
         self.recoveries: list[Callable[[Sequence[StoredImage]], Awaitable[None]]] = []
         """Each tries to get back the blobs of one namespace's lost images, or raises ApiError."""
-        self._directory = manager.config.data_dir / "images"
+        self._directory = manager.config.data_dir / recovery_files.IMAGES
         self._blobs: BlobReplicator | None = None
         self._is_used = asyncio.Event()
 

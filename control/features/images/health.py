@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from holdfast.api.features.images import images
+from holdfast.api.recovery_steps import RecoveryStep, shell_line
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.diagnosis.result import Diagnosis
 from holdfast.control.planning.diagnosis.rules import HealthRules
@@ -28,11 +29,8 @@ def diagnose(_context: DiagnosisContext, entry: CacheEntry, _pods: object) -> Di
     if not status.message:
         diagnosis.progress = "" if status.copies else "its layers are being copied or restored"
     elif not status.copies:
-        diagnosis.report(
-            "ImageLost",
-            f"no node can pull {image}: {status.message}",
-            "push or import it again, or add a backup repository that has it",
-        )
+        cause = f"no node can pull {image}: {status.message}"
+        diagnosis.report("ImageLost", cause, steps=_steps_for_lost(entry))
     elif len(status.copies) == 1:
         diagnosis.report(
             "ImageNotReplicated", f"it has only one copy: {status.message}", blocks=False
@@ -40,3 +38,15 @@ def diagnose(_context: DiagnosisContext, entry: CacheEntry, _pods: object) -> Di
     else:
         diagnosis.note("ImageNotReplicated", f"a copy is missing: {status.message}")
     return diagnosis
+
+
+def _steps_for_lost(entry: CacheEntry) -> list[RecoveryStep]:
+    _, namespace, name = entry.key
+    return [
+        RecoveryStep("push or import it again, or add a backup repository that has it", ()),
+        RecoveryStep(
+            "give it up, and leave it only on the nodes that have it",
+            (shell_line("holdfast", "delete", "storedimage", name, "-n", namespace),),
+            erases=f"the StoredImage {namespace}/{name}",
+        ),
+    ]

@@ -156,6 +156,12 @@ class Drill:
             if later and later[0].machine and (printed := _NEXT_COMMAND.search(output)):
                 self.type(self._machine_of(later[0]), printed[1])
 
+    def give_up_lost_image(self) -> None:
+        """Take the last step for the database's image, whose only stored copy was destroyed."""
+        report = self.wait_for_report("ImageLost")
+        assert "postgres" in report.cause and not report.steps[0].erases
+        self.follow(report.steps[-1])
+
     def type(self, machine: str, line: str) -> str:
         """Run a command that must succeed in a terminal, and answer its question with yes."""
         say(f"{machine}# {line:.200}")

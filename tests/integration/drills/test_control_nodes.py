@@ -41,8 +41,12 @@ def test_the_only_machine_gets_a_new_address(single: Drill) -> None:
 def test_the_only_store_is_deleted_under_the_running_control_node(single: Drill) -> None:
     single.is_reusable, containers = False, single.cluster.containers()
     single.cluster.run(FIRST, "rm", "-r", "/var/lib/holdfast/control")
-    single.wait_for_report("FilesLost")
-    assert single.recover(about_machine(FIRST)) is DrillOutcome.CURED
+    step = single.wait_for_report("FilesLost").steps[0]
+    assert not step.erases
+    assert all(FIRST in each.subject or each.reason == "ImageLost" for each in single.reports())
+    single.follow(step)
+    single.give_up_lost_image()
+    single.wait_until_well()
     assert single.cluster.containers() == containers
 
 
@@ -56,6 +60,7 @@ def test_the_only_store_is_corrupt(single: Drill) -> None:
     cluster.run(FIRST, "test", "-s", STORE)
     single.type(FIRST, "holdfast repair --from-backup /root/cluster.backup")
     single.wait_until_well()
+    cluster.run(FIRST, "sh", "-c", "ls /var/lib/holdfast/control/images/root/*/blobs/sha256/*")
 
 
 def test_one_control_node_gets_a_new_address(drill: Drill) -> None:

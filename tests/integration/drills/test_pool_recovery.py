@@ -60,12 +60,14 @@ def stop_database(cluster: InstalledCluster) -> None:
     until(lambda: not cluster.items(*attached), "the volume is detached", WAIT_S, 3)
 
 
-def restore_file(cluster: InstalledCluster) -> None:
+def restore_file(pool: Drill) -> None:
+    cluster = pool.cluster
     cluster.run(FIRST, "systemctl", "stop", "holdfast-control")
     cluster.run(FIRST, "rm", "-r", "/var/lib/holdfast/control")
     cluster.holdfast("backup", "restore", FILE, "--data-dir=/var/lib/holdfast")
     cluster.run(FIRST, "systemctl", "start", "holdfast-control")
     cluster.wait_until_ready()
+    pool.give_up_lost_image()
 
 
 def pool_status(cluster: InstalledCluster) -> dict:
@@ -111,7 +113,7 @@ def test_an_older_backup_file_is_restored(pool: Drill) -> None:
     pool.wait_until_well()
     check_files = pool.observer.checks.pop("the shared volume")
 
-    restore_file(cluster)
+    restore_file(pool)
     pool.wait_for_report("UnknownVolumes")
     pool.type(FIRST, "holdfast storage status")
     unknown = {item["claim"]: item["handle"] for item in pool_status(cluster)["unknownVolumes"]}
@@ -160,7 +162,7 @@ def test_the_keys_are_rotated(pool: Drill) -> None:
     assert len(kept) == 2 and all("-pvc-" in name for name in kept), kept
     assert all("RADOS permission" in cluster.attempt(FIRST, *login).stderr for login in logins)
 
-    restore_file(cluster)
+    restore_file(pool)
     cluster.holdfast("delete", "pod", "db-0", "files-0")
     pool.wait_until_well()
     assert not {*old.values()} & {*ceph_keys(cluster).values()}

@@ -16,7 +16,7 @@ from holdfast.api import atomic_files, ip_families
 from holdfast.api.atomic_files import Durability, is_lost
 from holdfast.api.client import Client, Endpoint
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.api.recovery_files import DAMAGE_NOTE
+from holdfast.api.recovery_files import DAMAGE_NOTE, IMAGES
 from holdfast.api.recovery_steps import RecoveryStep, shell_line
 from holdfast.api.tls.tokens import JoinTarget
 from holdfast.cli import access, members, quorum
@@ -150,7 +150,7 @@ def _restore(machine: MachineSettings, backup: Path) -> None:
     with tempfile.TemporaryDirectory(prefix=".restoring-", dir=layout.DATA) as scratch:
         command = (str(layout.CURRENT_COMMAND), "backup", "restore", str(backup))
         systemd.run(*command, "--data-dir", scratch)
-        installation.quarantine_control_data()
+        installation.quarantine_control_data(kept=layout.CONTROL_DIR / IMAGES)
         restored = Path(scratch, layout.CONTROL_DIR.name)
         systemd.run(
             "cp", "--archive", "--no-target-directory", str(restored), str(layout.CONTROL_DIR)
