@@ -47,6 +47,10 @@ runpy.run_module("holdfast.control", run_name="__main__")
 
 A program with another name would get the wrappers that accept the arguments of earlier releases.
 """
+NO_STRING_INSTRUCTIONS = ":".join(
+    f"glibc.cpu.x86_rep_{name}_threshold=0x7fffffff" for name in ("movsb", "stosb")
+)
+"""Callgrind counts such an instruction again for each byte, whereas a processor counts it once."""
 
 
 class Callgrind:
@@ -58,7 +62,7 @@ class Callgrind:
         self.process = subprocess.Popen(
             ["valgrind", *options, f"--callgrind-out-file={folder}/out", *argv],
             cwd=cwd,
-            env={**os.environ, "PYTHONHASHSEED": "0"},
+            env={**os.environ, "PYTHONHASHSEED": "0", "GLIBC_TUNABLES": NO_STRING_INSTRUCTIONS},
             stdout=subprocess.DEVNULL,
         )
 

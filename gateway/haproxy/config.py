@@ -218,14 +218,15 @@ _STRICT_SYNTAX = r"""
     acl valid_headers req.hdrs -m reg '^(?:[\w!#-\x27*+.^`|~-]++: [^\x00\r\n]*+\r\n)*+\r\n\z'
     acl origin_form url -m beg /
     acl same_authority 'url,field(3,/),field(1,?),lower,strcmp(req.host)' eq 0
-    http-request deny deny_status 400 if { url -m sub '#' } || http1 METH_CONNECT
-    http-request deny deny_status 400 if http1 !valid_headers || http1 !{ req.ver 1.0 1.1 }
-    http-request set-var(req.host) req.fhdr(host),lower if http1 !origin_form
-    http-request deny deny_status 400 if http1 !origin_form !same_authority
+    http-request deny deny_status 400 if { url -m sub '#' } || METH_CONNECT http1
+    http-request deny deny_status 400 if http1 !valid_headers || !{ req.ver 1.0 1.1 } http1
+    http-request set-var(req.host) req.fhdr(host),lower if !origin_form http1
+    http-request deny deny_status 400 if !origin_form http1 !same_authority
 """
 """The checks that HAProxy's parser omits once it accepts raw UTF-8 in a target, as nginx does.
 
-Without them, a backend could read another path, host or body length than the gateway did.
+Without them, a backend could read another path, host or body length than the gateway did. Where
+possible, a condition begins with the term that is false for an ordinary request.
 """
 
 _TIMEOUTS = """\
@@ -456,6 +457,25 @@ _OWN_HEADERS = (
 """The headers that no client may set. CGI takes "_" for "-", and "proxy" for HTTP_PROXY."""
 
 
+class _ClientFormats(NamedTuple):
+    """The log formats for what a request's client has connected from and to."""
+
+    address: str
+    scheme: str
+    port: str
+    rule: str = ""
+    """The line that they need in the frontend."""
+
+
+def _client_formats(frontend: FrontendPort, features: ProxyFeatures) -> _ClientFormats:
+    """Return the formats. Without a proxy in front, they are the same for a whole connection."""
+    scheme, port = "https" if frontend.tls else "http", frontend.public_port
+    if features.trusts_proxies or features.accepts_proxy_protocol:
+        return _ClientFormats("%[src]", f"%[var(txn.scheme,{scheme})]", f"%[var(txn.port,{port})]")
+    rule = "    tcp-request session set-var-fmt(sess.client) %[src]\n"
+    return _ClientFormats("%[var(sess.client)]", scheme, str(port), rule)
+
+
 def _client_rules(frontend: FrontendPort, features: ProxyFeatures) -> str:
     """Return the rules that set a request's source, txn.scheme, txn.port and txn.certificate."""
     rules, relayed = [], {}
@@ -479,17 +499,17 @@ def _client_rules(frontend: FrontendPort, features: ProxyFeatures) -> str:
     return "".join(f"    http-request {rule}\n" for rule in rules)
 
 
-def _header_rules(frontend: FrontendPort, scheme: str) -> str:
+def _header_rules(client: _ClientFormats) -> str:
     """Return the rules that tell a backend about the client and the trace."""
     trace, span = "%[var(txn.trace)]", "%[var(txn.trace),bytes(16)]"
     return f"""\
     acl has_id req.fhdr(x-request-id) -m len 1:
     http-request del-header '{_OWN_HEADERS}' -m reg
-    http-request add-header x-forwarded-for %[src]
-    http-request add-header x-real-ip %[src]
+    http-request add-header x-forwarded-for {client.address}
+    http-request add-header x-real-ip {client.address}
     http-request add-header x-forwarded-host %[req.fhdr(host)]
-    http-request add-header x-forwarded-proto {scheme}
-    http-request add-header x-forwarded-port %[var(txn.port,{frontend.public_port})]
+    http-request add-header x-forwarded-proto {client.scheme}
+    http-request add-header x-forwarded-port {client.port}
     http-request set-header x-request-id {trace} if new_trace !has_id
     http-request set-header x-request-id %[{_RANDOM_ID}]%[{_RANDOM_ID}] if !new_trace !has_id
     http-request add-header traceparent 00-{trace}-{span}-01 if new_trace
@@ -518,9 +538,9 @@ def _http_frontend(
     )
     summary_format = "\\n".join(summary)
     status = "%ST:%ts:%[var(txn.stream)] %Ta %B"
-    scheme = f"%[var(txn.scheme,{'https' if frontend.tls else 'http'})]"
+    client = _client_formats(frontend, features)
     server = "%[var(txn.counted_server)]%s"  # "-SERVER", or "SERVERnext" after a filter.
-    log_format = f"%[{_TARGET}]/{server} {status} %ci %HM %[{_HOST}] %[var(txn.trace)] %HPO"
+    request = f"{client.address} %HM %[{_HOST}] %[var(txn.trace)] %HPO"
     relay = f"unix@relayed{port}.sock send-proxy-v2 proxy-v2-options authority"
     return f"""\
 frontend http{port} from http_frontend
@@ -529,7 +549,8 @@ frontend http{port} from http_frontend
     # For the workers of older releases, which pass on headers that only we may set.
     bind unix@relay{port}.sock {private} accept-proxy
 {_LOG}\
-    log-format "{log_format}"
+    log-format "%[{_TARGET}]/{server} {status} {request}"
+{client.rule}\
     acl relayed so_name relayed
     acl has_hsts res.fhdr(strict-transport-security) -m found
     acl hsts var(txn.hsts) -m found
@@ -544,8 +565,8 @@ frontend http{port} from http_frontend
     http-request set-var(txn.route) var(txn.request),lua.route unless {{ var(txn.route) -m found }}
     http-request set-var(txn.trace) {_TRACE} unless new_trace
     http-request set-var-fmt(txn.trace) %[var(proc.trace_prefix)]%[{_RANDOM_ID}] if new_trace
-{_header_rules(frontend, scheme)}\
-{_span_rules(trace_ratio, scheme)}\
+{_header_rules(client)}\
+{_span_rules(trace_ratio, client.scheme)}\
     http-request lua.serve if {{ {_SLOT} -m str serve }}
     http-request track-sc0 {_TARGET} table in_flight
     http-request set-pathq %[var(txn.new_target)] if {{ var(txn.new_target) -m found }}
