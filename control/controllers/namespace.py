@@ -58,11 +58,25 @@ class NamespaceController:
 
     def __init__(self) -> None:
         contents = [kind.resource for kind in kinds.all_kinds() if kind.built and kind.namespaced]
+        self._terminating: set[str] = set()
         self.event_handlers: Mapping[str, EventHandler] = {
-            RESOURCE: own_key,
+            RESOURCE: self._namespace_changed,
             API_SERVICES: _api_service_changed,
-            **dict.fromkeys((*contents, CUSTOM), _content_changed),
+            **dict.fromkeys((*contents, CUSTOM), self._content_changed),
         }
+
+    def _namespace_changed(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
+        if update.new is not None and update.new.is_deleting:
+            self._terminating.add(update.new.key.name)
+        else:
+            self._terminating.discard(update.entry.key.name)
+        return own_key(view, update)
+
+    def _content_changed(self, _view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
+        """Reconcile a terminating namespace whenever any of its contents change."""
+        if self._terminating and (namespace := update.entry.key.namespace) in self._terminating:
+            return (ReconcileKey("", namespace),)
+        return ()
 
     def reconcile(self, view: ClusterView, key: ReconcileKey, now: float) -> Decision:
         """Take the next step in deleting the namespace."""
@@ -89,15 +103,6 @@ class NamespaceController:
         status_updates = _update_conditions(entry.message, remaining, now)
         requeue_at = now if len(to_delete) >= WRITES_MAX else None
         return Decision([*actions, *status_updates], requeue_at)
-
-
-def _content_changed(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-    """Reconcile a terminating namespace whenever any of its contents change."""
-    namespace = update.entry.key.namespace
-    namespace_entry = view.get(RESOURCE, "", namespace)
-    if namespace_entry is None or not namespace_entry.is_deleting:
-        return ()
-    return (ReconcileKey("", namespace),)
 
 
 def _api_service_changed(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:

@@ -128,7 +128,9 @@ class AddressRanges:
             return ""
         for pods in self.pod_ranges:
             if address in pods:
-                return str(type(pods)((int(address), self.block_prefix(pods)), strict=False))
+                prefix = self.block_prefix(pods)
+                host_bits = pods.max_prefixlen - prefix
+                return f"{type(address)(int(address) >> host_bits << host_bits)}/{prefix}"
         return ""
 
     def holds_block(self, text: str) -> bool:
