@@ -59,13 +59,20 @@ def bind_error(family: socket.AddressFamily, port: int) -> str:
 
 
 def _belongs_to(pid: int, directory: Path) -> bool:
-    try:
+    with contextlib.suppress(OSError):
         arguments = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
-        # A master has no arguments for a moment while it executes itself again.
-        is_haproxy = CONFIG_FILE.encode() in arguments or arguments == [b""]
-        return is_haproxy and directory.samefile(f"/proc/{pid}/cwd")
-    except OSError:
-        return False
+        has_config = CONFIG_FILE.encode() in arguments
+        try:
+            # A master has no arguments for a moment while it executes itself again.
+            return (has_config or arguments == [b""]) and directory.samefile(f"/proc/{pid}/cwd")
+        except PermissionError:
+            # The agent's systemd unit lacks CAP_SYS_PTRACE, which a worker's directory needs.
+            return has_config and os.geteuid() == 0 and _cgroups(str(pid)) == _cgroups("self")
+    return False
+
+
+def _cgroups(process: str) -> bytes:
+    return Path(f"/proc/{process}/cgroup").read_bytes()
 
 
 def master_pid(directory: Path) -> int | None:

@@ -10,7 +10,7 @@ import pytest
 
 from holdfast.api.objects.host_ports import HOST_PORTS_ANNOTATION
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
-from tests.integration.drills.drill import Drill, DrillOutcome
+from tests.integration.drills.drill import Drill, DrillOutcome, say
 from tests.integration.lifecycle.clusters import FIRST
 from tests.machines.light.waiting import until
 
@@ -96,8 +96,19 @@ def test_ufw_is_enabled_on_the_only_machine(single: Drill) -> None:
     assert "served by" in why_site(single)
 
 
+def test_ufw_is_enabled_on_the_leader(drill: Drill) -> None:
+    drill.is_reusable = False
+    drill.cluster.holdfast("member", "transfer", "control-2")
+    drill.cluster.run("control-2", "sh", "-ec", ENABLE_UFW)
+    why = drill.cluster.attempt(FIRST, "timeout", "60", "holdfast", "why", "-A")
+    say(why.stdout + why.stderr)
+    assert "control-2" in why.stdout + why.stderr
+    assert drill.recover(["nodes/control-2"]) is DrillOutcome.CURED
+
+
 def test_ufw_is_enabled_on_one_of_several_machines(drill: Drill) -> None:
     drill.is_reusable = False
+    drill.cluster.holdfast("member", "transfer", FIRST)
     drill.cluster.run("control-2", "sh", "-ec", ENABLE_UFW)
     drill.wait_for_report("GatewayUnreachable")
     assert "partly fails: " in why_site(drill)
