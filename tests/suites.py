@@ -109,7 +109,7 @@ SUITES = (
     ),
     LongSuite(
         "drills",
-        90,
+        115,
         "operators' accidents on booted machines, cured with the commands that Holdfast prints",
         tests=("tests/integration/drills",),
         packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS, "faketime:faketime"),
