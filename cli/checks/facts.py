@@ -280,6 +280,8 @@ class NodeFact:
     """How far its clock is ahead of the leader's, in whole seconds, or None if unknown."""
     unreachable: bool = False
     """Whether the Ready condition is Unknown, because the leader receives no heartbeats."""
+    fixes: tuple[tuple[str, str], ...] = ()
+    """Each text in `unready` and `problems` for which `holdfast why` has steps, with those."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -92,11 +92,18 @@ def command(
 
 
 def _list_problems(target: ClusterTarget, output: str | None, *, all_namespaces: bool) -> None:
+    from holdfast.api.errors import ApiError, Reason
     from holdfast.cli.output import problems
 
     async def work(client: Client) -> None:
         namespace = "" if all_namespaces else target.namespace
-        reply = await problems.request_problems(client, namespace)
+        try:
+            reply = await problems.request_problems(client, namespace)
+        except ApiError as error:
+            if error.reason not in (Reason.NOT_LEADER, Reason.UNAVAILABLE, Reason.TIMEOUT):
+                raise
+            advice = "the list needs the leader's answer, but `holdfast check` works without it"
+            raise ApiError(error.reason, f"{error.message}; {advice}") from None
         _print(reply, problems.format_problems(reply, namespace), output)
 
     session.run(target, work)

@@ -25,6 +25,7 @@ from holdfast.cli import access, quorum
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.collectors.scope import CheckScope
 from holdfast.cli.checks.objects import NOTICE, read_problems
+from holdfast.cli.output.problems import format_step
 from holdfast.runtime import traits
 
 if TYPE_CHECKING:
@@ -156,6 +157,11 @@ def _node(node: core.Node, problems: Sequence[ProblemDetail]) -> facts.NodeFact:
         runtime.removeprefix(CONTAINERD) if runtime.startswith(CONTAINERD) else "",
         _ahead_s(node) if is_ready else None,
         unreachable="Unreachable" in by_reason,
+        fixes=tuple(
+            (item.detail, "; or ".join(map(format_step, item.steps)))
+            for item in problems
+            if item.steps
+        ),
     )
 
 

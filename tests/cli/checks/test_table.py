@@ -331,6 +331,13 @@ PROBLEMS = [
     ),
     Problem(
         "nodes",
+        replace(CLUSTER, nodes=(replace(NODE, problems=("drops",), fixes=(("drops", "repair"),)),)),
+        FAILURE,
+        "node-1: drops",
+        "repair",
+    ),
+    Problem(
+        "nodes",
         replace(CLUSTER, nodes=(replace(NODE, cordoned=True),)),
         WARNING,
         "cordoned",

@@ -221,6 +221,8 @@ def _from_why(row: dict) -> ProblemReport:
 
 def _advice(row: dict, machine: str) -> tuple[RecoveryStep, ...]:
     commands = re.findall(r"`(holdfast repair[^`]*)`", row.get("fix", ""))
+    if elsewhere := re.match(r"as root on ([^,]+),", row.get("fix", "")):
+        machine = elsewhere[1]
     return (RecoveryStep(row["fix"], (commands[0],), machine),) if commands else ()
 
 

@@ -102,7 +102,7 @@ def test_ufw_is_enabled_on_the_leader(drill: Drill) -> None:
     drill.cluster.run("control-2", "sh", "-ec", ENABLE_UFW)
     why = drill.cluster.attempt(FIRST, "timeout", "60", "holdfast", "why", "-A")
     say(why.stdout + why.stderr)
-    assert "control-2" in why.stdout + why.stderr
+    assert "`holdfast check`" in why.stderr
     assert drill.recover(["nodes/control-2"]) is DrillOutcome.CURED
 
 
