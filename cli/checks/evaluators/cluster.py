@@ -100,13 +100,15 @@ def nodes(fact: facts.ClusterFact) -> list[CheckResult]:
 
 def _node_problems(fact: facts.ClusterFact) -> Iterator[CheckResult]:
     for node in fact.nodes:
-        fixes, describe = dict(node.fixes), f"`holdfast describe node {node.name}`"
+        steps = {problem: f"{fix}; or " for problem, fix in node.fixes}
+        describe = f"`holdfast describe node {node.name}`"
         if node.unready:
             fix = f"check that `holdfast node` is running there; {describe}"
-            yield failure(f"{node.name} is not Ready: {node.unready}", fixes.get(node.unready, fix))
+            message = f"{node.name} is not Ready: {node.unready}"
+            yield failure(message, steps.get(node.unready, "") + fix)
             continue
         for problem in node.problems:
-            yield failure(f"{node.name}: {problem}", fixes.get(problem, describe))
+            yield failure(f"{node.name}: {problem}", steps.get(problem, "") + describe)
         if node.cordoned:
             fix = f"`holdfast uncordon {node.name}` when its maintenance is over"
             yield warning(f"{node.name} is cordoned: no new pods", fix)
