@@ -281,7 +281,7 @@ class NodeFact:
     unreachable: bool = False
     """Whether the Ready condition is Unknown, because the leader receives no heartbeats."""
     fixes: tuple[tuple[str, str], ...] = ()
-    """Each text in `unready` and `problems` for which `holdfast why` has steps, with those."""
+    """Pairs of a text from `unready` or `problems` and the recovery steps for that problem."""
 
 
 @dataclass(frozen=True, slots=True)

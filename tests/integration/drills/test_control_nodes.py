@@ -60,7 +60,7 @@ def test_the_only_store_is_corrupt(single: Drill) -> None:
     cluster.run(FIRST, "test", "-s", STORE)
     single.type(FIRST, "holdfast repair --from-backup /root/cluster.backup")
     single.wait_until_well()
-    cluster.run(FIRST, "sh", "-c", "ls /var/lib/holdfast/control/images/root/*/blobs/sha256/*")
+    cluster.run(FIRST, "sh", "-c", "ls /var/lib/holdfast/control/images/*/*/blobs/sha256/*")
 
 
 def test_one_control_node_gets_a_new_address(drill: Drill) -> None:
