@@ -82,10 +82,11 @@ async def run(config: GatewayConfig) -> None:
 async def _run_locked(config: GatewayConfig) -> None:
     with locked_by("gateway", config.data_plane.parent):
         log.info("gateway started", node=config.name, haproxy=config.haproxy)
-        ready.announce()
-        while not gateway_files.is_in_use(config.directory):  # noqa: ASYNC110
+        while not gateway_files.is_in_use(config.directory):
+            ready.announce()
             await asyncio.sleep(POLL_S)
         reason = await _serve_until_retired(config)
+        ready.announce()  # systemd counts an exit before this as a failure.
         log.info("gateway retires", why=reason)
         await _erase(config)
 
@@ -106,6 +107,7 @@ async def _serve_until_retired(config: GatewayConfig) -> str:
     async with asyncio.TaskGroup() as group:
         jobs = (
             *(component.run() for component in components),
+            _announce_when_started(plane),
             keep_connected(config.credentials, partial(_serve, components), POLL_S, CHECK_S),
             _retire_when_withdrawn(config.directory / gateway_files.WITHDRAWN, routing),
             unix_socket.serve(
@@ -117,6 +119,12 @@ async def _serve_until_retired(config: GatewayConfig) -> str:
         for task in tasks:
             task.cancel()
     return reason
+
+
+async def _announce_when_started(plane: HaproxyDataPlane) -> None:
+    """Make whoever has restarted the gateway wait while a HAProxy that hangs is replaced."""
+    await plane.started.wait()
+    ready.announce()
 
 
 async def _serve(components: Sequence[GatewayComponent], client: Client) -> None:

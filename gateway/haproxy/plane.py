@@ -89,6 +89,8 @@ class HaproxyDataPlane:
         self._waiting: dict[str, str] = {}
         self._next_admission_at = 0.0
         self.redirect_loops: Mapping[str, str] = {}
+        self.started = asyncio.Event()
+        """Set once HAProxy serves the saved table, or `status` says why it does not."""
 
     async def run(self) -> None:
         """Adopt the running HAProxy, or start one with the saved table, and keep it running."""
@@ -105,6 +107,7 @@ class HaproxyDataPlane:
             delay_s = _MAINTENANCE_INTERVAL_S
             while True:
                 await self._maintain()
+                self.started.set()
                 delay_s = next_backoff_s(delay_s, _MAINTENANCE_INTERVAL_S, _RETRY_S_MAX)
                 if self._is_synced:
                     delay_s = _MAINTENANCE_INTERVAL_S

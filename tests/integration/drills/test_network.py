@@ -10,7 +10,7 @@ import pytest
 
 from holdfast.api.objects.host_ports import HOST_PORTS_ANNOTATION
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
-from tests.integration.drills.drill import Drill, DrillOutcome, say
+from tests.integration.drills.drill import REPORT_S, Drill, DrillOutcome, ProblemReport, say
 from tests.integration.lifecycle.clusters import FIRST
 from tests.machines.light.waiting import until
 
@@ -84,7 +84,14 @@ def test_haproxy_hangs(single: Drill) -> None:
 
 def test_the_gateway_hangs_together_with_haproxy(single: Drill) -> None:
     single.cluster.run(FIRST, "systemctl", "kill", "--signal=STOP", "holdfast-gateway")
-    assert single.recover([f"nodes/{FIRST}", "cluster/gateway*"]) is DrillOutcome.CURED
+
+    def reports() -> list[ProblemReport]:
+        stopped = single.cluster.attempt(FIRST, "pgrep", "--runstates=T", "haproxy").stdout
+        assert not (single.taken and stopped), "repair has succeeded while HAProxy still hangs"
+        return single.reports()
+
+    outcome = single.recover([f"nodes/{FIRST}", "cluster/gateway*"], ask=reports)
+    assert outcome is DrillOutcome.CURED
 
 
 def test_ufw_is_enabled_on_the_only_machine(single: Drill) -> None:
@@ -100,6 +107,12 @@ def test_ufw_is_enabled_on_the_leader(drill: Drill) -> None:
     drill.is_reusable = False
     drill.cluster.holdfast("member", "transfer", "control-2")
     drill.cluster.run("control-2", "sh", "-ec", ENABLE_UFW)
+    until(
+        lambda: any("firewall" in report.cause for report in drill.local_reports("control-2")),
+        "`check` on the machine names the firewall",
+        REPORT_S,
+    )
+    say("`check` names the firewall")
     why = drill.cluster.attempt(FIRST, "timeout", "60", "holdfast", "why", "-A")
     say(why.stdout + why.stderr)
     assert "`holdfast check`" in why.stderr

@@ -211,3 +211,19 @@ async def test_a_haproxy_that_hangs_is_replaced(directory: Path) -> None:
         await until(lambda: plane.status == ({port}, ""))
         assert not worker.is_running() or worker.status() == psutil.STATUS_ZOMBIE
         assert [(await get(port, host)).status for host in ("a.test", "b.test")] == [200, 200]
+
+
+async def test_an_agent_has_not_started_while_the_haproxy_that_it_found_hangs(
+    directory: Path,
+) -> None:
+    port = free_port()
+    async with echo_server() as server:
+        async with agent(directory) as plane:
+            await plane.put(*frontend("http", port), route("a.test"), backend("echo", server.port))
+        (worker,) = workers(directory)
+        worker.parent().suspend()
+        worker.suspend()
+        async with agent(directory) as plane:
+            await plane.started.wait()
+            assert plane.status == ({port}, "")
+            assert (await get(port, "a.test")).status == 200
