@@ -7,13 +7,16 @@ import json
 import re
 import shlex
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import click
 import pytest
 
+from holdfast.api.features.machines.machines import NODE
 from holdfast.cli.main import cli
-from tests.cli.harness import Cluster
+from tests.cli.advice import cure
+from tests.cli.harness import Cluster, cluster
 from tests.machines.light.waiting import until
 
 ROOT = Path(__file__).parents[3]
@@ -140,6 +143,26 @@ def test_the_printed_steps_end_their_problems(local_cluster: Cluster) -> None:
         run(proposed["advice"][1])
     finally:
         local_cluster.run("delete", "-f", "-", "--ignore-not-found", stdin=BROKEN)
+
+
+@pytest.fixture
+def own_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    """Yield a cluster for a test whose Machine would disturb those that share one."""
+    with cluster(tmp_path_factory.mktemp("advice")) as admin:
+        yield admin
+
+
+@pytest.mark.timeout(300)
+def test_the_reboot_of_a_machine_that_stays_away_is_cancelled(own_cluster: Cluster) -> None:
+    machine = "{apiVersion: holdfast.dev/v1, kind: Machine, metadata: {name: node-1}}"
+    own_cluster.run("create", "-f", "-", stdin=machine)
+    patch = partial(own_cluster.run, "patch", "machine/node-1", "--type=merge", "-p")
+    patch(json.dumps({"spec": {"reboot": {"id": "1"}}}))
+    reboot = {"id": "1", "phase": "Rebooting", "lastTransitionTime": "2020-01-01T00:00:00Z"}
+    patch(json.dumps({"status": {"roles": [NODE], "reboot": reboot}}), "--subresource=status")
+    own_cluster.eventually("SchedulingDisabled", "get", "nodes")
+    cure(own_cluster, "RebootBlocked", "reboot --cancel")
+    until(lambda: "SchedulingDisabled" not in own_cluster.run("get", "nodes"), "the uncordon")
 
 
 def test_a_job_needs_an_image_or_a_cron_job(local_cluster: Cluster) -> None:

@@ -58,8 +58,8 @@ def wait_until_checks_pass(local_cluster: Cluster) -> None:
         assert time.monotonic() < deadline, outcome
 
 
-def wait_for_failed_check(local_cluster: Cluster, check_name: str, text: str, fix: str) -> None:
-    """Wait until the named check fails with this text, and assert that it suggests `fix`."""
+def wait_for_failed_check(local_cluster: Cluster, check_name: str, text: str, fix: str) -> str:
+    """Wait until the named check fails with this text. Return its advice, which must have `fix`."""
     deadline = time.monotonic() + UNTIL_S
     while True:
         code, problems = check(local_cluster)
@@ -73,6 +73,7 @@ def wait_for_failed_check(local_cluster: Cluster, check_name: str, text: str, fi
         if problem["check"] == check_name and text in problem["found"]
     )
     assert fix in failure["fix"], failure
+    return failure["fix"]
 
 
 @contextmanager
@@ -170,6 +171,10 @@ def test_a_cluster_that_is_stopped_and_a_dead_control_node(local_cluster: Cluste
     local_cluster.holdfast("up", "--detach", "--control", "3")
     wait_until_checks_pass(local_cluster)
     with frozen(pid_of(local_cluster, "holdfast.control", "control-2")):
-        wait_for_failed_check(
+        fix = wait_for_failed_check(
             local_cluster, "control nodes", "control-2 does not answer", "member remove control-2"
         )
+        (removal,) = re.findall(r"`holdfast (member remove [^`]+)`", fix)
+        local_cluster.holdfast(*removal.split())
+        assert "control-2" not in local_cluster.holdfast("member", "list")
+        assert not any("control-2 does not" in each["found"] for each in check(local_cluster)[1])

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import signal
 from collections.abc import Iterator
 
@@ -79,7 +80,15 @@ def test_a_cancelled_move_leaves_the_pod_running(lab: Cluster) -> None:
             "it shows",
             WAIT_S,
         )
-    lab.holdfast("volume", "cancel", name)
+    advice: list[str] = []
+
+    def is_advised() -> bool:
+        printed = lab.attempt(HOLDFAST, "why", name).stdout
+        advice.extend(re.findall(r"holdfast (volume cancel [^`\n]+)", printed))
+        return bool(advice)
+
+    until(is_advised, "`why` says how to cancel the move", WAIT_S)
+    lab.holdfast(*advice[0].split())
     lab.holdfast("wait", name, "--for=condition=CleanedUp", "--timeout=300s")
     lab.holdfast("delete", "pdb", "journal")
     assert node_with_pod_and_data(lab) == source
