@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from enum import StrEnum
 from pathlib import Path
 from typing import Any, Protocol, TypeVar
@@ -240,6 +240,25 @@ class EtcdClient:
                 reply = await member.auth.Authenticate(request, timeout=ATTEMPT_S)
                 self._token = reply.token
         return (("token", self._token),)
+
+    def renew(self, lease: int, timeout_s: float) -> bool:
+        """Renew a lease over a connection of its own, and return whether that succeeded.
+
+        This blocks, and is the only method that another thread may call.
+        """
+        host, token = self.target.hosts[self._current], self._token
+        if self._credentials:
+            channel = grpc.secure_channel(host, self._credentials, OPTIONS)
+        else:
+            channel = grpc.insecure_channel(host, OPTIONS)
+        with channel, suppress(grpc.RpcError):
+            replies = etcd_pb2_grpc.LeaseStub(channel).LeaseKeepAlive(
+                iter([etcd.LeaseKeepAliveRequest(ID=lease)]),
+                timeout=timeout_s,
+                metadata=(("token", token),) if token else (),
+            )
+            return any(reply.TTL > 0 for reply in replies)
+        return False
 
     def forget_token(self) -> None:
         """Discard the auth token, so that the next call requests a new one."""

@@ -8,6 +8,7 @@ is no leader, takes the key, runs the writer for the term, and starts over when 
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Callable
 
 import grpc
@@ -25,6 +26,7 @@ from holdfast.control.store.etcd.connection import (
     EtcdUnreachableError,
 )
 from holdfast.control.store.etcd.layout import EtcdLayout
+from holdfast.control.store.etcd.lease_renewer import LeaseRenewer
 from holdfast.control.store.etcd.replica import EtcdReplica
 from holdfast.control.store.etcd.transactions import created_at, get_op, put_op
 from holdfast.control.store.etcd.writer import NOT_BEGUN, EtcdLeadershipLostError, EtcdWriter
@@ -35,6 +37,8 @@ LEASE_S = 2
 """The lease TTL. etcd grants no shorter one with its default election timeout of 1 s."""
 RENEWALS_PER_LEASE = 4
 """The number of renewals per lease TTL."""
+OVERDUE_S = 0.75
+"""After this time without a renewal, a thread renews the lease for a busy event loop."""
 SILENT_LEASES = 2
 """The number of lease TTLs without a response after which the leader gives up its term."""
 REVOKE_TIMEOUT_S = 1.0
@@ -145,42 +149,35 @@ class EtcdElection:
 
         Raises EtcdLeadershipLostError if it expires, or if renewals go unanswered.
         """
-        clock = asyncio.get_running_loop().time
-        renewed_at = clock()
-
-        def on_renewed(sent_at: float) -> None:
-            nonlocal renewed_at
-            renewed_at = sent_at
-
-        while clock() < renewed_at + SILENT_LEASES * LEASE_S:
-            try:
-                await self._renew_on_member(lease, on_renewed)
-            except StoreError as error:
-                log.info("retrying the lease renewal", error=str(error))
-            await asyncio.sleep(PAUSE_S)
+        renewer = LeaseRenewer(self._connection, lease, OVERDUE_S)
+        async with renewer.running():
+            while time.monotonic() < renewer.renewed_at + SILENT_LEASES * LEASE_S:
+                try:
+                    await self._renew_on_member(renewer)
+                except StoreError as error:
+                    log.info("retrying the lease renewal", error=str(error))
+                await asyncio.sleep(PAUSE_S)
         raise EtcdLeadershipLostError
 
-    async def _renew_on_member(self, lease: int, on_renewed: Callable[[float], None]) -> None:
+    async def _renew_on_member(self, renewer: LeaseRenewer) -> None:
         """Renew the lease on one etcd member until that fails.
 
-        After each renewal, the callback gets the time at which the request was sent. Raises
-        StoreError or EtcdLeadershipLostError.
+        Raises StoreError or EtcdLeadershipLostError.
         """
-        clock = asyncio.get_running_loop().time
         connection, member = self._connection, self._connection.member
         call = None
         try:
             call = member.lease.LeaseKeepAlive(metadata=await connection.metadata(member))
             while True:
-                sent_at = clock()
+                sent_at = renewer.attempted_at = time.monotonic()
                 async with connection.waiting_for(member, LEASE_S / RENEWALS_PER_LEASE):
-                    await call.write(etcd.LeaseKeepAliveRequest(ID=lease))
+                    await call.write(etcd.LeaseKeepAliveRequest(ID=renewer.lease))
                     reply = await call.read()
                 if not isinstance(reply, etcd.LeaseKeepAliveResponse):
                     raise EtcdUnreachableError(f"{connection.target} ended the renewal")
                 if reply.TTL <= 0:
                     raise EtcdLeadershipLostError
-                on_renewed(sent_at)
+                renewer.confirm(sent_at)
                 await asyncio.sleep(LEASE_S / RENEWALS_PER_LEASE)
         except grpc.aio.AioRpcError as error:
             connection.fail_over(member)

@@ -6,6 +6,8 @@ import asyncio
 import signal
 import sys
 import tempfile
+import threading
+import time
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -29,7 +31,8 @@ from holdfast.control.store.engine import (
     UnknownOutcomeError,
 )
 from holdfast.control.store.etcd.connection import EtcdClient
-from holdfast.control.store.etcd.engine import EtcdEngine
+from holdfast.control.store.etcd.election import LEASE_S
+from holdfast.control.store.etcd.engine import EtcdEngine, EtcdLeaderState
 from holdfast.control.store.etcd.revisions import CHANGES_MAX
 from holdfast.control.store.etcd.target import parse
 from tests.control.store.conformance import PODS, RecordingListener, batch, drop, put
@@ -178,6 +181,20 @@ async def test_writes_continue_when_etcd_members_fail(three_etcds: EtcdServers) 
         await writer.kill()
         async with start_engine(address, "c") as engine:
             check_acknowledged_writes(engine, writer)
+
+
+@pytest.mark.parametrize("is_busy", [True, False])
+async def test_a_busy_leader_keeps_its_term_and_a_blocked_one_does_not(
+    single_etcd: EtcdServers, is_busy: bool
+) -> None:
+    async with start_engine(f"etcd://{single_etcd.hosts}") as engine:
+        changes: list[EtcdLeaderState] = []
+        engine.watch(changes.append)
+        end_at = time.monotonic() + 3 * LEASE_S
+        while time.monotonic() < end_at:
+            threading.Event().wait(0 if is_busy else 3 * LEASE_S)
+        await asyncio.sleep(LEASE_S)
+        assert all(state.leads for state in changes) == is_busy
 
 
 async def test_a_pause_of_etcd_is_tolerated(single_etcd: EtcdServers) -> None:
