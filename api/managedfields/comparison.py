@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.managedfields import fieldsets
-from holdfast.api.managedfields.fieldsets import Fields, Path
+from holdfast.api.managedfields.fieldsets import LEAF, FieldNode, Fields, FieldSet, with_itself
 from holdfast.api.managedfields.shapes import Granularity, MergeShape
 
 
@@ -26,6 +26,8 @@ class _Missing:
 
 
 MISSING: Final = _Missing()
+_Difference = tuple[FieldNode | None, FieldNode | None]
+"""What was removed and what was changed at one path and below it."""
 
 
 class FieldComparison(NamedTuple):
@@ -65,28 +67,26 @@ def is_whole(shape: MergeShape, *states: Any) -> bool:
 
 def fields_of(tree: Any, shape: MergeShape) -> Fields:
     """Return the fields that a server-side apply of this tree would set."""
-    paths: set[Path] = set()
-    _collect(tree, shape, (), paths)
-    paths.discard(())
-    return frozenset(paths)
+    return FieldSet.below(_collect(tree, shape))
 
 
-def _collect(state: Any, shape: MergeShape, path: Path, paths: set[Path]) -> None:
+def _collect(state: Any, shape: MergeShape) -> FieldNode | None:
+    node: FieldNode = {}
     if shape.unit is Granularity.WHOLE:
-        paths.add(path)
-    elif isinstance(state, dict) and shape.unit is Granularity.FIELDS:
+        return LEAF
+    if isinstance(state, dict) and shape.unit is Granularity.FIELDS:
         for name, child_value in state.items():
-            field_path = (*path, fieldsets.field_element(name))
-            _collect(child_value, shape.of(name), field_path, paths)
+            child = _collect(child_value, shape.of(name))
             if child_value is None or child_value == {} or not shape.has(name):
-                paths.add(field_path)
+                child = with_itself(child)
+            if child is not None:
+                node[fieldsets.field_element(name)] = child
     elif isinstance(state, list) and shape.unit is not Granularity.FIELDS:
         for step, items in _by_step(state, shape).items():
-            paths.add((*path, step))
-            if len(items) == 1:
-                _collect(items[0], shape.element, (*path, step), paths)
+            node[step] = with_itself(_collect(items[0], shape.element)) if len(items) == 1 else LEAF
     elif state is not None:
-        paths.add(path)
+        return LEAF
+    return node or None
 
 
 def compare(old: Any, new: Any, shape: MergeShape) -> FieldComparison:
@@ -94,34 +94,28 @@ def compare(old: Any, new: Any, shape: MergeShape) -> FieldComparison:
 
     The changed fields include added fields and their newly added parents.
     """
-    removed: set[Path] = set()
-    changed: set[Path] = set()
-    _compare((old, new), shape, (), (removed, changed))
-    removed.discard(())
-    changed.discard(())
-    return FieldComparison(frozenset(removed), frozenset(changed))
+    return FieldComparison(*map(FieldSet.below, _compare(old, new, shape)))
 
 
-def _compare(
-    states: tuple[Any, Any], shape: MergeShape, path: Path, differences: tuple[set[Path], set[Path]]
-) -> None:
-    old, new = states
-    removed, changed = differences
+def _compare(old: Any, new: Any, shape: MergeShape) -> _Difference:
     if is_whole(shape, old, new):
         if new is MISSING:
-            removed.add(path)
-        elif old is MISSING or old != new:
-            changed.add(path)
-        return
+            return LEAF, None
+        return None, LEAF if old is MISSING or old != new else None
+    removed, changed = {}, {}
     for step, pair, child_shape in _pairs(old, new, shape):
         if child_shape is None:  # elements with duplicate keys
-            _compare_duplicates(pair, shape.element, (*path, step), differences)
+            lost, gained = _compare_duplicates(*pair, shape.element)
         else:
-            _compare(pair, child_shape, (*path, step), differences)
-    if old is MISSING:
-        changed.add(path)
-    elif new is MISSING:
-        removed.add(path)
+            lost, gained = _compare(*pair, child_shape)
+        if lost is not None:
+            removed[step] = lost
+        if gained is not None:
+            changed[step] = gained
+    return (
+        with_itself(removed) if new is MISSING else removed or None,
+        with_itself(changed) if old is MISSING else changed or None,
+    )
 
 
 def _pairs(
@@ -147,26 +141,13 @@ def _pairs(
             yield step, (_first_or_missing(left), _first_or_missing(right)), shape.element
 
 
-def _compare_duplicates(
-    pair: tuple[list[Any], list[Any]],
-    shape: MergeShape,
-    path: Path,
-    differences: tuple[set[Path], set[Path]],
-) -> None:
+def _compare_duplicates(old: list[Any], new: list[Any], shape: MergeShape) -> _Difference:
     """Compare elements with the same key as one value, so one manager owns them all."""
-    old, new = pair
-    removed, changed = differences
     if len(old) > 1 and len(new) > 1:
-        if old != new:
-            changed.add(path)
-    elif len(old) > 1:
-        if new:
-            _compare((MISSING, new[0]), shape, path, differences)
-        removed.add(path)
-    else:
-        if old:
-            _compare((old[0], MISSING), shape, path, differences)
-        changed.add(path)
+        return None, LEAF if old != new else None
+    if len(old) > 1:
+        return LEAF, _compare(MISSING, new[0], shape)[1] if new else None
+    return _compare(old[0], MISSING, shape)[0] if old else None, LEAF
 
 
 def _by_step(items: list[Any], shape: MergeShape) -> dict[str, list[Any]]:

@@ -20,7 +20,7 @@ from holdfast.api.errors import ApiError
 from holdfast.api.kinds import Kind
 from holdfast.api.managedfields import derived, owners
 from holdfast.api.managedfields.comparison import compare, fields_of
-from holdfast.api.managedfields.fieldsets import NONE, Fields
+from holdfast.api.managedfields.fieldsets import NONE, Fields, FieldSet
 from holdfast.api.managedfields.owners import APPLY, UPDATE, FieldOwner, FieldOwners, OwnedFields
 from holdfast.api.managedfields.shapes import shape_of
 from holdfast.api.objects.labels import LAST_APPLIED
@@ -152,7 +152,7 @@ def _migrate_client_side(
     if not any(
         owner.operation == APPLY and ANNOTATION in remaining[owner].fields for owner in remaining
     ):
-        owned_annotation = OwnedFields(frozenset((ANNOTATION,)), writer.api_version, writer.now_s)
+        owned_annotation = OwnedFields(FieldSet((ANNOTATION,)), writer.api_version, writer.now_s)
         remaining[FieldOwner(APPLY, LAST_APPLIED_MANAGER)] = owned_annotation
     remaining[applier] = OwnedFields(NONE.union(*field_sets), writer.api_version, writer.now_s)
     return remaining

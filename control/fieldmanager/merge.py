@@ -17,7 +17,7 @@ from typing import Any
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.managedfields import fieldsets
 from holdfast.api.managedfields.comparison import MISSING, is_whole, step_to
-from holdfast.api.managedfields.fieldsets import ITSELF, Fields
+from holdfast.api.managedfields.fieldsets import FieldNode, Fields, FieldSet
 from holdfast.api.managedfields.shapes import Granularity, MergeShape
 
 
@@ -97,15 +97,11 @@ def _in_order(live: list[str], applied: list[str]) -> Iterator[tuple[str, int | 
 
 def remove_fields(tree: Any, lost: Fields, shape: MergeShape) -> Any:
     """Return the object without the fields in `lost`. A map or list left empty becomes None."""
-    return _drop_fields(tree, fieldsets.as_tree(lost), shape)
+    return _drop_fields(tree, FieldSet(lost).tree, shape)
 
 
-def _drop_fields(value: Any, lost: dict[str, Any], shape: MergeShape) -> Any:
-    """Return a value without the fields in `lost`.
-
-    `lost` is a field set as nested dictionaries. The key `ITSELF` in a node means that the whole
-    field is removed, and not only some of its children.
-    """
+def _drop_fields(value: Any, lost: FieldNode, shape: MergeShape) -> Any:
+    """Return a value without the fields below `lost`."""
     if shape.unit is Granularity.WHOLE or not isinstance(value, dict | list):
         return value
     # Leave a value alone if it does not match its schema, such as a list in place of a map.
@@ -117,7 +113,7 @@ def _drop_fields(value: Any, lost: dict[str, Any], shape: MergeShape) -> Any:
             lost_below = lost.get(fieldsets.field_element(name))
             if lost_below is None:
                 remaining[name] = inner
-            elif ITSELF not in lost_below:
+            elif not fieldsets.is_member(lost_below):
                 remaining[name] = _drop_fields(inner, lost_below, shape.of(name))
         return remaining or None
     items = []
@@ -125,6 +121,6 @@ def _drop_fields(value: Any, lost: dict[str, Any], shape: MergeShape) -> Any:
         lost_below = lost.get(step_to(item, shape))
         if lost_below is None:
             items.append(item)
-        elif ITSELF not in lost_below:
+        elif not fieldsets.is_member(lost_below):
             items.append(_drop_fields(item, lost_below, shape.element))
     return items or None

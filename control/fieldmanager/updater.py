@@ -12,14 +12,14 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from typing import Any, NamedTuple
 
 from holdfast.api.errors import ApiError, Cause, CauseReason, Reason
 from holdfast.api.managedfields import fieldsets
 from holdfast.api.managedfields.comparison import FieldComparison, compare, fields_of
-from holdfast.api.managedfields.fieldsets import Fields, Path
+from holdfast.api.managedfields.fieldsets import Fields, FieldSet, Path
 from holdfast.api.managedfields.owners import (
     APPLY,
     UPDATE,
@@ -34,7 +34,7 @@ from holdfast.control.fieldmanager.merge import merge_values, remove_fields
 Tree = dict[str, Any]
 Convert = Callable[[Tree, str], tuple[Tree, MergeShape]]
 """Converts a full or partial object to an apiVersion, and returns it with its shape there."""
-_OWNERLESS = frozenset(
+_OWNERLESS = FieldSet(
     {("f:apiVersion",), ("f:kind",), ("f:metadata",)}
     | {
         ("f:metadata", fieldsets.field_element(name))
@@ -58,6 +58,8 @@ _SUBRESOURCE_FIELDS = {
 }
 """The subresources that write only a few fields, as (top-level field, writable fields below it)."""
 Conflicts = dict[FieldOwner, Fields]
+CONFLICT_BYTES_MAX = 64 << 10
+"""An error names no more conflicts once their paths have this size."""
 
 
 class FieldWriter(NamedTuple):
@@ -110,7 +112,7 @@ def apply_config(
     tree = merge_values(live, config, shape)
     if before is not None and convert is not None:
         tree = _prune_across_versions(tree, all_owners, before, all_owners[owner], convert)
-    elif before is not None:
+    elif before is not None and before.fields - applied:
         tree = _prune(tree, all_owners, before.fields, shape)
     others = {other: owned for other, owned in field_owners.items() if other != owner}
     changes = _changes(live, tree, others, writer, shape, convert)
@@ -141,6 +143,8 @@ def _changes(
 ) -> dict[str, FieldComparison]:
     """Return the changes in each API version that these owners use."""
     versions = dict.fromkeys(owned.api_version for owned in field_owners.values())
+    if not versions:
+        return {}
     if convert is None or old == new:
         return dict.fromkeys(versions, _restrict(compare(old, new, shape), writer))
     return {
@@ -170,9 +174,9 @@ def _within_subresource(fields: Fields, writer: FieldWriter) -> Fields:
     """Return those fields that a write to this subresource, or to the main resource, can change."""
     if steps := _SUBRESOURCE_FIELDS.get(writer.subresource):
         top, inner = steps
-        return frozenset(path for path in fields if path[0] == top and not inner.isdisjoint(path))
-    is_status = writer.subresource == "status"
-    return frozenset(path for path in fields if (path[0] == "f:status") is is_status)
+        return FieldSet(path for path in fields if path[0] == top and not inner.isdisjoint(path))
+    is_status, tree = writer.subresource == "status", FieldSet(fields).tree
+    return FieldSet.below({top: tree[top] for top in tree if (top == "f:status") is is_status})
 
 
 def _prune(tree: Tree, all_owners: FieldOwners, last: Fields, shape: MergeShape) -> Tree:
@@ -237,16 +241,12 @@ class ApplyConflictError(Exception):
 
 def conflict_error(conflicts: Conflicts, kind: str, name: str) -> ApiError:
     """Return the Conflict error, worded exactly as in Kubernetes because tools parse it."""
-    owned_paths = [
-        (_describe_owner(owner), fieldsets.format_path(path))
-        for owner in sorted(conflicts, key=lambda owner: (owner.manager, owner))
-        for path in sorted(conflicts[owner], key=_sort_key)
-    ]
+    owned_paths, count = [*_named_conflicts(conflicts)], sum(map(len, conflicts.values()))
     causes = tuple(
         Cause(CauseReason.FIELD_MANAGER, path, f"conflict with {manager}")
         for manager, path in owned_paths
     )
-    if len(owned_paths) == 1:
+    if count == 1:
         manager, path = owned_paths[0]
         message = f"Apply failed with 1 conflict: conflict with {manager}: {path}"
     else:
@@ -257,8 +257,24 @@ def conflict_error(conflicts: Conflicts, kind: str, name: str) -> ApiError:
                 lines.append(f"conflicts with {manager}:")
             lines.append(f"- {path}")
             previous_manager = manager
-        message = f"Apply failed with {len(owned_paths)} conflicts: " + "\n".join(lines)
+        if count > len(owned_paths):
+            lines.append(f"and {count - len(owned_paths)} more")
+        message = f"Apply failed with {count} conflicts: " + "\n".join(lines)
     return ApiError(Reason.CONFLICT, message, kind, name, causes)
+
+
+def _named_conflicts(conflicts: Conflicts) -> Iterator[tuple[str, str]]:
+    """Yield the owner and the path of as many conflicts as an error names."""
+    room = CONFLICT_BYTES_MAX
+    for owner in sorted(conflicts, key=lambda owner: (owner.manager, owner)):
+        paths = []
+        for path in conflicts[owner]:
+            if room <= 0:
+                break
+            room -= sum(map(len, path))
+            paths.append(path)
+        for path in sorted(paths, key=_sort_key):
+            yield _describe_owner(owner), fieldsets.format_path(path)
 
 
 def _describe_owner(owner: FieldOwner) -> str:
