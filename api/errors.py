@@ -38,6 +38,9 @@ __all__ = [
     "to_status",
 ]
 
+FIELD_ERRORS_MAX = 200
+"""The most invalid or unknown fields of an object that are named."""
+
 
 class Reason(StrEnum):
     """Why a request failed: `Status.reason`. Each comment gives the HTTP status code."""
@@ -171,10 +174,12 @@ class tolerating:  # noqa: N801 (like contextlib.suppress)
 def invalid(kind: str, name: str, causes: Iterable[Cause]) -> ApiError:
     """Return an Invalid error for an object. `causes` must contain at least one field error."""
     all_causes = tuple(causes)
-    text = (
-        str(all_causes[0]) if len(all_causes) == 1 else "[" + ", ".join(map(str, all_causes)) + "]"
-    )
-    return ApiError(Reason.INVALID, f'{kind} "{name}" is invalid: {text}', kind, name, all_causes)
+    named = all_causes[:FIELD_ERRORS_MAX]
+    text = ", ".join(map(str, named))
+    if omitted := len(all_causes) - len(named):
+        text += f", and {omitted} more"
+    text = text if len(named) == 1 else f"[{text}]"
+    return ApiError(Reason.INVALID, f'{kind} "{name}" is invalid: {text}', kind, name, named)
 
 
 def not_found(resource: str, name: str) -> ApiError:

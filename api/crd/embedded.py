@@ -11,9 +11,10 @@ from typing import Any
 
 from holdfast.api import codec, names
 from holdfast.api.crd.schemas import StructuralSchema
+from holdfast.api.errors import FIELD_ERRORS_MAX
 from holdfast.api.meta.v1 import meta_pb2
 from holdfast.api.objects import labels
-from holdfast.api.objects.field_errors import FieldErrors
+from holdfast.api.objects.field_errors import FieldErrors, child_path
 
 
 def normalize_metadata(
@@ -32,12 +33,12 @@ def normalize_metadata(
         for name, item in value.items():
             child_schema = schema.at(name)
             if child_schema is not None:
-                pruned += normalize_metadata(
-                    item, child_schema, f"{path}.{name}" if path else name, errors
-                )
+                pruned += normalize_metadata(item, child_schema, child_path(path, name), errors)
+                del pruned[FIELD_ERRORS_MAX:]
     elif isinstance(value, list) and schema.items is not None:
         for index, item in enumerate(value):
             pruned += normalize_metadata(item, schema.items, f"{path}[{index}]", errors)
+            del pruned[FIELD_ERRORS_MAX:]
     return pruned
 
 
@@ -62,7 +63,7 @@ def check(value: Any, schema: StructuralSchema, path: str, errors: FieldErrors) 
         for name, item in value.items():
             child_schema = schema.at(name)
             if child_schema is not None:
-                check(item, child_schema, f"{path}.{name}" if path else name, errors)
+                check(item, child_schema, child_path(path, name), errors)
     elif isinstance(value, list) and schema.items is not None:
         for index, item in enumerate(value):
             check(item, schema.items, f"{path}[{index}]", errors)

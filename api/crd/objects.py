@@ -48,11 +48,14 @@ def decode_tree(kind: CustomKind, tree: Any) -> tuple[Any, list[Cause]]:
 
 
 def default(kind: CustomKind, message: Any) -> None:
-    """Prepare an object for storage: prune it, apply defaults and set the storage version."""
+    """Prepare an object for storage: prune it, apply defaults and set the storage version.
+
+    Raises ApiError RequestEntityTooLarge.
+    """
     content = content_of(message)
     embedded.normalize_metadata(content, kind.schema, "", FieldErrors())
     pruning.prune(content, kind.schema)
-    defaulting.default(content, kind.schema)
+    defaulting.default(content, kind.schema, defaulting.ADDED_BYTES_MAX)
     message.json, message.version = json_text(content), kind.storage_version
 
 

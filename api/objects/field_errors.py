@@ -13,10 +13,23 @@ from collections.abc import Collection, Iterable
 
 import orjson
 
-from holdfast.api.errors import Cause, CauseReason
+from holdfast.api.errors import FIELD_ERRORS_MAX, Cause, CauseReason
 
 IMMUTABLE = "field is immutable"
 _QUOTED_MAX = 200
+_PATH_CHARACTERS_MAX = 1024
+_MESSAGE_CHARACTERS_MAX = 8192
+_UNNAMED = {reason: Cause(reason, "", "another field is invalid") for reason in CauseReason}
+
+
+def child_path(path: str, name: str) -> str:
+    """Return the path of a field that a user has named. A very long path is cut off."""
+    return (f"{path}.{name}" if path else name)[:_PATH_CHARACTERS_MAX]
+
+
+def entry_path(path: str, key: str) -> str:
+    """Like `child_path`, for the notation `labels[app]`."""
+    return f"{path}[{key}]"[:_PATH_CHARACTERS_MAX]
 
 
 def _quote(value: object) -> str:
@@ -33,10 +46,22 @@ def _quote(value: object) -> str:
 
 
 class FieldErrors(list[Cause]):
-    """The field errors found so far, with a method for adding each type of error."""
+    """The field errors found so far, with a method for adding each type of error.
+
+    A small object can have a million errors. After `FIELD_ERRORS_MAX`, only their reasons are kept.
+    """
 
     def _add(self, reason: CauseReason, path: str, message: str) -> None:
-        self.append(Cause(reason, path, message))
+        self.append(Cause(reason, path[:_PATH_CHARACTERS_MAX], message[:_MESSAGE_CHARACTERS_MAX]))
+
+    def append(self, cause: Cause, /) -> None:
+        """Add an error."""
+        super().append(cause if len(self) < FIELD_ERRORS_MAX else _UNNAMED[cause.reason])
+
+    def extend(self, causes: Iterable[Cause], /) -> None:
+        """Add errors. Unlike `+=`, this observes the limit."""
+        for cause in causes:
+            self.append(cause)
 
     def required(self, path: str, detail: str = "") -> None:
         """Report a required field that is not set."""

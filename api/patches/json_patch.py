@@ -14,6 +14,7 @@ from holdfast.api.errors import ApiError, Reason
 
 OPERATIONS_MAX = 1000  # per patch; each takes about 30 µs
 COPIED_MAX = 100_000  # the total number of values that "copy" operations may create
+COPIED_BYTES_MAX = 3 << 20  # the total length of their keys and strings
 
 
 class PatchTestError(ApiError):
@@ -32,14 +33,18 @@ def json_patch(tree: Any, patch: Any) -> Any:
     if len(patch) > OPERATIONS_MAX:
         raise ApiError(Reason.TOO_LARGE, f"a JSON patch has at most {OPERATIONS_MAX} operations")
     # Operations work in place, even on values that earlier operations added.
-    tree, copied = deepcopy(tree), 0
+    tree, copied, copied_bytes = deepcopy(tree), 0, 0
     for index, operation in enumerate(deepcopy(patch)):
         if not isinstance(operation, dict):
             raise _malformed_error(index, "is not an object")
         if operation.get("op") == "copy":
-            copied += _size_of_source(tree, operation, index)
+            count, text_bytes = _size_of_source(tree, operation, index)
+            copied, copied_bytes = copied + count, copied_bytes + text_bytes
             if copied > COPIED_MAX:
                 raise _operation_error(index, operation, f"it copies more than {COPIED_MAX} values")
+            if copied_bytes > COPIED_BYTES_MAX:
+                reason = f"it copies more than {COPIED_BYTES_MAX >> 20} MiB"
+                raise _operation_error(index, operation, reason)
         tree = _apply(tree, operation, index)
     return tree
 
@@ -56,7 +61,7 @@ def _apply(tree: Any, operation: dict[str, Any], index: int) -> Any:
         raise _operation_error(index, operation, _without_object(error)) from None
 
 
-def _size_of_source(tree: Any, operation: dict[str, Any], index: int) -> int:
+def _size_of_source(tree: Any, operation: dict[str, Any], index: int) -> tuple[int, int]:
     source = operation.get("from")
     if not isinstance(source, str):
         raise _malformed_error(index, 'a copy needs "from"')
@@ -71,15 +76,20 @@ def _without_object(error: Exception) -> str:
     return str(error).partition(" in {")[0]
 
 
-def _size(value: Any) -> int:
-    """Return the number of values in a tree."""
-    count, todo = 0, [value]
+def _size(value: Any) -> tuple[int, int]:
+    """Return the number of values in a tree, and the length of its keys and strings."""
+    count, text_bytes, todo = 0, 0, [value]
     while todo:
         count += 1
         item = todo.pop()
-        if isinstance(item, dict | list):
-            todo += item.values() if isinstance(item, dict) else item
-    return count
+        if isinstance(item, dict):
+            text_bytes += sum(map(len, item))
+            todo += item.values()
+        elif isinstance(item, list):
+            todo += item
+        elif isinstance(item, str):
+            text_bytes += len(item)
+    return count, text_bytes
 
 
 def _malformed_error(index: int, reason: str) -> ApiError:

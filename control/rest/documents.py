@@ -17,6 +17,7 @@ import orjson
 from google.protobuf.message import Message
 
 from holdfast.api import codec
+from holdfast.api.codec.indentation import indent_json
 from holdfast.api.crd import objects as crd_objects
 from holdfast.api.crd.kind import CustomKind
 from holdfast.api.kinds import Kind
@@ -200,11 +201,7 @@ def reencode(data: bytes, encoding: MediaEncoding, *, pretty: bool = False) -> b
     """Convert compact JSON to the requested encoding, or indent it."""
     if encoding is MediaEncoding.YAML:
         return codec.dump_yaml(orjson.loads(data)).encode()
-    if pretty:
-        return orjson.dumps(
-            orjson.loads(data), option=orjson.OPT_INDENT_2 | orjson.OPT_APPEND_NEWLINE
-        )
-    return data
+    return indent_json(data) if pretty else data
 
 
 class _SizedCache(OrderedDict[tuple[Kind, bytes], EncodedObject]):

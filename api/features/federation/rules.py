@@ -134,7 +134,9 @@ def validate_export(exported: ExportedService, errors: FieldErrors) -> None:
     for index, endpoint_slice in enumerate(exported.slices):
         slice_errors = FieldErrors()
         endpoints.validate(endpoint_slice, slice_errors)
-        errors += [replace(cause, field=f"slices[{index}].{cause.field}") for cause in slice_errors]
+        errors.extend(
+            replace(cause, field=f"slices[{index}].{cause.field}") for cause in slice_errors
+        )
 
 
 def validate_export_metadata(exported: ExportedService, prefix: str, errors: FieldErrors) -> None:

@@ -138,7 +138,7 @@ def validate_cron_job(cron_job: batch.CronJob, errors: FieldErrors) -> None:
         job.spec.ClearField("completions")  # undo the default: Indexed Jobs must set it explicitly
     spec_errors = type(errors)()
     _validate_spec(job.spec, spec_errors)
-    errors += [replace(cause, field=f"spec.jobTemplate.{cause.field}") for cause in spec_errors]
+    errors.extend(replace(cause, field=f"spec.jobTemplate.{cause.field}") for cause in spec_errors)
 
 
 def _parse_error(read: Callable[[str], object], text: str) -> str:

@@ -37,7 +37,7 @@ def validate(kind: CustomKind, message: Any, errors: FieldErrors, old: Any = Non
         # Ratcheting: if the stored object has any duplicates, all duplicates are tolerated.
         lists.check(content_of(old), schema, "", old_duplicates)
         duplicates = FieldErrors() if old_duplicates else duplicates
-    errors += duplicates
+    errors.extend(duplicates)
     evaluation.check(
         _for_cel(tree, message), schema, errors, old if old is None else _for_cel(before, old)
     )

@@ -10,7 +10,7 @@ from typing import Any
 import orjson
 
 from holdfast.api.crd.schemas import StructuralSchema
-from holdfast.api.objects.field_errors import FieldErrors
+from holdfast.api.objects.field_errors import FieldErrors, child_path
 
 
 def check(value: Any, schema: StructuralSchema, path: str, errors: FieldErrors) -> None:
@@ -21,7 +21,7 @@ def check(value: Any, schema: StructuralSchema, path: str, errors: FieldErrors) 
         for name, item in value.items():
             child = schema.at(name)
             if child is not None:
-                check(item, child, f"{path}.{name}" if path else name, errors)
+                check(item, child, child_path(path, name), errors)
     elif isinstance(value, list):
         if schema.list_type in ("set", "map"):
             _check_unique(value, schema, path, errors)

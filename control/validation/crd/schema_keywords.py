@@ -195,4 +195,4 @@ def _check_default(tree: Tree, path: str, errors: FieldErrors) -> None:
     embedded.check(value, schema, path, default_errors)
     values.check(value, schema, path, default_errors)
     lists.check(value, schema, path, default_errors)
-    errors += default_errors
+    errors.extend(default_errors)

@@ -42,7 +42,7 @@ def check(schema: Tree, path: str, errors: FieldErrors) -> None:
     _check_node(schema, ROOT, path, own_errors)
     for nested_path, nested in _nested_schemas(schema, path):
         _check_declared_outside(nested, schema, path, nested_path, own_errors)
-    errors += sorted(own_errors, key=str)
+    errors.extend(sorted(own_errors, key=str))
 
 
 def _check_node(schema: Tree, level: str, path: str, errors: FieldErrors) -> None:

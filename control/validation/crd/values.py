@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from holdfast.api.crd import formats
 from holdfast.api.crd.schemas import StructuralSchema
-from holdfast.api.objects.field_errors import FieldErrors
+from holdfast.api.objects.field_errors import FieldErrors, child_path
 
 JSON_TYPE_NAMES = {
     dict: "object",
@@ -94,7 +94,7 @@ def _check_alternatives(
         errors_per_branch = _validate_each(value, schema.any_of, path)
         if all(errors_per_branch):
             errors.invalid(path, "", f'"{path}" must validate at least one schema (anyOf)')
-            errors += min(errors_per_branch, key=lambda branch_errors: len(branch_errors))
+            errors.extend(min(errors_per_branch, key=lambda branch_errors: len(branch_errors)))
     if schema.one_of:
         errors_per_branch = _validate_each(value, schema.one_of, path)
         valid = sum(not branch_errors for branch_errors in errors_per_branch)
@@ -103,11 +103,11 @@ def _check_alternatives(
             errors.invalid(
                 path, "", f'"{path}" must validate one and only one schema (oneOf). {detail}'
             )
-            errors += min(errors_per_branch, key=lambda branch_errors: len(branch_errors))
+            errors.extend(min(errors_per_branch, key=lambda branch_errors: len(branch_errors)))
     if schema.all_of:
         errors_per_branch = _validate_each(value, schema.all_of, path)
         for branch_errors in errors_per_branch:
-            errors += branch_errors
+            errors.extend(branch_errors)
         if any(errors_per_branch):
             detail = ". None validated" if all(errors_per_branch) else ""
             errors.invalid(path, "", f'"{path}" must validate all the schemas (allOf){detail}')
@@ -215,11 +215,10 @@ def _check_object(
     before = old if isinstance(old, dict) else {}
     for name, item in value.items():
         child = schema.at(name)
-        child_path = f"{path}.{name}" if path else name
         if schema.closed and name not in schema.properties:
             errors.invalid(path, name, f"{path}.{name} in body is a forbidden property")
         elif child is not None:
-            check(item, child, child_path, errors, before.get(name, ABSENT))
+            check(item, child, child_path(path, name), errors, before.get(name, ABSENT))
     for name in tree.get("required") or ():
         if name not in value:
-            errors.required(f"{path}.{name}" if path else name)
+            errors.required(child_path(path, name))

@@ -10,7 +10,22 @@ from typing import Any, NamedTuple
 from holdfast.api import codec, kinds
 
 BLOBS = "blobs.large.example"
-_SCHEMA = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+_WORDS = {"type": "array", "items": {"type": "string"}}
+_NOTE = {"type": "object", "properties": {"text": {"type": "string", "default": "x" * 2000}}}
+_DECLARED = {
+    "groups": {
+        "type": "object",
+        "additionalProperties": {"type": "object", "properties": {"words": _WORDS}},
+    },
+    "notes": {"type": "array", "items": _NOTE},
+}
+_SCHEMA = {
+    "openAPIV3Schema": {
+        "type": "object",
+        "properties": _DECLARED,
+        "x-kubernetes-preserve-unknown-fields": True,
+    }
+}
 CRD = {
     "apiVersion": "apiextensions.k8s.io/v1",
     "kind": "CustomResourceDefinition",
@@ -87,3 +102,21 @@ SHAPES = {
     "long-keyed-list": ObjectShape("deployments.apps", _environment, 90_000, 20_000),
     "deep-nesting": ObjectShape(BLOBS, _nested, 2700, 750),
 }
+
+_LONG_KEY = "k" * 500_000
+REJECTED_SHAPES = {
+    "errors-below-a-long-key": ObjectShape(
+        BLOBS, lambda _, n: {"groups": {_LONG_KEY: {"words": [0] * n}}}, 500_000, 500_000
+    ),
+    "unknown-below-a-long-key": ObjectShape(
+        BLOBS, lambda *args: {"groups": {_LONG_KEY: _keys(*args)}}, 70_000, 70_000
+    ),
+    "many-defaults": ObjectShape(BLOBS, lambda _, n: {"notes": [{}] * n}, 500_000, 500_000),
+    "empty-containers": ObjectShape(
+        "deployments.apps",
+        lambda _, n: {"spec": {"template": {"spec": {"containers": [{}] * n}}}},
+        500_000,
+        500_000,
+    ),
+}
+"""Objects whose errors or defaults, if written out in full, would take gigabytes."""

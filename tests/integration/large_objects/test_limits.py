@@ -25,7 +25,7 @@ from bench import rest
 from holdfast.api import kubeconfig
 from holdfast.api.client import Client, Write, WriteVerb
 from holdfast.api.errors import ApiError
-from tests.integration.large_objects.shapes import CRD, SHAPES, ObjectShape
+from tests.integration.large_objects.shapes import CRD, REJECTED_SHAPES, SHAPES, ObjectShape
 from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
 from tests.machines.light.waiting import until
 
@@ -110,7 +110,7 @@ def grpc_client(lab: Cluster) -> Client:
 
 @contextlib.asynccontextmanager
 async def rest_call(
-    lab: Cluster, rng: Random, method: str, path: str, **options
+    lab: Cluster, rng: Random, method: str, path: str, *, succeeds: bool = True, **options
 ) -> AsyncIterator[aiohttp.ClientResponse]:
     url = f"https://127.0.0.1:{int(rng.choice(ports(lab, '--port'))) - 1}{path}"
     _, tls = rest.admin(lab.data_dir / "admin.kubeconfig")
@@ -118,7 +118,7 @@ async def rest_call(
         aiohttp.ClientSession(read_bufsize=8 << 20) as session,
         session.request(method, url, ssl=tls, **options) as response,
     ):
-        assert response.ok, (method, path, (await response.text())[:500])
+        assert response.ok == succeeds, (method, path, (await response.text())[:500])
         yield response
 
 
@@ -174,6 +174,25 @@ async def test_every_verb_with_the_largest_objects(lab: Cluster, name: str) -> N
         lab.home.inside(lambda: use_rest(lab, SHAPES[name], Random(SEED))),
         lab.home.inside(lambda: use_grpc(lab, SHAPES[name], Random(SEED))),
     )
+
+
+async def send_rejected(lab: Cluster, shape: ObjectShape) -> None:
+    rng = Random(SEED)
+    for method, suffix, subtype, parts in (
+        ("POST", "?fieldValidation=Strict", "json", shape.parts),
+        ("PATCH", "/bad?fieldManager=test", "apply-patch+yaml", shape.applied_parts),
+    ):
+        body = BytesIO(orjson.dumps(shape.tree("bad", rng, parts)))
+        options = {"data": body, "headers": {"Content-Type": f"application/{subtype}"}}
+        path = shape.path + suffix
+        async with rest_call(lab, rng, method, path, succeeds=False, **options) as response:
+            assert response.status in (400, 413, 422), (await response.text())[:500]
+            assert len(await response.read()) < 2 << 20
+
+
+@pytest.mark.parametrize("name", REJECTED_SHAPES)
+async def test_a_rejection_costs_no_more_than_a_write(lab: Cluster, name: str) -> None:
+    await lab.home.inside(lambda: send_rejected(lab, REJECTED_SHAPES[name]))
 
 
 async def fill_and_list(lab: Cluster) -> int:

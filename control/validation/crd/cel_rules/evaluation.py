@@ -23,7 +23,7 @@ import orjson
 
 from holdfast.api.crd.schemas import StructuralSchema
 from holdfast.api.errors import CauseReason
-from holdfast.api.objects.field_errors import FieldErrors
+from holdfast.api.objects.field_errors import FieldErrors, child_path, entry_path
 from holdfast.control.cel import CALL_BUDGET, BudgetError, CostBudget, EvaluationError
 from holdfast.control.cel.values import NOTHING, CelOptional
 from holdfast.control.validation.crd import values
@@ -133,10 +133,9 @@ class _Evaluator:
                 is_field = name in node.schema.properties
                 child = node.fields.get(name) if is_field else node.others
                 if child is not None:
-                    field_step = f".{name}" if path else name
-                    step = field_step if is_field else f"[{name}]"
+                    below = (child_path if is_field else entry_path)(path, name)
                     inner = _ValuePair(item, before.get(name, ABSENT))
-                    self.visit(child, path + step, inner, known)
+                    self.visit(child, below, inner, known)
         elif isinstance(value, list) and node.items is not None:
             old_by_key = values.by_key(old, node.schema)
             for index, item in enumerate(value):
