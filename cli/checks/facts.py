@@ -200,6 +200,8 @@ class FilesFact:
     """The files that hold secrets or that root executes."""
 
     files: tuple[FileFact, ...]
+    damaged_kubeconfig: tuple[str, str] | None = None
+    """The path of the administrator's kubeconfig on this machine, and why it is unusable."""
 
 
 class CertificateSubject(StrEnum):

@@ -20,6 +20,7 @@ from holdfast.cli.checks import facts
 from holdfast.cli.checks.collectors.runner import in_daemon_thread
 from holdfast.cli.checks.collectors.scope import CheckScope
 from holdfast.cli.checks.facts import CertificateSubject
+from holdfast.cli.session import LOCAL_KUBECONFIG
 from holdfast.runtime import endpoints
 
 CA_CERTIFICATE = "authority/ca.pem"
@@ -66,7 +67,8 @@ The patterns are relative to a control node's directory, a node's directory and 
 async def collect_files(scope: CheckScope) -> facts.FilesFact | None:
     """Collect the modes and owners of the sensitive files that exist."""
     file_facts = await in_daemon_thread(lambda: tuple(_files(scope)))
-    return facts.FilesFact(file_facts) if file_facts else None
+    damaged = (str(LOCAL_KUBECONFIG), scope.kubeconfig_error) if scope.kubeconfig_error else None
+    return facts.FilesFact(file_facts, damaged) if file_facts or damaged else None
 
 
 def _files(scope: CheckScope) -> Iterator[facts.FileFact]:

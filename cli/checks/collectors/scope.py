@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from holdfast.api import kubeconfig
+from holdfast.api import atomic_files, kubeconfig
 from holdfast.api.client.endpoint import Endpoint
 from holdfast.api.errors import ApiError, Reason
 from holdfast.cli.cluster import plan, processes
@@ -59,6 +59,8 @@ class CheckScope:
     """The files that `endpoint` was loaded from."""
     impersonation: tuple[tuple[str, str], ...] = ()
     """The impersonation metadata of `--as`, sent with the requests that read the cluster."""
+    kubeconfig_error: str = ""
+    """Why the kubeconfig that this machine's control node writes is unusable, or ""."""
 
     def instances_of(self, *programs: str) -> list[LocalProgram]:
         """Return the local instances of these programs."""
@@ -135,7 +137,7 @@ def with_cluster(scope: CheckScope, target: ClusterTarget) -> CheckScope:
     """Add the kubeconfig's cluster to the scope.
 
     An unusable kubeconfig raises ApiError only if the user selected it. The default one may belong
-    to another tool.
+    to another tool, and damage to this machine's own must not keep the machine from being checked.
     """
     files = tuple(path for path in target.files if path.exists())
     is_configured = (
@@ -143,12 +145,26 @@ def with_cluster(scope: CheckScope, target: ClusterTarget) -> CheckScope:
         or target.context
         or (target.server, target.token, target.impersonation) != (None, None, ())
         or os.environ.get("KUBECONFIG")
-        or LOCAL_KUBECONFIG in files
     )
+    is_local = LOCAL_KUBECONFIG in files
+    if is_local and not is_configured and (damage := _damage_of(LOCAL_KUBECONFIG)):
+        return replace(scope, kubeconfig_error=damage)
+    is_required = is_configured or is_local
     try:
-        endpoint = target.endpoint if is_configured else kubeconfig.load(files or target.files)
+        endpoint = target.endpoint if is_required else kubeconfig.load(files or target.files)
     except ApiError:
-        if is_configured:
+        if is_required:
             raise
         return scope
     return replace(scope, endpoint=endpoint, kubeconfigs=files, impersonation=target.impersonation)
+
+
+def _damage_of(path: Path) -> str:
+    """Return why a control node's kubeconfig lacks the administrator's credentials, or ""."""
+    if atomic_files.is_lost(path):
+        return f"{path} is empty"
+    try:
+        kubeconfig.load_admin(path)
+    except ApiError as error:
+        return error.message
+    return ""

@@ -38,10 +38,12 @@ _GROUP_OR_OTHER_WRITE = 0o022
 
 def check_files(fact: facts.FilesFact) -> list[CheckResult]:
     """Check that only a file's owner can read a secret, or modify a file that root executes."""
-    return problems_or(
-        f"{len(fact.files)} checked, all with safe permissions",
-        (problem for file in fact.files for problem in _file_problems(file)),
-    )
+    problems = [problem for file in fact.files for problem in _file_problems(file)]
+    if fact.damaged_kubeconfig:
+        path, why = fact.damaged_kubeconfig
+        fix = f"`mv {path} {path}.damaged`; a running control node then writes a new one"
+        problems.append(failure(f"the administrator's kubeconfig is unusable: {why}", fix))
+    return problems_or(f"{len(fact.files)} checked, all with safe permissions", problems)
 
 
 def _file_problems(file: facts.FileFact) -> Iterator[CheckResult]:

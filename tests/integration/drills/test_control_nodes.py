@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import re
+from functools import partial
 
 import pytest
 
@@ -14,6 +16,7 @@ from tests.machines.light.waiting import until
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
 
 STORE = "/var/lib/holdfast/control/store.db"
+KUBECONFIG = "/var/lib/holdfast/admin.kubeconfig"
 CORRUPT = f"""
 systemctl stop holdfast-control
 dd if=/dev/urandom of={STORE} bs=4096 seek=1 count=64 conv=notrunc
@@ -61,6 +64,22 @@ def test_the_only_store_is_corrupt(single: Drill) -> None:
     single.type(FIRST, "holdfast repair --from-backup /root/cluster.backup")
     single.wait_until_well()
     cluster.run(FIRST, "sh", "-c", "ls /var/lib/holdfast/control/images/*/*/blobs/sha256/*")
+
+
+def test_the_kubeconfig_is_emptied_while_the_control_node_is_stopped(single: Drill) -> None:
+    single.cluster.run(FIRST, "sh", "-ec", f"systemctl stop holdfast-control; : >{KUBECONFIG}")
+    assert "is empty" in single.wait_for_report("files").cause
+    assert single.recover() is DrillOutcome.CURED
+
+
+def test_the_kubeconfig_is_overwritten(single: Drill) -> None:
+    single.cluster.run(FIRST, "sh", "-c", f"echo 'users: [' >{KUBECONFIG}")
+    advice = re.search(r"`(mv [^`]+)`", single.cluster.attempt(FIRST, "holdfast", "check").stdout)
+    assert advice
+    single.type(FIRST, advice[1])
+    nodes = partial(single.cluster.attempt, FIRST, "holdfast", "get", "nodes")
+    until(lambda: FIRST in nodes().stdout, "the new kubeconfig", poll_s=1)
+    single.wait_until_well()
 
 
 def test_one_control_node_gets_a_new_address(drill: Drill) -> None:
