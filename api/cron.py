@@ -12,13 +12,13 @@ from __future__ import annotations
 
 import re
 from datetime import datetime
-from functools import lru_cache
 from typing import NamedTuple
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from cronsim import CronSim, CronSimError
 
 from holdfast.api import times
+from holdfast.api.sized_caches import sized_cache
 
 MACROS = {
     "@yearly": "0 0 1 1 *",
@@ -66,7 +66,7 @@ class CronSchedule(NamedTuple):
         return fire_time if fire_time > since else None
 
 
-@lru_cache(maxsize=1024)
+@sized_cache(1024)
 def parse(text: str) -> CronSchedule:
     """Parse a schedule. Raises ValueError with a description of the problem."""
     if text.startswith(EVERY):
@@ -124,7 +124,7 @@ def _seconds(text: str) -> int:
     return max(1, times.duration_value_ns(text) // 10**9)
 
 
-@lru_cache(maxsize=1024)
+@sized_cache(1024)
 def zone(name: str) -> ZoneInfo:
     """Return the named time zone, or UTC for "". Raises ValueError."""
     if not name:

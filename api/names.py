@@ -14,7 +14,8 @@ from __future__ import annotations
 
 import ipaddress
 import re
-from functools import lru_cache
+
+from holdfast.api.sized_caches import sized_cache
 
 LABEL_BYTES_MAX = 63
 SUBDOMAIN_BYTES_MAX = 253
@@ -55,7 +56,7 @@ def _too_long(bytes_max: int) -> str:
     return f"must be no more than {bytes_max} bytes"
 
 
-@lru_cache(maxsize=4096)
+@sized_cache(4096)
 def label(text: str) -> str:
     """Validate an RFC 1123 DNS label, used for namespaces, containers, volumes and host names."""
     if len(text) > LABEL_BYTES_MAX:
@@ -63,7 +64,7 @@ def label(text: str) -> str:
     return "" if _LABEL.fullmatch(text) else _LABEL_RULE
 
 
-@lru_cache(maxsize=4096)
+@sized_cache(4096)
 def label_1035(text: str) -> str:
     """Validate an RFC 1035 DNS label, which starts with a letter. CRD names and versions use it."""
     if len(text) > LABEL_BYTES_MAX:
@@ -110,7 +111,7 @@ def search_domain(text: str) -> str:
     return _SUBDOMAIN_RULE.replace("'-' or '.'", "'_', '-' or '.'")
 
 
-@lru_cache(maxsize=4096)
+@sized_cache(4096)
 def qualified(text: str) -> str:
     """Validate a qualified name with an optional DNS prefix.
 
@@ -133,7 +134,7 @@ def qualified(text: str) -> str:
     return "" if _QUALIFIED.fullmatch(name) else "name part " + _QUALIFIED_RULE
 
 
-@lru_cache(maxsize=4096)
+@sized_cache(4096)
 def label_value(text: str) -> str:
     """Validate a label value, which is empty or follows the rule for the name part of a key."""
     if len(text) > LABEL_BYTES_MAX:
@@ -143,7 +144,7 @@ def label_value(text: str) -> str:
     return "a valid label must be an empty string or " + _QUALIFIED_RULE.removeprefix("must ")
 
 
-@lru_cache(maxsize=4096)
+@sized_cache(4096)
 def config_key(text: str) -> str:
     """Validate a ConfigMap or Secret key, which becomes a file name."""
     if len(text) > SUBDOMAIN_BYTES_MAX:
@@ -158,7 +159,7 @@ def config_key(text: str) -> str:
     return ""
 
 
-@lru_cache(maxsize=4096)
+@sized_cache(4096)
 def env(text: str) -> str:
     """Validate the name of an environment variable."""
     if _ENV.fullmatch(text):
@@ -169,7 +170,7 @@ def env(text: str) -> str:
     )
 
 
-@lru_cache(maxsize=4096)
+@sized_cache(4096)
 def port_name(text: str) -> str:
     """Validate the name of a container port (RFC 6335, section 5.1)."""
     if len(text) > 15:
@@ -197,7 +198,7 @@ def port(number: int) -> str:
     return "" if 0 < number < 65536 else "must be between 1 and 65535, inclusive"
 
 
-@lru_cache(maxsize=4096)
+@sized_cache(4096)
 def ip(text: str) -> str:
     """Validate an IPv4 or IPv6 address."""
     try:
@@ -228,7 +229,7 @@ def ipv4(text: str) -> str:
     return "must be an IPv4 address" if ip(text) or ":" in text else ""
 
 
-@lru_cache(maxsize=4096)
+@sized_cache(4096)
 def cidr(text: str) -> str:
     """Validate a network in CIDR notation, such as 10.244.3.0/24."""
     try:

@@ -13,7 +13,8 @@ from __future__ import annotations
 import re
 from enum import StrEnum
 from fractions import Fraction
-from functools import lru_cache
+
+from holdfast.api.sized_caches import sized_cache
 
 LENGTH_MAX = 64  # characters; longer text is rejected before any arithmetic
 EXPONENT_MAX = 99  # as in "1e99"; limits the size of the numbers
@@ -50,7 +51,7 @@ def parse(text: str) -> Fraction:
     return _read(text)[0]
 
 
-@lru_cache(maxsize=CACHED)
+@sized_cache(CACHED)
 def to_milli(text: str) -> int:
     """Return the value in thousandths, rounded away from zero: 100 for "0.1".
 
@@ -59,7 +60,7 @@ def to_milli(text: str) -> int:
     return _away_from_zero(parse(text) * 1000)
 
 
-@lru_cache(maxsize=CACHED)
+@sized_cache(CACHED)
 def to_int(text: str) -> int:
     """Return the value in whole units, rounded away from zero: 2 for "1.5".
 
@@ -68,7 +69,7 @@ def to_int(text: str) -> int:
     return _away_from_zero(parse(text))
 
 
-@lru_cache(maxsize=CACHED)
+@sized_cache(CACHED)
 def round_to_milli(text: str) -> str:
     """Round a quantity away from zero to whole thousandths, keeping its notation: "1m" for "1u".
 
@@ -78,7 +79,7 @@ def round_to_milli(text: str) -> str:
     return _print(Fraction(_away_from_zero(value * 1000), 1000), form)
 
 
-@lru_cache(maxsize=CACHED)
+@sized_cache(CACHED)
 def canonical(text: str) -> str:
     """Return the canonical form that Kubernetes prints for a quantity: "1" for "1000m".
 
@@ -89,7 +90,7 @@ def canonical(text: str) -> str:
     return _print(value, form)
 
 
-@lru_cache(maxsize=CACHED)
+@sized_cache(CACHED)
 def _read(text: str) -> tuple[Fraction, _Format]:
     match = _FORM.fullmatch(text) if len(text) <= LENGTH_MAX else None
     if match is None:

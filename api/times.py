@@ -10,7 +10,8 @@ from __future__ import annotations
 
 import re
 from datetime import UTC, datetime, timedelta, timezone
-from functools import lru_cache
+
+from holdfast.api.sized_caches import sized_cache
 
 CACHED = 4096  # the number of entries in each of the formatting and parsing caches
 # Go's zero time, the first second of year 1: JSON writes it as null.
@@ -44,7 +45,7 @@ _NUMBER_CHARACTERS_MAX = 1000
 _INT64_MAX = 2**63 - 1
 
 
-@lru_cache(maxsize=CACHED)
+@sized_cache(CACHED)
 def time_text(seconds: int) -> str:
     """Format Unix seconds as "2006-01-02T15:04:05Z", clamped to the years 1 to 9999."""
     timestamp = _EPOCH + timedelta(seconds=min(max(seconds, ZERO_S), _LAST_S))
@@ -56,7 +57,7 @@ def micro_time_text(seconds: int, nanos: int) -> str:
     return f"{time_text(seconds)[:-1]}.{nanos // 1000 % 1_000_000:06d}Z"
 
 
-@lru_cache(maxsize=CACHED)
+@sized_cache(CACHED)
 def parse_time(text: str) -> tuple[int, int]:
     """Parse an RFC 3339 time with any offset into Unix seconds and nanoseconds.
 

@@ -5,7 +5,6 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from io import StringIO
 from typing import Any
 
@@ -36,7 +35,6 @@ def dump_yaml(tree: Any) -> str:
 class _Dumper(yaml.CSafeDumper):
     """libyaml's emitter with Kubernetes' rules for plain scalars."""
 
-    emit: Callable[[yaml.Event], None]
     _indentation_bytes = 0
 
     def write(self, value: Any, depth: int) -> None:

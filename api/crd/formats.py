@@ -16,11 +16,11 @@ import re
 from collections.abc import Callable
 from datetime import date
 from email.utils import parseaddr
-from functools import lru_cache
 from typing import Any
 from urllib.parse import urlsplit
 
 from holdfast.api import names, times
+from holdfast.api.sized_caches import sized_cache
 
 _HEX = "[0-9a-fA-F]"
 _SCALA_DURATION = re.compile(
@@ -169,7 +169,7 @@ _VALIDATORS: dict[str, Callable[[str], bool]] = {
 _NUMERIC_FORMATS = {"integer": ("int32", "int64"), "number": ("float", "double")}
 
 
-@lru_cache(maxsize=256)
+@sized_cache(256)
 def _name(text: str) -> str:
     """Return a format's name without dashes, so that "date-time" equals "datetime"."""
     return text.replace("-", "")
@@ -196,7 +196,7 @@ class PatternError(ValueError):
     """A pattern is not a valid regular expression."""
 
 
-@lru_cache(maxsize=1024)
+@sized_cache(1024)
 def compile_pattern(pattern: str) -> Any:
     """Compile a pattern, or return it from the cache. Raises PatternError."""
     import re2  # takes 2 MB, and only the control plane checks patterns
@@ -223,5 +223,5 @@ def _search(pattern: str, text: str) -> bool:
 
 
 _CACHED_MATCH_CHARACTERS_MAX = 512
-_cached_search = lru_cache(maxsize=512)(_search)
+_cached_search = sized_cache(512)(_search)
 """Objects repeat most of their short strings, such as kinds and the types of conditions."""

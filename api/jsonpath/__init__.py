@@ -16,12 +16,12 @@ import json
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
-from functools import lru_cache
 from typing import Any
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.jsonpath import parser
 from holdfast.api.jsonpath.steps import PathError, Step, walk
+from holdfast.api.sized_caches import sized_cache
 
 NESTING_MAX = 16
 
@@ -70,7 +70,7 @@ def find_values(path: str, tree: Any) -> list[Any]:
         raise _template_error(path, str(error)) from None
 
 
-@lru_cache(maxsize=1024)  # a column's path is evaluated for every object
+@sized_cache(1024)  # a column's path is evaluated for every object
 def _path(text: str) -> tuple[Step, ...]:
     return parser.parse(text)
 

@@ -14,7 +14,6 @@ import json
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from enum import StrEnum
-from functools import lru_cache
 from itertools import chain
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -22,6 +21,7 @@ from holdfast.api import names, phrases
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import records, reloader
 from holdfast.api.objects.pods.sources import CONFIG_MAPS, SECRETS, source_uses
+from holdfast.api.sized_caches import sized_cache
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import PodTemplateSpec
@@ -102,7 +102,7 @@ def record_of(workload: Any) -> ConfigurationRecord:
     return _decode(workload.metadata.annotations.get(RECORD, ""))
 
 
-@lru_cache(maxsize=256)
+@sized_cache(256)
 def _decode(text: str) -> ConfigurationRecord:
     try:
         tree = json.loads(text)
@@ -186,7 +186,7 @@ def is_opted_in(workload: Any) -> bool:
     return reloader.is_annotated(workload) and not reloader.has_patched(workload)
 
 
-@lru_cache(maxsize=256)
+@sized_cache(256)
 def parse_selection(text: str) -> frozenset[SourceKey] | None:
     """Return the sources that a value of `ROLL_ON_CHANGE` lists, or None if it selects all.
 

@@ -11,10 +11,10 @@ from __future__ import annotations
 
 import math
 import re
-from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.objects import requests
+from holdfast.api.sized_caches import sized_cache
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -48,7 +48,7 @@ class Rate(NamedTuple):
     """A symbol such as "$", or an uppercase code such as "CHF". USD is "$", and EUR is "€"."""
 
 
-@lru_cache(maxsize=1024)
+@sized_cache(1024)
 def parse_rate(text: str) -> Rate:
     """Parse a rate such as "3$/h", "$3/h", "0.12 EUR/day" or "40€/month".
 

@@ -12,7 +12,6 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from enum import StrEnum
-from functools import lru_cache
 from typing import Any, NamedTuple
 
 from holdfast.api import kinds, names
@@ -20,6 +19,7 @@ from holdfast.api.errors import ApiError
 from holdfast.api.kinds.columns import waiting
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import conditions, configuration, owners, records, rollouts, templates
+from holdfast.api.sized_caches import sized_cache
 
 DEPENDS_ON = "holdfast.dev/depends-on"
 COMPLETED_EARLIER = "holdfast.dev/completed-before-restore"
@@ -179,7 +179,7 @@ def _parse_item(item: str) -> Dependency:
     return Dependency(resource, name, DependencyCondition(condition) if colon else allowed[0])
 
 
-@lru_cache(maxsize=4096)
+@sized_cache(4096)
 def _parse_stored(text: str) -> tuple[Dependency, ...]:
     try:
         return parse(text)
@@ -253,7 +253,7 @@ def status_of(workload: Any) -> DependencyStatus | None:
     return None if text is None else _decode_status(text)
 
 
-@lru_cache(maxsize=4096)
+@sized_cache(4096)
 def _decode_status(text: str) -> DependencyStatus:
     try:
         fields = json.loads(text)

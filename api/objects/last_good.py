@@ -11,11 +11,11 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import json
-from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.objects import configuration, records
 from holdfast.api.objects.configuration import SourceBinding, SourceKey
+from holdfast.api.sized_caches import sized_cache
 
 if TYPE_CHECKING:
     from holdfast.api.apps.v1.apps_pb2 import ControllerRevision, ReplicaSet
@@ -64,7 +64,7 @@ def record_of(revision: ReplicaSet | ControllerRevision) -> LastGoodRecord:
     return decode(revision.metadata.annotations.get(RECORD, ""))
 
 
-@lru_cache(maxsize=256)
+@sized_cache(256)
 def decode(text: str) -> LastGoodRecord:
     """Parse a value of `RECORD`. An invalid one gives an empty record."""
     try:

@@ -6,10 +6,10 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from functools import lru_cache
 from typing import Any
 
 from holdfast.api.objects.pods.sources import CONFIG_MAPS, SECRETS
+from holdfast.api.sized_caches import sized_cache
 
 AUTO = "reloader.stakater.com/auto"
 SEARCH = "reloader.stakater.com/search"
@@ -94,7 +94,7 @@ def _effective_annotations(workload: Any, resource: str) -> Mapping[str, str]:
     return annotations
 
 
-@lru_cache(maxsize=256)
+@sized_cache(256)
 def _compile(pattern: str) -> Any:
     import re2
 

@@ -12,10 +12,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
 from holdfast.api import quantity
+from holdfast.api.sized_caches import sized_cache
 
 if TYPE_CHECKING:
     from fractions import Fraction
@@ -206,6 +206,6 @@ def _qos_amounts(values: Mapping[str, meta.Quantity]) -> dict[str, Fraction]:
     return quantities
 
 
-@lru_cache(maxsize=4096)
+@sized_cache(4096)
 def _parse_quantity(text: str) -> Fraction:
     return quantity.parse(text)

@@ -6,9 +6,9 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from holdfast.api.sized_caches import sized_cache
 from holdfast.control import cel
 from holdfast.control.admission import authorizer
 from holdfast.control.cel.functions.library import CelLibrary, traversal_cost
@@ -127,7 +127,7 @@ def declarations(environment: PolicyEnvironment) -> dict[str, CelType]:
     return declared
 
 
-@lru_cache(maxsize=CACHED)
+@sized_cache(CACHED)
 def compile_expression(
     source: str, environment: PolicyEnvironment, result: CelType | None = None
 ) -> cel.CelProgram:

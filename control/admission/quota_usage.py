@@ -10,7 +10,6 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Collection, Mapping
-from functools import lru_cache
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -19,6 +18,7 @@ from holdfast.api.kinds.columns.storage import class_of
 from holdfast.api.objects import readiness, requests
 from holdfast.api.objects.pods.resources import QUOTA_PREFIX, is_extended
 from holdfast.api.objects.quotas import names
+from holdfast.api.sized_caches import sized_cache
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -153,7 +153,7 @@ def missing_resources(pod: core.Pod, limited_resources: Collection[str]) -> str:
     )
 
 
-@lru_cache(maxsize=1024)
+@sized_cache(1024)
 def _base(name: str) -> str:
     """Return the underlying resource of a quota name: "cpu" for "limits.cpu"."""
     last = name.rpartition("/")[2]
@@ -169,7 +169,7 @@ def hard_limit(name: str, text: str) -> int:
     return math.floor(value * 1000 if _base(name) == requests.CPU else value)
 
 
-@lru_cache(maxsize=4096)
+@sized_cache(4096)
 def format_amount(name: str, count: int) -> str:
     """Format an amount as a quantity, such as "1500m" for CPU or "2Ki" for 2048 bytes of memory."""
     base = _base(name)

@@ -8,11 +8,11 @@ from __future__ import annotations
 import heapq
 import re
 from bisect import bisect_left, insort
-from functools import lru_cache
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api import times
 from holdfast.api.kinds.kind import AGE
+from holdfast.api.sized_caches import sized_cache
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -106,7 +106,7 @@ class RowOrder:
         return _natural_order(text[:256])
 
 
-@lru_cache(maxsize=1024)
+@sized_cache(1024)
 def _natural_order(text: str) -> tuple[Any, ...]:
     """Return a value by which "node-9" comes before "node-10"."""
     parts: list[Any] = _NUMBER.split(text.lower())

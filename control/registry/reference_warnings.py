@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator
-from functools import lru_cache, partial
+from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
@@ -19,6 +19,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.messages import ObjectView
 from holdfast.api.objects import owners, references
 from holdfast.api.objects.references import COMPARED_MAX, ObjectDependency
+from holdfast.api.sized_caches import sized_cache
 from holdfast.control.access.authorization import decide
 
 if TYPE_CHECKING:
@@ -192,7 +193,7 @@ def _probe_problems(resource: str, message: Any) -> list[str]:
     return [*islice(references.probe_problems(spec), WARNINGS_MAX)]
 
 
-@lru_cache(maxsize=32)  # many pods have the same spec
+@sized_cache(32)  # many pods have the same spec
 def _pod_references(body: bytes) -> tuple[tuple[ObjectDependency, ...], tuple[str, ...]]:
     pod = core.Pod.FromString(body)
     dependencies = references.dependencies("pods", pod)[:REFERENCES_MAX]

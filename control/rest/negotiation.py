@@ -11,10 +11,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from enum import StrEnum
-from functools import lru_cache
 from typing import NamedTuple
 
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.sized_caches import sized_cache
 
 PROTOBUF = "application/vnd.kubernetes.protobuf"
 _META = "meta.k8s.io"
@@ -46,7 +46,7 @@ class ResponseFormat(NamedTuple):
     """The API version of that kind."""
 
 
-@lru_cache(maxsize=256)  # clients send few distinct headers
+@sized_cache(256)  # clients send few distinct headers
 def negotiate(
     accept: str, offered_kinds: tuple[str, ...] = ("",), *, protobuf: bool = False
 ) -> ResponseFormat:
@@ -68,7 +68,7 @@ def negotiate(
     raise ApiError(Reason.NOT_ACCEPTABLE, message)
 
 
-@lru_cache(maxsize=32)
+@sized_cache(32)
 def body_encoding(content_type: str) -> MediaEncoding:
     """Return the encoding of a request body. Raises ApiError UnsupportedMediaType."""
     media_type = content_type.partition(";")[0].strip().lower()

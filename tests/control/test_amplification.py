@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import tracemalloc
+from collections.abc import Callable
+
 import orjson
 import pytest
 
-from holdfast.api import codec
+from holdfast.api import codec, names
 from holdfast.api.codec.indentation import INDENTATION_BYTES_MAX, indent_json
 from holdfast.api.crd import defaulting, pruning
 from holdfast.api.crd.schemas import StructuralSchema
@@ -13,7 +16,10 @@ from holdfast.api.errors import FIELD_ERRORS_MAX, ApiError, invalid
 from holdfast.api.managedfields.fieldsets import FieldSet
 from holdfast.api.managedfields.owners import APPLY, FieldOwner
 from holdfast.api.objects.field_errors import FieldErrors
+from holdfast.api.objects.pods.defaults import pull_policy
+from holdfast.api.objects.pods.resources import is_extended
 from holdfast.api.patches.json_patch import json_patch
+from holdfast.api.sized_caches import KEY_BYTES_MAX, sized_cache
 from holdfast.control.fieldmanager.updater import conflict_error
 from holdfast.control.validation.crd import values
 
@@ -77,3 +83,26 @@ def test_a_json_patch_copies_a_limited_amount_of_text(value: object) -> None:
     doubling = [{"op": "copy", "from": "/a", "path": "/a/-"}] * 12
     with pytest.raises(ApiError, match="it copies more than 3 MiB"):
         json_patch({"a": [value]}, doubling)
+
+
+@pytest.mark.parametrize(
+    "examine",
+    [names.label, names.label_value, names.config_key, names.ip, pull_policy, is_extended],
+    ids=lambda function: function.__name__,
+)
+def test_long_names_do_not_stay_in_memory(examine: Callable[[str], object]) -> None:
+    tracemalloc.start()
+    try:
+        for number in range(300):
+            examine(f"!{number}{LONG_KEY}")
+        assert tracemalloc.get_traced_memory()[0] < 2 * KEY_BYTES_MAX
+    finally:
+        tracemalloc.stop()
+
+
+def test_a_sized_cache_keeps_results_until_their_arguments_fill_it() -> None:
+    calls: list[object] = []
+    record = sized_cache(100, bytes_max=10)(calls.append)
+    for argument in ("a", "b", "a", ("four", b"seven.."), ("four", b"seven.."), "a", "a"):
+        record(argument)
+    assert calls == ["a", "b", ("four", b"seven.."), "a"]

@@ -9,13 +9,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from functools import lru_cache
 from typing import TYPE_CHECKING
 
 from holdfast.api.objects import requests
 from holdfast.api.objects.pods.resources import HUGE_PAGES, is_pod_level
 from holdfast.api.objects.storage import claim_spec
 from holdfast.api.objects.storage.csi_migration import validation as cloud_rules
+from holdfast.api.sized_caches import sized_cache
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -34,7 +34,7 @@ _IMAGE_ID = re.compile(r"[a-f0-9]{64}")  # an image ID, which is not a valid nam
 _COMPONENT = re.compile(r"[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*")
 
 
-@lru_cache(maxsize=1024)
+@sized_cache(1024)
 def pull_policy(image: str) -> str:
     """Return the default pull policy: Always for the tag "latest" or no tag and no digest.
 

@@ -9,11 +9,11 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from functools import lru_cache
 from typing import TYPE_CHECKING
 
 from holdfast.api import names, quantity
 from holdfast.api.objects import requests
+from holdfast.api.sized_caches import sized_cache
 
 if TYPE_CHECKING:
     from fractions import Fraction
@@ -40,7 +40,7 @@ _BYTE_DIVISORS = ("1", "1k", "1M", "1G", "1T", "1P", "1E", "1Ki", "1Mi", "1Gi", 
 _CPU_DIVISORS = ("1m", "1")
 
 
-@lru_cache(maxsize=4096)
+@sized_cache(4096)
 def _parse(text: str) -> tuple[Fraction | None, str]:
     """Return a non-negative quantity's value and "", or None and the error."""
     try:
@@ -58,7 +58,7 @@ def parse_quantity(text: str, path: str, errors: FieldErrors) -> Fraction | None
     return value
 
 
-@lru_cache(maxsize=4096)
+@sized_cache(4096)
 def _compare(request: str, limit: str) -> int:
     """Return 1, -1 or 0 if the request is above, below or equal to the limit.
 
@@ -70,13 +70,13 @@ def _compare(request: str, limit: str) -> int:
     return 1 if value > maximum else -1
 
 
-@lru_cache(maxsize=1024)
+@sized_cache(1024)
 def is_extended(name: str) -> bool:
     """Return whether this is an extended resource, such as "example.com/gpu"."""
     return "/" in name and NATIVE_DOMAIN not in name
 
 
-@lru_cache(maxsize=1024)
+@sized_cache(1024)
 def is_overcommittable(name: str) -> bool:
     """Return whether the resource can be overcommitted."""
     return not is_extended(name) and not name.startswith(HUGE_PAGES)
@@ -148,7 +148,7 @@ def _check_covers_containers(
             errors.invalid(f"{path}.{section}[{name}]", pod_amount.string, detail)
 
 
-@lru_cache(maxsize=1024)
+@sized_cache(1024)
 def is_pod_level(name: str) -> bool:
     """Return whether the resource may be set at pod level."""
     return name in (requests.CPU, requests.MEMORY) or name.startswith(HUGE_PAGES)
@@ -169,7 +169,7 @@ def _validate_resource(name: str, text: str, path: str, errors: FieldErrors) -> 
             errors.invalid(path, text, f"{text} is not positive integer multiple of {name}")
 
 
-@lru_cache(maxsize=1024)
+@sized_cache(1024)
 def name_error(name: str) -> str:
     """Return why a container's resource name is invalid, or ""."""
     if name in STANDARD:

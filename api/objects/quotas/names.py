@@ -7,10 +7,9 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from functools import lru_cache
-
 from holdfast.api import names
 from holdfast.api.objects.pods.resources import HUGE_PAGES, QUOTA_PREFIX, is_extended
+from holdfast.api.sized_caches import sized_cache
 
 QUOTAS = "resourcequotas"
 """The API resource of ResourceQuotas."""
@@ -74,7 +73,7 @@ def is_integer(name: str) -> bool:
     return name in COUNTED or extended
 
 
-@lru_cache(maxsize=1024)
+@sized_cache(1024)
 def name_error(name: str) -> str:
     """Return why a resource name is invalid, or ""."""
     if error := names.qualified(name):
@@ -84,7 +83,7 @@ def name_error(name: str) -> str:
     return "must be a standard resource type or fully qualified"
 
 
-@lru_cache(maxsize=1024)
+@sized_cache(1024)
 def resource_of(name: str) -> str:
     """Return the API resource, such as "pods", whose objects count against a quota name, or ""."""
     if name.startswith(COUNT):

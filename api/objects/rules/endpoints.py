@@ -13,11 +13,11 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Callable, Iterable, Mapping
-from functools import lru_cache
 from typing import TYPE_CHECKING
 
 from holdfast.api import names
 from holdfast.api.objects.field_errors import IMMUTABLE
+from holdfast.api.sized_caches import sized_cache
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -105,7 +105,7 @@ def validate_ip(text: str, path: str, errors: FieldErrors, *, allow_loopback: bo
     errors.rule(path, text, endpoint_ip(text, allow_loopback=allow_loopback))
 
 
-@lru_cache(maxsize=4096)
+@sized_cache(4096)
 def endpoint_ip(text: str, *, allow_loopback: bool = False) -> str:
     """Return why traffic may not be sent to an address, or "" if it may."""
     if problem := names.unmapped_ip(text):

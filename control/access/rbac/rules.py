@@ -5,10 +5,10 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from functools import lru_cache
 from typing import Any, NamedTuple
 
 from holdfast.api.rbac.v1 import rbac_pb2 as rbac
+from holdfast.api.sized_caches import sized_cache
 
 ALL = "*"
 CACHE_SIZE = 1024
@@ -64,7 +64,7 @@ def parse_rule(rule: rbac.PolicyRule) -> RbacRule:
     )
 
 
-@lru_cache(maxsize=CACHE_SIZE)
+@sized_cache(CACHE_SIZE, bytes_max=8 << 20)
 def _parse_role_rules(data: bytes) -> tuple[RbacRule, ...]:
     return tuple(map(parse_rule, rbac.ClusterRole.FromString(data).rules))
 

@@ -10,9 +10,9 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from functools import lru_cache
 from typing import TYPE_CHECKING
 
+from holdfast.api.sized_caches import sized_cache
 from holdfast.control.cel.errors import BudgetError, EvaluationError
 from holdfast.control.cel.functions.library import (
     CelLibrary,
@@ -46,7 +46,7 @@ def check_length(length: int) -> None:
         raise BudgetError(f"a string would be longer than {TEXT_MAX:,} characters")
 
 
-@lru_cache(maxsize=CACHED)
+@sized_cache(CACHED)
 def pattern(text: str) -> re2._Regexp[str]:
     """Compile a regular expression. Raise EvaluationError if it is invalid or too long."""
     import re2  # takes 2 MB

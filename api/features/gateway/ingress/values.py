@@ -8,7 +8,6 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-import functools
 import ipaddress
 import re
 from collections.abc import Callable
@@ -16,6 +15,7 @@ from typing import NamedTuple
 
 from holdfast.api import names
 from holdfast.api.rpc.v1.gateways_pb2 import PathChange, RequestRedirect
+from holdfast.api.sized_caches import sized_cache
 
 TEXT_CHARACTERS_MAX = 2048
 LIST_ITEMS_MAX = 1000
@@ -165,7 +165,7 @@ def namespace(value: str) -> str:
     return value
 
 
-@functools.lru_cache(PATTERNS_CACHED_MAX)
+@sized_cache(PATTERNS_CACHED_MAX)
 def regular_expression(value: str) -> str:
     """Parse a regular expression in RE2's syntax."""
     import re2  # takes 2 MB

@@ -5,7 +5,6 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-import functools
 from typing import TYPE_CHECKING
 
 from cryptography import x509
@@ -13,6 +12,7 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 
 from holdfast.api.rpc.v1.gateways_pb2 import ServingCertificate
+from holdfast.api.sized_caches import sized_cache
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Secret
@@ -40,7 +40,7 @@ def serving_certificate(secret: Secret) -> ServingCertificate:
     return ServingCertificate(chain_pem=chain_pem, key_pem=key_pem)
 
 
-@functools.lru_cache(CACHED_MAX)
+@sized_cache(CACHED_MAX, bytes_max=8 << 20)
 def _parse(chain_text: bytes, key_text: bytes) -> tuple[bytes, bytes]:
     try:
         chain = x509.load_pem_x509_certificates(chain_text)

@@ -7,12 +7,12 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-import functools
 from typing import TYPE_CHECKING, NamedTuple
 
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from holdfast.api.sized_caches import sized_cache
 from holdfast.control.features.gateway.controllers.gateway_api.objects import SpecError, Tree
 
 if TYPE_CHECKING:
@@ -87,7 +87,7 @@ def _read(view: RecordingView, kind: str, namespace: str, name: str, bytes_max: 
     raise SpecError(f"The {kind} {namespace}/{name} {problem}", INVALID_REFERENCE)
 
 
-@functools.lru_cache(CACHED_MAX)
+@sized_cache(CACHED_MAX, bytes_max=8 << 20)
 def _certificates(text: bytes) -> bytes:
     try:
         certificates = x509.load_pem_x509_certificates(text)

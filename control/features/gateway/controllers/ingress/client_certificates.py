@@ -8,7 +8,6 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-import functools
 import re
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -20,6 +19,7 @@ from holdfast.api.features.gateway.ingress.claims import ClaimType, IngressClaim
 from holdfast.api.features.gateway.routing.keys import validation_id
 from holdfast.api.messages import copy_of
 from holdfast.api.rpc.v1.gateways_pb2 import ClientAuthentication, ClientValidation
+from holdfast.api.sized_caches import sized_cache
 from holdfast.control.features.gateway.controllers.certificates import CACHED_MAX, TEXT_BYTES_MAX
 from holdfast.control.features.gateway.controllers.ingress.authentication import IngressAuthError
 
@@ -87,7 +87,7 @@ def _requirement(
     return ClientRequirement(validation, policy)
 
 
-@functools.lru_cache(CACHED_MAX)
+@sized_cache(CACHED_MAX, bytes_max=8 << 20)
 def _validation(ca_text: bytes, crl_text: bytes) -> ClientValidation:
     cas = x509.load_pem_x509_certificates(ca_text)
     blocks = (_CRL.findall(crl_text) or [crl_text]) if crl_text else []
