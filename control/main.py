@@ -62,7 +62,6 @@ from holdfast.control.cluster.leaderelection import LeaderElector
 from holdfast.control.cluster.manager import ControlManager, RpcGuards
 from holdfast.control.cluster.marker import StoreMarker
 from holdfast.control.cluster.member_list import MemberList
-from holdfast.control.cluster.raft_backend import RaftBackend
 from holdfast.control.config import ControlConfig
 from holdfast.control.controllers.tainteviction import DefaultTolerations
 from holdfast.control.dashboard.setup import DashboardSetup
@@ -191,9 +190,8 @@ class ControlNode:
         self._encryption = DataKeyManager(self.engine, secrets.token_bytes)
         self.cache = Cache(self.engine)
         self._store.scale_timeouts(self.cache)
-        if isinstance(self._store, RaftBackend):
-            cpu_clock = time.pthread_getcpuclockid(threading.get_ident())
-            self._store.tolerate_stalls(lambda: time.clock_gettime(cpu_clock))
+        cpu_clock = time.pthread_getcpuclockid(threading.get_ident())
+        self._store.tolerate_stalls(lambda: time.clock_gettime(cpu_clock))
         self._revocations = Revocations(self.engine, self.cache)
         self._access_monitor = AccessMonitor(self.cache)
         self._accounts = ServiceAccountTokens(self.engine, self.cache, time.time, self._rng)

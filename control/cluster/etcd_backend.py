@@ -110,6 +110,10 @@ class EtcdBackend:
         self.engine.watch(lambda _: self._notify())
         self.engine.on_membership_change(self._notify)
 
+    def tolerate_stalls(self, cpu_clock: Callable[[], float]) -> None:
+        """Renew the lease also while the event loop, whose CPU time is `cpu_clock`, is busy."""
+        self.engine.tolerate_stalls(cpu_clock)
+
     async def start(self) -> None:
         """Open the store. Raises StoreError, also if another process uses the data directory."""
         self._lock = directory.acquire_lock(self._data_dir)

@@ -8,7 +8,7 @@ is no leader, takes the key, runs the writer for the term, and starts over when 
 from __future__ import annotations
 
 import asyncio
-import time
+import contextlib
 from collections.abc import Callable
 
 import grpc
@@ -62,6 +62,8 @@ class EtcdElection:
         self._writer = writer
         self._me = me
         self._lease = 0
+        self.cpu_clock: Callable[[], float] | None = None
+        """The event loop's CPU time. With it, a thread renews the lease while the loop is busy."""
 
     async def run(self, on_term: Callable[[int], None]) -> None:
         """Campaign whenever there is no leader, until cancelled. Raises FatalStoreError.
@@ -150,8 +152,8 @@ class EtcdElection:
         Raises EtcdLeadershipLostError if it expires, or if renewals go unanswered.
         """
         renewer = LeaseRenewer(self._connection, lease, OVERDUE_S)
-        async with renewer.running():
-            while time.monotonic() < renewer.renewed_at + SILENT_LEASES * LEASE_S:
+        async with renewer.running(self.cpu_clock) if self.cpu_clock else contextlib.nullcontext():
+            while asyncio.get_running_loop().time() < renewer.renewed_at + SILENT_LEASES * LEASE_S:
                 try:
                     await self._renew_on_member(renewer)
                 except StoreError as error:
@@ -169,7 +171,7 @@ class EtcdElection:
         try:
             call = member.lease.LeaseKeepAlive(metadata=await connection.metadata(member))
             while True:
-                sent_at = renewer.attempted_at = time.monotonic()
+                sent_at = renewer.attempted_at = asyncio.get_running_loop().time()
                 async with connection.waiting_for(member, LEASE_S / RENEWALS_PER_LEASE):
                     await call.write(etcd.LeaseKeepAliveRequest(ID=renewer.lease))
                     reply = await call.read()

@@ -102,6 +102,7 @@ class EtcdEngine:
         self._ca_fingerprint = ""
         self._connection: EtcdClient | None = None
         self._tasks: list[asyncio.Task[None]] = []
+        self._cpu_clock: Callable[[], float] | None = None
         self._stopping = False
         self._failure: FatalStoreError | None = None
         self._failed = asyncio.Event()  # set once, together with _failure
@@ -114,6 +115,13 @@ class EtcdEngine:
         """
         self._own_record = ControlNodeRecord(number, self._me.name, self._me.endpoints)
         self._ca_fingerprint = ca_fingerprint
+
+    def tolerate_stalls(self, cpu_clock: Callable[[], float]) -> None:
+        """Stay the leader while the event loop, whose CPU time is `cpu_clock`, is busy.
+
+        Call this before `start`.
+        """
+        self._cpu_clock = cpu_clock
 
     async def start(self) -> None:
         """Load the store and wait until some control node is the leader.
@@ -131,6 +139,7 @@ class EtcdEngine:
             self._election = EtcdElection(
                 connection, self._layout, self._replica, self._writer, self._me
             )
+            self._election.cpu_clock = self._cpu_clock
             self._compactor = EtcdCompactor(
                 connection, self._replica, self.compact, lambda: bool(self._writer.term)
             )

@@ -9,8 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import threading
-import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 
 from holdfast.control.raft.wire.repeater import BUSY_S_MAX
 from holdfast.control.store.etcd.connection import EtcdClient
@@ -19,44 +18,41 @@ INTERVAL_S = 0.1
 
 
 class LeaseRenewer:
-    """The thread of one term. Its times are those of `time.monotonic`."""
+    """The thread of one term. Its times are on the monotonic clock that event loops share."""
 
     def __init__(self, connection: EtcdClient, lease: int, overdue_s: float) -> None:
         """The thread steps in when the latest renewal is older than `overdue_s`."""
         self.lease = lease
-        self.renewed_at = time.monotonic()
+        self.renewed_at = asyncio.get_running_loop().time()
         """When the latest renewal that etcd has confirmed was sent, by the loop or the thread."""
         self.attempted_at = self.renewed_at
         """When the event loop last tried to renew. The loop sets this."""
         self._connection = connection
         self._overdue_s = overdue_s
-        self._stopped = threading.Event()
+        self._is_stopped = False
 
     @contextlib.asynccontextmanager
-    async def running(self) -> AsyncIterator[None]:
-        """Run the thread for the calling event loop."""
-        cpu_clock = time.pthread_getcpuclockid(threading.get_ident())
-        thread = threading.Thread(
-            target=self._run, args=(cpu_clock,), name="etcd-lease", daemon=True
-        )
+    async def running(self, cpu_clock: Callable[[], float]) -> AsyncIterator[None]:
+        """Run the thread for the event loop whose CPU time is `cpu_clock`."""
+        work = self._run(cpu_clock)
+        thread = threading.Thread(target=asyncio.run, args=(work,), name="etcd-lease", daemon=True)
         thread.start()
         try:
             yield
         finally:
-            self._stopped.set()
+            self._is_stopped = True
             await asyncio.to_thread(thread.join)
 
     def confirm(self, sent_at: float) -> None:
         """Record a renewal."""
         self.renewed_at = max(self.renewed_at, sent_at)
 
-    def _run(self, cpu_clock: int) -> None:
-        while True:
-            cpu_s = time.clock_gettime(cpu_clock)
-            if self._stopped.wait(INTERVAL_S):
-                return
-            now = time.monotonic()
+    async def _run(self, cpu_clock: Callable[[], float]) -> None:
+        while not self._is_stopped:
+            cpu_s = cpu_clock()
+            await asyncio.sleep(INTERVAL_S)
+            now = asyncio.get_running_loop().time()
             is_needed = self.renewed_at + self._overdue_s < now < self.attempted_at + BUSY_S_MAX
-            is_working = time.clock_gettime(cpu_clock) > cpu_s
+            is_working = cpu_clock() > cpu_s
             if is_needed and is_working and self._connection.renew(self.lease, self._overdue_s):
                 self.confirm(now)

@@ -126,6 +126,8 @@ async def node(address: str, name: str) -> AsyncIterator[WorkloadProcess]:
 @asynccontextmanager
 async def start_engine(address: str, name: str = "control-1") -> AsyncIterator[EtcdEngine]:
     engine = EtcdEngine(parse(address), new_cluster_id="test", name=name, endpoints=(f"{name}:1",))
+    cpu_clock = time.pthread_getcpuclockid(threading.get_ident())
+    engine.tolerate_stalls(lambda: time.clock_gettime(cpu_clock))
     await engine.start()
     try:
         yield engine
