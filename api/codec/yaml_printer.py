@@ -38,7 +38,7 @@ class _Dumper(yaml.CSafeDumper):
     _indentation_bytes = 0
 
     def write(self, value: Any, depth: int) -> None:
-        """Emit a value. `yaml.dump` would first build nodes that take 300 bytes for each scalar."""
+        """Emit a value. `yaml.dump` would first build a node for every value in the document."""
         if isinstance(value, dict):
             is_flow = not self._may_indent(len(value), depth)
             self.emit(yaml.MappingStartEvent(None, None, implicit=True, flow_style=is_flow))

@@ -174,7 +174,7 @@ def parse(data: bytes) -> Fields:
 
 
 def _read(tree: Any, depth: int) -> FieldNode | None:
-    """Return the node for parsed JSON, which is emptied so that the two need not fit together."""
+    """Convert parsed JSON to a node. This empties `tree` as it goes, to free its memory."""
     if not isinstance(tree, dict) or depth > DEPTH_MAX:
         raise ValueError("fieldsV1 must consist of nested objects")
     entries = {ITSELF: LEAF} if is_member(tree) else {}

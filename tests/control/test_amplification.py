@@ -21,7 +21,7 @@ from holdfast.api.objects.pods.resources import is_extended
 from holdfast.api.patches.json_patch import json_patch
 from holdfast.api.sized_caches import KEY_BYTES_MAX, sized_cache
 from holdfast.control.fieldmanager.updater import conflict_error
-from holdfast.control.validation.crd import values
+from holdfast.control.validation.crd import structural, values
 
 LONG_KEY, COUNT = "k" * 20_000, 1000
 
@@ -44,6 +44,13 @@ def test_an_error_names_the_first_invalid_fields_and_counts_the_others(items: di
     error = invalid("Blob", "a", errors)
     assert len(error.causes) == FIELD_ERRORS_MAX
     assert error.message.endswith(f", and {len(errors) - FIELD_ERRORS_MAX} more]")
+
+
+def test_the_sorted_errors_of_a_schema_still_name_their_fields() -> None:
+    errors, untyped = FieldErrors(), {str(number): {} for number in range(COUNT)}
+    structural.check({"type": "object", "properties": untyped}, "spec", errors)
+    assert len(errors) == COUNT
+    assert all(cause.field for cause in invalid("CustomResourceDefinition", "a", errors).causes)
 
 
 def test_all_unknown_fields_are_pruned_and_the_first_are_named() -> None:

@@ -54,16 +54,19 @@ class EtcdElection:
         replica: EtcdReplica,
         writer: EtcdWriter,
         me: values.LeaderRecord,
+        cpu_clock: Callable[[], float] | None = None,
     ) -> None:
-        """`me` is the record that this control node stores in the leader key when it wins."""
+        """`me` is the record that this control node stores in the leader key when it wins.
+
+        With `cpu_clock`, the event loop's CPU time, a thread renews the lease for a busy loop.
+        """
         self._connection = connection
         self._layout = layout
         self._replica = replica
         self._writer = writer
         self._me = me
         self._lease = 0
-        self.cpu_clock: Callable[[], float] | None = None
-        """The event loop's CPU time. With it, a thread renews the lease while the loop is busy."""
+        self._cpu_clock = cpu_clock
 
     async def run(self, on_term: Callable[[int], None]) -> None:
         """Campaign whenever there is no leader, until cancelled. Raises FatalStoreError.
@@ -152,7 +155,9 @@ class EtcdElection:
         Raises EtcdLeadershipLostError if it expires, or if renewals go unanswered.
         """
         renewer = LeaseRenewer(self._connection, lease, OVERDUE_S)
-        async with renewer.running(self.cpu_clock) if self.cpu_clock else contextlib.nullcontext():
+        async with (
+            renewer.running(self._cpu_clock) if self._cpu_clock else contextlib.nullcontext()
+        ):
             while asyncio.get_running_loop().time() < renewer.renewed_at + SILENT_LEASES * LEASE_S:
                 try:
                     await self._renew_on_member(renewer)

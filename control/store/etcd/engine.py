@@ -137,9 +137,8 @@ class EtcdEngine:
             )
             self._writer = EtcdWriter(connection, self._layout, self._replica)
             self._election = EtcdElection(
-                connection, self._layout, self._replica, self._writer, self._me
+                connection, self._layout, self._replica, self._writer, self._me, self._cpu_clock
             )
-            self._election.cpu_clock = self._cpu_clock
             self._compactor = EtcdCompactor(
                 connection, self._replica, self.compact, lambda: bool(self._writer.term)
             )

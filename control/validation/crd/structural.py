@@ -42,7 +42,8 @@ def check(schema: Tree, path: str, errors: FieldErrors) -> None:
     _check_node(schema, ROOT, path, own_errors)
     for nested_path, nested in _nested_schemas(schema, path):
         _check_declared_outside(nested, schema, path, nested_path, own_errors)
-    errors.extend(sorted(own_errors, key=str))
+    # The errors beyond the limit name no field, so they stay at the end.
+    errors.extend(sorted(own_errors, key=lambda cause: (not cause.field, str(cause))))
 
 
 def _check_node(schema: Tree, level: str, path: str, errors: FieldErrors) -> None:
