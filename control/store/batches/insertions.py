@@ -13,7 +13,7 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Iterator, Sequence
 from functools import lru_cache
-from itertools import repeat
+from itertools import pairwise, repeat
 
 from holdfast.control.store import records
 from holdfast.control.store.commands import Change
@@ -22,6 +22,8 @@ from holdfast.control.store.retries import RetryRow
 # The row limit per statement. A prepared statement keeps the values that were last bound to it,
 # about 2 kB for a pod's row, so all sizes of statements together must have few rows.
 ROWS_MAX = 256
+# For the same reason, rows that are larger than this on average get one statement each.
+ROW_BYTES_MAX = 8 << 10
 # Fewer rows than this go into a single statement. More are split at powers of two.
 SINGLE_STATEMENT_ROWS = 32
 STATEMENTS_KEPT = 256
@@ -34,7 +36,7 @@ def insert_changes(
     connection: sqlite3.Connection, changes: Sequence[Change], table: str = "changes"
 ) -> None:
     """Insert changes into `table`, which has the columns of the `changes` table."""
-    for start, end in statement_ranges(len(changes)):
+    for start, end in sized_ranges([change.value for change in changes]):
         revisions, keys, values, _, created, replaced, commit_ends = zip(
             *changes[start:end], strict=True
         )
@@ -94,6 +96,15 @@ def statement_ranges(count: int) -> Iterator[tuple[int, int]]:
         )
         yield start, start + size
         start += size
+
+
+def sized_ranges(blobs: Sequence[bytes | None]) -> Iterator[tuple[int, int]]:
+    """Like `statement_ranges`, for rows with these values, which may be large."""
+    for start, end in statement_ranges(len(blobs)):
+        if sum(map(len, filter(None, blobs[start:end]))) <= (end - start) * ROW_BYTES_MAX:
+            yield start, end
+        else:
+            yield from pairwise(range(start, end + 1))
 
 
 def placeholders(count: int) -> str:

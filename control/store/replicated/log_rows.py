@@ -55,7 +55,7 @@ def save(connection: sqlite3.Connection, saving: LogTransaction) -> None:
 
 def insert(connection: sqlite3.Connection, entries: Sequence[ChainedEntry]) -> None:
     """Insert entries into the log. The first row of a log is its anchor."""
-    for start, end in insertions.statement_ranges(len(entries)):
+    for start, end in insertions.sized_ranges([chained.entry.data for chained in entries]):
         values: list[object] = []
         for (index, term, kind, data), crc in entries[start:end]:
             values += (index, term, int(kind), crc, data)

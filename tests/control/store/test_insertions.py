@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import _sqlite3
+import ctypes
 import sqlite3
 from contextlib import closing
 
@@ -55,6 +57,7 @@ MANY = [creation(revision) for revision in range(1, 101)]
         [*MANY, REPLACED, DELETED],
         [*MANY, RESTORED],
         [RESTORED],
+        [*MANY, REPLACED._replace(value=bytes(1 << 20))],
     ],
 )
 def test_changes_round_trip(changes: list[Change]) -> None:
@@ -62,3 +65,15 @@ def test_changes_round_trip(changes: list[Change]) -> None:
         image.create(connection, SavedStateMeta("c", 1))
         insertions.insert_changes(connection, changes)
         assert image.read_history(connection, 0, 1_000) == changes
+
+
+def test_prepared_statements_do_not_keep_large_rows(tmp_path) -> None:
+    used_bytes = ctypes.CDLL(getattr(_sqlite3, "__file__", None)).sqlite3_memory_used
+    large = (creation(revision)._replace(value=bytes(100_000)) for revision in range(1, 200))
+    with closing(sqlite3.connect(tmp_path / "store.db", isolation_level=None)) as connection:
+        connection.executescript("PRAGMA cache_size = 10; PRAGMA synchronous = OFF")
+        image.create(connection, SavedStateMeta("c", 1))
+        before = used_bytes()
+        for count in range(1, 12):
+            insertions.insert_changes(connection, [next(large) for _ in range(count)])
+        assert used_bytes() - before < 500_000
