@@ -18,6 +18,7 @@ from holdfast.api.crd.kind import CustomKind, ScalePaths
 from holdfast.api.errors import ApiError
 from holdfast.api.kinds import cells, held_data
 from holdfast.api.kinds.kind import AGE, NAME, Column
+from holdfast.api.sized_caches import sized_cache
 
 if TYPE_CHECKING:
     from holdfast.api.apiextensions.v1 import apiextensions_pb2 as wire
@@ -125,8 +126,14 @@ def _kind(
         ),
         scale=scale,
         warning=warning,
-        schema_data=version.schema.openAPIV3Schema.SerializeToString(deterministic=True),
+        schema_data=_shared(version.schema.openAPIV3Schema.SerializeToString(deterministic=True)),
     )
+
+
+@sized_cache(CACHED_MAX)
+def _shared(schema: bytes) -> bytes:
+    """Return one copy of equal schemas, as a CRD's versions and revisions usually have."""
+    return schema
 
 
 def _split_path(path: str) -> tuple[str, ...]:

@@ -155,7 +155,8 @@ def _detach(settings: LocalClusterSettings, encryption: str | None) -> None:
             stderr=log,
             start_new_session=True,
             pass_fds=(notify_fd,),
-            env={**os.environ, "HOLDFAST_DETACHED": str(notify_fd)},  # Read by foreground.py.
+            # foreground.py reads the variable.
+            env={**programs.program_environment(), "HOLDFAST_DETACHED": str(notify_fd)},
         )
     os.close(notify_fd)
     assert child.stdout is not None
