@@ -25,7 +25,8 @@ from holdfast.control.store.retries import RetryTable
 from holdfast.control.store.state import StoreState
 from holdfast.control.store.write_behind import SavedStateMeta, WriteBehind, conf_text
 
-WRITER_CACHE_BYTES = 2 << 20
+WRITER_CACHE_BYTES = 512 << 10
+"""Most pages are written once and not read again. A cache of 2 MiB would save 4 µs for each row."""
 READER_CACHE_BYTES = 2 << 20
 LOAD_ROWS = 1_000  # the most objects that one query loads
 FIRST_INDEX = 1
