@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import NamedTuple
 
-from tests.integration.drills.drill import Drill
+from tests.integration.drills.drill import Drill, say
 
 MACHINE = "control-2"
 """It has every role: a control node, a node with pods, and a gateway."""
@@ -21,6 +21,10 @@ find /etc/holdfast /etc/cni/net.d /var/lib/holdfast -xdev \\( -name pods -o -nam
 find /etc/systemd/system /etc/needrestart /usr/local/bin -name '*holdfast*' ! -type d
 echo /opt/holdfast/current
 """
+_GENERATED_NAME = re.compile(
+    r"[^/]+(?=\.lua$)|(?<=container-logs/).+|(?<=log-archive/)[^/]+|[0-9a-f-]{8,}|\d+"
+)
+_OF_A_POD = re.compile(r"/(container-logs|log-archive)/")
 _READERS = (
     ("/var/lib/holdfast/control", "holdfast-control"),
     ("/var/lib/holdfast/node/gateway", "holdfast-gateway"),
@@ -44,17 +48,22 @@ def _in_shell(drill: Drill, name: str, cause: str, test: str) -> Accident:
     )
 
 
-def files(drill: Drill) -> Iterator[Accident]:
-    """Delete each file or, for about half of those that have contents, truncate it."""
+def _files_by_pattern(drill: Drill) -> dict[str, str]:
+    """Return one of each group of files whose paths differ only in generated names."""
     listed = drill.cluster.run(MACHINE, "sh", "-c", _FIND).splitlines()
-    for path in {
-        re.sub(
-            r"[^/]+(?=\.lua$)|(?<=container-logs/).+|(?<=log-archive/)[^/]+|[0-9a-f-]{8,}|\d+",
-            "N",
-            path,
-        ): path
-        for path in sorted(listed)
-    }.values():
+    return {_GENERATED_NAME.sub("N", path): path for path in sorted(listed)}
+
+
+def files(drill: Drill) -> Iterator[Accident]:
+    """Delete each file or, for about half of those that have contents, truncate it.
+
+    A file is chosen only when its turn has come, because earlier accidents replace files. The files
+    of pods go first, since pods move to other nodes while this one is unreachable.
+    """
+    for pattern in sorted(_files_by_pattern(drill), key=lambda path: not _OF_A_POD.search(path)):
+        if not (path := _files_by_pattern(drill).get(pattern)):
+            say(f"{pattern} no longer exists, and is not counted")
+            continue
         word, is_link_to_code = shlex.quote(path), ".wants/" in path or "/bin/" in path
         has_contents = not drill.cluster.attempt(
             MACHINE, "test", "-f", path, "-a", "-s", path

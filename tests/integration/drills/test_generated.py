@@ -45,10 +45,8 @@ def _run(drill: Drill, accident: Accident, kind: str) -> DrillOutcome:
 def test_each_accident_is_harmless_heals_or_is_cured(
     drill: Drill, labs: DrillLabs, kind: str
 ) -> None:
-    accidents, selected = (
-        list(getattr(inventory, kind)(drill)),
-        os.environ.get("HOLDFAST_ACCIDENTS", ""),
-    )
+    accidents = inventory.files(drill) if kind == "files" else list(getattr(inventory, kind)(drill))
+    selected = os.environ.get("HOLDFAST_ACCIDENTS", "")
     outcomes, failures = Counter(), {}
     drill.observer.nodes = [MACHINE]
     drill.observer.checks["a new route"] = partial(drill.observer.add_route, MACHINE)
@@ -71,7 +69,7 @@ def test_each_accident_is_harmless_heals_or_is_cured(
         say(f"=> {outcome}: {accident.name}")
     say(f"=> {kind}: {dict(outcomes)}")
     assert not failures
-    assert len(accidents) >= CASES_MIN[kind]
+    assert selected or outcomes.total() >= CASES_MIN[kind]
     # What was called harmless must still be so after a boot.
     drill.cluster.run(MACHINE, "sync", "--file-system", "/")
     drill.cluster.machines.power_off(MACHINE)
