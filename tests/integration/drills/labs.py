@@ -1,7 +1,8 @@
 """Install the clusters of the drills once, and boot them from their saved disks as needed.
 
 With HOLDFAST_DRILLS_DIR=DIR, the disks stay in DIR for later runs, which copy the checkout's source
-over the installed release. `python -m tests.machines down --dir DIR/NAME` removes a cluster.
+over the installed release if they differ. To remove a cluster, run
+`python -m tests.machines down --dir DIR/NAME`.
 """
 
 from __future__ import annotations
@@ -102,6 +103,10 @@ def _install(machines: Machines, layout: ClusterLayout) -> None:
 
 
 def _copy_source(root: Path) -> None:
+    installed = root / "usr/lib/holdfast" / SITE_PACKAGES / "holdfast"
+    compare = ["diff", "-rq", "-x__pycache__", "-x*.pyi", "-x.*", ROOT / "holdfast", installed]
+    if not subprocess.run(compare, stdout=subprocess.DEVNULL, check=False).returncode:
+        return
     for package in (ROOT / "holdfast").iterdir():  # The units cannot write their own bytecode.
         compileall.compile_dir(package, quiet=2)
     # After `leave`, the commands `init` and `join` install the package's copy again.
