@@ -209,7 +209,8 @@ def test_an_old_name_warns_at_the_line_that_uses_it(statement: str, warning: str
     done = python("-c", f"\n{statement}")
     assert done.returncode == 0, done.stderr
     assert warning in done.stderr
-    assert all(one.startswith("<string>:2: Deprecation") for one in done.stderr.splitlines())
+    lines = set(done.stderr.splitlines()) - {f"  {statement}"}  # Python 3.13 quotes the source.
+    assert all(one.startswith("<string>:2: Deprecation") for one in lines)
 
 
 def test_the_installer_of_the_gateway_crds_keeps_its_names() -> None:
