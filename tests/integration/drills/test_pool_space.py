@@ -54,13 +54,13 @@ def snapshot(name: str, claim: str = "data") -> str:
 
 
 def fill(pool: Drill) -> None:
-    """Raise the reserve until the fullest disk is just beyond it."""
+    """Raise the reserve until the fullest disk is beyond it, also if its usage falls a little."""
 
     def used() -> int:
         return max(100 * d["usedBytes"] // d["capacityBytes"] for d in status(pool)["disks"])
 
     until(lambda: used() > 10, "more data than the highest reserve allows", WAIT_S, 1)
-    pool.cluster.holdfast("storage", "reserve", str(101 - used()))
+    pool.cluster.holdfast("storage", "reserve", str(min(90, 104 - used())))
     wait_for(pool, "a full pool", lambda now: now["data"]["space"] == "Full")
 
 
@@ -105,6 +105,8 @@ def test_a_full_pool_is_cured_without_a_loss(pool: Drill) -> None:
     write(pool)
     fill(pool)
     assert pool.recover([POOL]) is DrillOutcome.CURED
+    assert pool.seen[0].reason == "PoolFull"
+    pool.is_reusable = len(status(pool)["disks"]) == 3  # The advice may have added disks.
     pool.cluster.holdfast("storage", "reserve", "15")
 
 
