@@ -24,7 +24,8 @@ echo /opt/holdfast/current
 _GENERATED_NAME = re.compile(
     r"[^/]+(?=\.lua$)|(?<=container-logs/).+|(?<=log-archive/)[^/]+|[0-9a-f-]{8,}|\d+"
 )
-_OF_A_POD = re.compile(r"/(container-logs|log-archive)/")
+_FIRST = re.compile(r"/(container-logs|log-archive|images)/")
+"""Other accidents remove these files: pods move away, and `repair` replaces the member."""
 _READERS = (
     ("/var/lib/holdfast/control", "holdfast-control"),
     ("/var/lib/holdfast/node/gateway", "holdfast-gateway"),
@@ -57,10 +58,9 @@ def _files_by_pattern(drill: Drill) -> dict[str, str]:
 def files(drill: Drill) -> Iterator[Accident]:
     """Delete each file or, for about half of those that have contents, truncate it.
 
-    A file is chosen only when its turn has come, because earlier accidents replace files. The files
-    of pods go first, since pods move to other nodes while this one is unreachable.
+    A file is chosen only when its turn has come, because earlier accidents replace files.
     """
-    for pattern in sorted(_files_by_pattern(drill), key=lambda path: not _OF_A_POD.search(path)):
+    for pattern in sorted(_files_by_pattern(drill), key=lambda path: not _FIRST.search(path)):
         if not (path := _files_by_pattern(drill).get(pattern)):
             say(f"{pattern} no longer exists, and is not counted")
             continue
