@@ -128,10 +128,7 @@ def _is_released(view: ClusterView, content: snapshots.SnapshotContentInfo) -> b
 
 
 def growing_disk(view: ClusterView, pool: StoragePool, now: float) -> str:
-    """Return the UID of the enlarged disk whose server may restart now, or "".
-
-    It is always the first one that waits, so that two never get their turns at once.
-    """
+    """Return the UID of the first enlarged disk if the pool's status lets it restart, or ""."""
     waiting = (i for i in pool.status.disks if i.growthBytes and not (i.growthError or i.removing))
     if (first := next(waiting, None)) is None:
         return ""
@@ -143,6 +140,23 @@ def growing_disk(view: ClusterView, pool: StoragePool, now: float) -> str:
         return ""
     nodes = (node.message for name in names if (node := view.get("nodes", "", name)))
     return "" if disruption.stop_obstacle(pool, first.disk.node, nodes) else first.uid
+
+
+class DiskGrowthGate:
+    """Lets one enlarged disk restart at a time, although the status shows a restart only later.
+
+    It starts closed, because the previous leader may just have allowed a restart.
+    """
+
+    def __init__(self, now: float) -> None:
+        self._uid, self._allowed_at = "", now
+
+    def allow(self, uid: str, now: float) -> bool:
+        """Return whether this disk may restart, and if so, make the others wait."""
+        if uid != self._uid and abs(now - self._allowed_at) < GROWTH_PAUSE_S:
+            return False
+        self._uid, self._allowed_at = uid, now
+        return True
 
 
 def find_attachment(view: ClusterView, volume_id: str, node: str) -> VolumeAttachment | None:

@@ -68,6 +68,7 @@ class PoolKeeper:
         self.meter = usage.PoolUsageMeter(int(manager.clock() * 1e6))
         self.snapshot_gate = SnapshotGate()
         self.inventory = InventoryTracker(int(manager.clock() * 1e6))
+        self._growth_gate = assignments.DiskGrowthGate(manager.clock())
         self._uses_reserve = False
         self._last_errors: list[str] = []
 
@@ -100,9 +101,10 @@ class PoolKeeper:
         assignment.operates = name == min(self.reports.observed_at, default="")
         assignment.measurement_id = self.meter.receive(name, report.measurement, self._monotonic())
         if any(disk.growthBytes for disk in report.disks):
-            assignment.growing_disk = assignments.growing_disk(
-                self._cache, pool, self._manager.clock()
-            )
+            now = self._manager.clock()
+            uid = assignments.growing_disk(self._cache, pool, now)
+            if uid and self._growth_gate.allow(uid, now):
+                assignment.growing_disk = uid
         if self._uses_reserve:
             assignment.reserve_percent = max(4, assignment.reserve_percent // 2)
         return assignment

@@ -10,13 +10,18 @@ from holdfast.api.concurrency import in_background
 from holdfast.api.core.v1.core_pb2 import Secret
 from holdfast.api.errors import ApiError
 from holdfast.api.features.storagepool.pools import NAME, RESOURCE
+from holdfast.api.messages import copy_of
 from holdfast.api.objects.storage import claims, csi, replicated
 from holdfast.api.rpc.v1.storage_reports_pb2 import StorageReport
-from holdfast.control.features.storagepool.assignments import SECRET_FIELD, SECRET_KEY
+from holdfast.control.features.storagepool.assignments import (
+    GROWTH_PAUSE_S,
+    SECRET_FIELD,
+    SECRET_KEY,
+)
 from holdfast.control.features.storagepool.keeper import PoolKeeper
 from holdfast.control.informer import wait_until
 from holdfast.control.registry import Intent, IntentVerb
-from tests.features.storagepool.samples import NODES, add_volume, healthy, send, world_with
+from tests.features.storagepool.samples import GI, NODES, add_volume, healthy, send, world_with
 
 
 async def leader_of(cluster_id):
@@ -75,3 +80,26 @@ async def test_a_restored_cluster_runs_the_pool_only_with_its_machines(known, ow
             world.cache, lambda: not world.get(RESOURCE, NAME).status.nodes[0].okToStop, RESOURCE
         )
     assert world.get(RESOURCE, NAME).status.ownerID == owner
+
+
+def may_grow(keeper, pool, index):
+    """Report that a disk was enlarged, and return whether its server may restart."""
+    disk = pool.status.disks[index]
+    disk.uid, disk.growthBytes = disk.disk.name, GI
+    report = StorageReport(cluster_id="pool", disks=[disk])
+    return keeper.receive(disk.disk.node, report, pool).growing_disk == disk.uid
+
+
+async def test_an_enlarged_disk_waits_for_one_whose_restart_does_not_show_yet():
+    world, keeper = await leader_of("original")
+    pool = copy_of(world.get(RESOURCE, NAME))
+    world.now += GROWTH_PAUSE_S
+    assert may_grow(keeper, pool, 1) and may_grow(keeper, pool, 1)
+    assert not may_grow(keeper, pool, 0)
+    world.now += GROWTH_PAUSE_S
+    assert may_grow(keeper, pool, 0) and not may_grow(keeper, pool, 1)
+
+
+async def test_a_new_leader_waits_for_a_restart_that_the_last_one_may_have_allowed():
+    world, keeper = await leader_of("original")
+    assert not may_grow(keeper, copy_of(world.get(RESOURCE, NAME)), 0)
