@@ -223,6 +223,11 @@ class PlanSimulation:
         for task in self._tasks:
             task.cancel()
         await run_until_idle(self._loop, lambda: True)
+        # A task keeps its CancelledError until that is read. With Python 3.13, this forms a cycle.
+        for task in self._tasks:
+            if task.cancelled():
+                with contextlib.suppress(asyncio.CancelledError):
+                    task.result()
         self._engine.close()
         for part in (*vars(self).values(), self):
             for inner in _subcomponents(part):
