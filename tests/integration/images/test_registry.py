@@ -19,6 +19,7 @@ import pytest
 from holdfast.api import kubeconfig
 from holdfast.api.features.images.oci import digest_of
 from tests.cli import harness
+from tests.machines.light.disks import small_disk
 from tests.machines.light.layered_images import write_image
 from tests.machines.light.waiting import until
 
@@ -43,14 +44,21 @@ def team(admin, tmp_path):
     return add
 
 
-def send(user, method, path, body=None, **headers):
-    """Return the status, body and headers of a request to the distribution API."""
+@contextlib.contextmanager
+def request(user, method, path, body, headers):
+    """Yield a connection on which a request to the distribution API was sent."""
     endpoint = kubeconfig.load((user.kubeconfig,))
     tls = ssl.create_default_context(cadata=endpoint.ca_pem.decode())
     password = base64.b64encode(f"x:{endpoint.token}".encode()).decode()
     connection = http.client.HTTPSConnection("127.0.0.1", user.port - 1, context=tls, timeout=60)
     with contextlib.closing(connection):
         connection.request(method, path, body, {"Authorization": f"Basic {password}", **headers})
+        yield connection
+
+
+def send(user, method, path, body=None, **headers):
+    """Return the status, body and headers of a request to the distribution API."""
+    with request(user, method, path, body, headers) as connection:
         response = connection.getresponse()
         return response.status, response.read(), response.headers
 
@@ -158,6 +166,28 @@ def test_bad_pushes_get_one_sentence_and_store_nothing(admin, team, tmp_path):
     assert "delete some StoredImages" in user.refused("image", "push", larger)
     user.run("delete", "storedimages", "--all")
     until(lambda: not user.attempt("image", "push", larger).code, "the quota is free", poll_s=1)
+
+
+def test_an_interrupted_upload_stores_nothing_and_can_be_repeated(team):
+    user, layer = team("interrupted"), random.Random(2).randbytes(8 << 20)
+    blobs = "/v2/interrupted/web/blobs"
+    upload, download = f"{blobs}/uploads/?digest={digest_of(layer)}", f"{blobs}/{digest_of(layer)}"
+    with request(user, "POST", upload, layer[:-1000], {"Content-Length": len(layer)}):
+        assert send(user, "GET", download)[0] == 404
+    assert send(user, "GET", download)[0] == 404
+    assert send(user, "POST", upload, layer)[0] == 201
+    assert digest_of(send(user, "GET", download)[1]) == digest_of(layer)
+
+
+def test_a_disk_without_room_refuses_pushes_and_keeps_its_images(tmp_path):
+    with small_disk(tmp_path / "disk", 2048) as disk, harness.cluster(disk) as cluster:
+        assert push(cluster, tmp_path).code == 0
+        subprocess.run(["mount", "-o", "remount,size=512m", disk], check=True)
+        refusal = push(cluster, tmp_path, "2").err
+        assert re.fullmatch(r"error: .* has less than 1.0Gi of free space\n", refusal), refusal
+        assert stored(cluster).keys() == {"web:1"}
+        subprocess.run(["mount", "-o", "remount,size=2048m", disk], check=True)
+        assert re.search(r"\([0-9.]+(B|Ki) sent of 3.0Mi", push(cluster, tmp_path, "2").out)
 
 
 def test_images_that_no_revision_names_are_collected(admin, team, tmp_path):
