@@ -329,7 +329,13 @@ SUITES = (
         25,
         "a folder's way to HTTPS, OCI's tests of the registry, and the gateway beside nginx",
         tests=("tests/integration/deploys",),
-        packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS, "buildah:buildah", "nginx:nginx"),
+        packages=(
+            *MACHINE_PACKAGES,
+            *PACKAGE_TOOLS,
+            "buildah:buildah",
+            "podman:podman",
+            "nginx:nginx",
+        ),
         needs_go=True,
     ),
     LongSuite(
