@@ -142,6 +142,9 @@ def _build_image(whole_name: str, recipe: Recipe) -> bytes:
         if program:
             path = f"usr/local/bin/{program[1]}"
             entries[path] = LayerEntry(path, link=f"/{entry.path}")
+    if "usr/bin/busybox" in entries:  # Since Debian 13, packages have these files only in /usr.
+        for path in ("bin/busybox", "lib", "lib64"):
+            entries[path] = LayerEntry(path, link=f"/usr/{path}")
     for entry in (
         LayerEntry("etc/passwd", _USERS),
         LayerEntry("etc/group", _GROUPS),

@@ -155,7 +155,8 @@ async def test_stalled_uploads_do_not_stop_other_mirrors(site: Site) -> None:
         )
         for _ in range(34):
             _, writer = await asyncio.open_connection("127.0.0.1", site.ports["http"])
-            stack.callback(writer.transport.abort)
+            # Keep the writer too, because Python 3.13 closes one that nothing refers to.
+            stack.callback(lambda kept: kept.transport.abort(), writer)
             writer.write(
                 b"POST / HTTP/1.1\r\nhost: stalled.test\r\ncontent-length: 1000001\r\n\r\n"
             )
