@@ -10,6 +10,9 @@ port has another stage in front, because HAProxy's own listeners cannot make tha
 A worker that a reload has replaced gets no more changes. It therefore relays the requests that
 still reach it to the new worker, over a Unix socket, with what it knows about their clients.
 
+With HAProxy 2.6, a download over HTTP/2 passes its frontend twice. The first pass only attaches
+response_guard.lua, which cannot run in the same stream as the router.
+
 Pure module: no I/O, clock or randomness.
 """
 
@@ -41,6 +44,8 @@ _REWRITE_BYTES = 4096
 _DESCRIPTORS_MAX = 65536
 _MIRROR_TIMEOUT_MS = 10_000
 _TIMEOUT_MS_MAX = 2_000_000_000
+_GUARDED_BODY_BYTES_MAX = 8192
+"""The guard sends a request in one piece, so that an early response cannot make the write fail."""
 _DRAWS = 1_000_000
 """The resolution of the share of requests that are traced."""
 
@@ -347,6 +352,9 @@ frontend counted from http_frontend
 frontend copied from http_frontend
     bind unix@copied.sock {{private}}
     filter lua.copy_request
+.if version_before(2.7)
+    filter lua.guard_response
+.endif
     http-request set-var(txn.mirrors) req.fhdr(x-holdfast-mirrors)
     http-request del-header x-holdfast-mirrors
     # A refused connection or a timeout must still count against the pod.
@@ -490,6 +498,7 @@ def _client_rules(frontend: FrontendPort, features: ProxyFeatures) -> str:
         relayed = {"client": "x-real-ip", "scheme": "x-forwarded-proto", "port": "x-forwarded-port"}
     if frontend.tls and features.terminators:
         rules.append(f"set-var-fmt(txn.certificate) {_CERTIFICATE} if {{ so_name -m beg v }}")
+        rules.append("set-var(txn.certificate) req.fhdr(x-holdfast-client) if { so_name guarded }")
         relayed["certificate"] = "x-holdfast-client"
     rules += (f"set-var(txn.{key}) req.fhdr({name}) if relayed" for key, name in relayed.items())
     if features.trusts_proxies:
@@ -514,6 +523,43 @@ def _header_rules(client: _ClientFormats) -> str:
     http-request set-header x-request-id %[{_RANDOM_ID}]%[{_RANDOM_ID}] if !new_trace !has_id
     http-request add-header traceparent 00-{trace}-{span}-01 if new_trace
     http-request add-header b3 {trace}-{span} if new_trace
+"""
+
+
+def _guard_rules(port: int, private: str) -> str:
+    """Return the first rules of a frontend, which send a download over HTTP/2 to the guard.
+
+    gRPC needs none, because its clients miss the status in the trailers.
+    """
+    return f"""\
+.if version_before(2.7)
+    bind unix@guarded{port}.sock {private} accept-proxy name guarded
+    acl http2 fc_http_major eq 2
+    acl download method GET
+    acl download req.hdr_val(content-length) le {_GUARDED_BODY_BYTES_MAX}
+    acl unguarded req.fhdr(content-type) -m beg application/grpc
+    acl unguarded req.fhdr(upgrade) -m found
+    acl unguarded so_name relayed
+    acl unguarded stopping
+    http-request allow if http2 download !unguarded
+    use_backend guard{port} if http2 !{{ var(txn.request) -m found }}
+.endif
+"""
+
+
+def _guard_backend(port: int) -> str:
+    certificate = _CERTIFICATE.replace("count_intermediates", "count_intermediates_in_thread")
+    return f"""\
+backend guard{port} from internal
+    mode http
+    option abortonclose
+    option http-no-delay
+    filter lua.guard_response
+    http-request set-log-level silent
+    http-request del-header x-holdfast-client
+    http-request set-header x-holdfast-client {certificate} if {{ so_name -m beg v }}
+    http-request wait-for-body time 1h
+    server next unix@guarded{port}.sock send-proxy-v2 proxy-v2-options authority
 """
 
 
@@ -558,6 +604,7 @@ frontend http{port} from http_frontend
     acl simple_path path -m reg '^(?:/(?![/.])[^/%\\\\]*+)++$'
     acl stream status 101
     acl stream res.fhdr(content-type) -m beg text/event-stream application/grpc
+{_guard_rules(port, private)}\
 {_client_rules(frontend, features)}\
 {_STRICT_SYNTAX}
     http-request set-var-fmt(txn.request) "{summary_format}"
@@ -578,6 +625,7 @@ frontend http{port} from http_frontend
     use_backend copier if {{ var(txn.mirrors) -m found }}
     use_backend %[{_SLOT}]
 
+{_guard_backend(port)}
 backend relay{port} from internal
     mode http
     http-reuse never

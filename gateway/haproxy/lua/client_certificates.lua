@@ -3,7 +3,6 @@
 -- The variable txn.certificate is "ID|ERRORS|INTERMEDIATES|SUBJECT|ISSUER|CERTIFICATE", with the
 -- last three in base64. ID identifies the ClientValidation that the server name has selected.
 
-local der = require("der")
 local index = require("index")
 local matching = require("matching")
 local uri = require("uri")
@@ -13,15 +12,6 @@ local client_certificates = {}
 local FIELDS = "^" .. ("([^|]*)|"):rep(5) .. "([^|]*)$"
 local NO_ERRORS = "0,0,0"
 local NONE = {}
-
--- Return the number of intermediate CAs in the chain that a client has sent with its certificate.
-function client_certificates.count_intermediates(txn)
-  local count = 0
-  for _, certificate in ipairs(der.split(txn.sf:ssl_c_chain_der())) do
-    count = count + (der.is_self_issued(certificate) and 0 or 1)
-  end
-  return tostring(count)
-end
 
 -- Return the ID of the ClientValidation that a request's host needs, or nil.
 function client_certificates.validation_of(frontend, host)

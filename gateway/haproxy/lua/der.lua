@@ -35,4 +35,13 @@ function der.is_self_issued(certificate)
   return fields[issuer] == fields[issuer + 2]
 end
 
+-- Return the number of intermediate CAs in the chain that a client has sent with its certificate.
+function der.count_intermediates(txn)
+  local count = 0
+  for _, certificate in ipairs(der.split(txn.sf:ssl_c_chain_der())) do
+    count = count + (der.is_self_issued(certificate) and 0 or 1)
+  end
+  return tostring(count)
+end
+
 return der

@@ -4,7 +4,7 @@
 -- the request line and the host. It hands all other work to the action `serve`.
 
 local admin = require("admin")
-local client_certificates = require("client_certificates")
+local der = require("der")
 local proxies = require("proxies")
 local requests = require("requests")
 local tls = require("tls")
@@ -17,7 +17,7 @@ core.register_action("serve", { "http-req" }, requests.serve)
 core.register_action("respond", { "http-res" }, requests.respond)
 core.register_action("identify_client", { "http-req" }, proxies.identify)
 core.register_converters("may_send_proxy_header", proxies.may_send_header)
-core.register_fetches("count_intermediates", client_certificates.count_intermediates)
+core.register_fetches("count_intermediates", der.count_intermediates)
 core.register_action("select_tls_host", { "tcp-req" }, tls.select_host, 1)
 core.register_action("forward_decrypted", { "tcp-req" }, tls.forward_decrypted, 1)
 core.register_action("forward_tcp", { "tcp-req" }, tls.forward_tcp, 1)

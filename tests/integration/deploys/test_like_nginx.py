@@ -13,7 +13,6 @@ import pytest
 import pytest_asyncio
 from aiohttp import web
 
-from holdfast.api import installed_programs, outside_programs
 from holdfast.api.features.gateway.routing.keys import SETTINGS_KEY
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem
 from tests.integration.gateway.haproxy.conftest import site  # noqa: F401
@@ -158,14 +157,11 @@ async def test_uploads_without_a_length(ports, protocol, limit, manner):
 
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 @pytest.mark.parametrize("path", ["/slow", "/dies", "/stalls", "/dies?sized"])
-async def test_downloads(ports, protocol, path, request):
+async def test_downloads(ports, protocol, path):
     async def outcome(port):
         client = await curl(port, protocol, "none", path)
         return (await client.communicate())[0], client.returncode == 0
 
-    is_old = installed_programs.find(outside_programs.HAPROXY).version.startswith("2.6")
-    if is_old and protocol == PROTOCOLS[1] and path in ("/dies", "/stalls"):
-        request.applymarker(pytest.mark.xfail(reason="HAProxy 2.6 ends the stream", strict=True))
     nginx, gateway = await asyncio.gather(*map(outcome, ports[protocol]))
     assert gateway == nginx
 

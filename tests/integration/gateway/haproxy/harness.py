@@ -200,6 +200,16 @@ async def get(port: int, host: str, *arguments: Any, **options: Any) -> Reply:
         return await client.get(host, *arguments, **options)
 
 
+async def curl(url: str, *flags: str | Path) -> tuple[int | None, bytes]:
+    """Return curl's exit code and output. It connects to loopback, whatever the URL's host."""
+    process = await asyncio.create_subprocess_exec(
+        *("curl", "-skm50", "--noproxy", "*", "--connect-to", "::127.0.0.1:", *flags, url),
+        stdout=asyncio.subprocess.PIPE,
+    )
+    output, _ = await process.communicate()
+    return process.returncode, output
+
+
 class EchoServer:
     """Describes each request. "/wait" waits for `release`, and "/auth" authenticates."""
 

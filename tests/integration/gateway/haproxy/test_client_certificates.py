@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import socket
 import ssl
 from pathlib import Path
@@ -22,6 +23,7 @@ from tests.integration.gateway.haproxy.harness import (
     backend,
     certificate,
     connect,
+    curl,
     route,
     until,
 )
@@ -77,6 +79,17 @@ async def test_a_handshake_needs_a_valid_certificate(site: Site) -> None:
     )
     assert unquote_to_bytes(seen["ssl-client-cert"]) == CLIENTS["ann"].pem
     assert (await visit(site, "ann", "closed.test")).status == 0
+
+
+async def test_http2_has_the_same_checks(site: Site, tmp_path: Path) -> None:
+    host, host_route = protected("a.test")
+    await site.plane.put(host, host_route, tls_host("open.test", SERVER))
+    port, flags = site.ports["https"], ("--http2", "-w%{http_version}")
+    _, output = await curl(f"https://a.test:{port}", *flags, "-E", CLIENTS["deep"].file(tmp_path))
+    assert json.loads(output.removesuffix(b"2"))["ssl-client-subject-dn"] == "CN=deep,O=shop"
+    claim = f"x-holdfast-client: {validation_id(host.tls_host.client_validation)}|0,0,0|0|||AA=="
+    _, output = await curl(f"https://open.test:{port}", *flags, "-i", "-Hhost: a.test", "-H", claim)
+    assert output.startswith(b"HTTP/2 421")
 
 
 async def test_the_fallback_tells_the_backend_the_result(site: Site) -> None:
