@@ -9,9 +9,11 @@ import asyncio
 import contextlib
 import os
 import ssl
+from functools import partial
 from urllib.parse import urlsplit
 
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.transport.routes import DIRECT, ServerRoute
 
 CONNECT_S = 10.0
 CONNECTIONS_MAX = 256
@@ -20,7 +22,9 @@ READ_BYTES = 64 << 10
 _Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
-async def relay_to(server: str, ca_pem: bytes, port: int) -> asyncio.Server:
+async def relay_to(
+    server: str, ca_pem: bytes, port: int, route: ServerRoute = DIRECT
+) -> asyncio.Server:
     """Listen on a loopback port. Raises ApiError if it is taken, or if `server` does not answer."""
     url = urlsplit(server)
     tls = ssl.create_default_context(cadata=ca_pem.decode(errors="replace"))
@@ -28,8 +32,12 @@ async def relay_to(server: str, ca_pem: bytes, port: int) -> asyncio.Server:
     slots = asyncio.Semaphore(CONNECTIONS_MAX)
 
     async def connect() -> _Streams:
+        host, server_port = url.hostname or "", url.port or 443
+        open_tls = partial(asyncio.open_connection, ssl=tls, server_hostname=route.tls_name(host))
         async with asyncio.timeout(CONNECT_S):
-            return await asyncio.open_connection(url.hostname, url.port or 443, ssl=tls)
+            if route.proxy_url:
+                return await open_tls(sock=await route.tunnel(host, server_port))
+            return await open_tls(host, server_port)
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         # asyncio logs a traceback for a connection's task that ends by cancellation.

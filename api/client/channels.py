@@ -265,7 +265,9 @@ def _open(
     if not endpoint.ca_pem:
         return GrpcChannel(address, ping_after_s=PING_AFTER_S)
     tls = _tls_context(endpoint)
-    return GrpcChannel(address, tls, ping_after_s=PING_AFTER_S, verify_peer=verify_peer)
+    return GrpcChannel(
+        address, tls, ping_after_s=PING_AFTER_S, verify_peer=verify_peer, route=endpoint.route
+    )
 
 
 def _tls_context(endpoint: Endpoint) -> ssl.SSLContext:

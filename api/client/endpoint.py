@@ -14,6 +14,7 @@ from functools import lru_cache
 
 from holdfast.api import ip_families
 from holdfast.api.ip_families import IpRange
+from holdfast.api.transport.routes import DIRECT, ServerRoute
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +47,8 @@ class Endpoint:
     """
     impersonation: tuple[tuple[str, str], ...] = ()
     """The metadata with which every call acts as another user."""
+    route: ServerRoute = DIRECT
+    """The proxy, and the name to expect in a certificate."""
 
     @property
     def on_token_listener(self) -> bool:

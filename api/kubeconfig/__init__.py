@@ -21,11 +21,13 @@ from __future__ import annotations
 
 import base64
 import binascii
+import contextlib
 import os
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
+from urllib.parse import urlsplit
 
 from holdfast.api.client.endpoint import Endpoint, token_listener
 from holdfast.api.errors import ApiError, Reason
@@ -42,6 +44,7 @@ from holdfast.api.kubeconfig.files import (
     read,
     save,
 )
+from holdfast.api.transport.routes import ServerRoute, parse_proxy_url
 
 __all__ = [
     "EXTENSION",
@@ -142,6 +145,7 @@ def endpoint(config: Config, context: str | None = None) -> Endpoint:
         ca_pem,
         cluster_id=str(_grpc_extension(cluster).get("cluster-id") or ""),
         impersonation=identities.impersonation_of(user, f"{owner} in {origin_of_user}"),
+        route=read_route(cluster, f'cluster "{cluster_name}"', origin),
     )
     if token and certificate_pem:
         message = f"{owner} in {origin_of_user} has both a certificate and a token: remove one"
@@ -161,6 +165,20 @@ def read_ca(cluster: Mapping[str, Any], owner: str, origin: Path) -> bytes:
         f" verify the server"
     )
     raise ApiError(Reason.BAD_REQUEST, message)
+
+
+def read_route(cluster: Mapping[str, Any], owner: str, origin: Path) -> ServerRoute:
+    """Return the `proxy-url` and `tls-server-name` of a cluster entry. Raises ApiError."""
+    text = str(cluster.get("proxy-url") or "")
+    if (proxy_url := text and parse_proxy_url(text)) is None:
+        message = f"the proxy-url of {owner} in {origin} must be an http:// or socks5:// address"
+        raise ApiError(Reason.BAD_REQUEST, message)
+    if name := cluster.get("tls-server-name"):
+        # The name is that of `server`. The other control nodes need not have it.
+        with contextlib.suppress(ValueError):
+            host = urlsplit("//" + str(cluster.get("server")).removeprefix("https://")).hostname
+            return ServerRoute(proxy_url, ((host or "", str(name)),))
+    return ServerRoute(proxy_url)
 
 
 def has_endpoints(cluster: Mapping[str, Any]) -> bool:
@@ -232,6 +250,7 @@ def cluster_entry(cluster: Endpoint, server: str) -> dict[str, Any]:
         extension["cluster-id"] = cluster.cluster_id
     return {
         "server": server,
+        **({"tls-server-name": names[0][1]} if (names := cluster.route.tls_names) else {}),
         "certificate-authority-data": _base64(cluster.ca_pem),
         "extensions": [{"name": EXTENSION, "extension": extension}],
     }

@@ -38,7 +38,7 @@ def resolve(config: Config, context: str | None, server: str = "", token: str = 
         return config  # `kubeconfig.endpoint` names what is missing.
     cluster, origin = dict(config.clusters[cluster_name]), config.sources["clusters", cluster_name]
     if server and server != cluster.get("server"):
-        cluster |= {"server": server, "extensions": []}
+        cluster |= {"server": server, "extensions": [], "tls-server-name": ""}  # As kubectl does.
     if not kubeconfig.has_endpoints(cluster):
         extension = {"endpoints": [_discover(cluster, f'cluster "{cluster_name}"', origin)]}
         cluster["extensions"] = [{"name": kubeconfig.EXTENSION, "extension": extension}]
@@ -61,12 +61,15 @@ def _discover(cluster: Mapping[str, Any], owner: str, origin: Path) -> str:
     import http.client
 
     server, ca_pem = str(cluster.get("server") or ""), kubeconfig.read_ca(cluster, owner, origin)
+    route = kubeconfig.read_route(cluster, owner, origin)
     try:
         url = urlsplit(server if "://" in server else f"https://{server}")
         host, port = url.hostname or "", url.port or 443
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         tls.load_verify_locations(cadata=ca_pem.decode())
-        connection = http.client.HTTPSConnection(host, port, timeout=DISCOVERY_S, context=tls)
+        connection = http.client.HTTPSConnection(host, port, context=tls)
+        with route.connect_blocking(host, port, DISCOVERY_S) as plain:
+            connection.sock = tls.wrap_socket(plain, server_hostname=route.tls_name(host))
         try:
             connection.request("GET", "/version")
             version = connection.getresponse().read(VERSION_BYTES_MAX)

@@ -65,7 +65,8 @@ async def renew(endpoint: Endpoint) -> Endpoint:
     key = keys.new()
     request = cluster_pb2.RenewRequest(csr_pem=keys.create_csr(key), accepts_bundle=True)
     async with Client.connect(endpoint) as client:
-        return _verify_reply(await _call(client, "Renew", request), key, endpoint.ca_pem, client)
+        renewed = _verify_reply(await _call(client, "Renew", request), key, endpoint.ca_pem, client)
+    return replace(renewed, route=endpoint.route)
 
 
 async def reinstate(endpoint: Endpoint) -> Endpoint:

@@ -42,6 +42,7 @@ from holdfast.api.transport.http2.connection import Http2Connection
 from holdfast.api.transport.http2.events import DataReceived, HeadersReceived, StreamEvent
 from holdfast.api.transport.link import PING_THIRD_PARTY_AFTER_S, PROBE_AFTER_S, Http2Link
 from holdfast.api.transport.messages import MessageError
+from holdfast.api.transport.routes import DIRECT, ServerRoute
 
 BACKOFF_FIRST_S = 0.05
 BACKOFF_MAX_S = 0.2
@@ -61,6 +62,7 @@ class GrpcChannel:
         *,
         ping_after_s: float = PING_THIRD_PARTY_AFTER_S,
         verify_peer: Callable[[dict[str, Any]], None] | None = None,
+        route: ServerRoute = DIRECT,
     ) -> None:
         """Create a channel to "host:port" or "unix:/path", in plaintext if `tls` is None.
 
@@ -69,6 +71,7 @@ class GrpcChannel:
         call, and raises ConnectionError to reject it.
         """
         self._verify_peer = verify_peer
+        self._route = route
         self.address = address
         self.tls = tls
         """The context of the next connection."""
@@ -347,7 +350,9 @@ class GrpcChannel:
         """Make one connection attempt, and resolve `attempt` with the link or None."""
         link = None
         try:
-            link = self._verify_link(await dial(self.address, self.tls, self._create_link))
+            link = self._verify_link(
+                await dial(self.address, self.tls, self._create_link, self._route)
+            )
             if link.draining:
                 self._fail(link.why or failures.CLOSED)
             else:

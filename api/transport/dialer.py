@@ -22,6 +22,7 @@ from typing import Any
 from holdfast.api import concurrency
 from holdfast.api.transport import race
 from holdfast.api.transport.link import Http2Link
+from holdfast.api.transport.routes import DIRECT, ServerRoute
 
 CONNECT_TIMEOUT_S = 3.0
 """The timeout for TCP, TLS and SETTINGS. It must exceed a loaded server's handshake time."""
@@ -32,7 +33,10 @@ Connect = Callable[[Callable[[], Http2Link]], Coroutine[Any, Any, Any]]
 
 
 async def dial(
-    address: str, tls: ssl.SSLContext | None, make_link: Callable[[], Http2Link]
+    address: str,
+    tls: ssl.SSLContext | None,
+    make_link: Callable[[], Http2Link],
+    route: ServerRoute = DIRECT,
 ) -> Http2Link:
     """Connect and wait for the server's SETTINGS. `make_link` creates an unconnected link.
 
@@ -44,7 +48,14 @@ async def dial(
         return await _handshake(make_link(), partial(loop.create_unix_connection, path=path))
     host, _, port = address.rpartition(":")
     host = host.strip("[]")
-    server_hostname = host if tls is not None else None
+    server_hostname = route.tls_name(host) if tls is not None else None
+    if route.proxy_url:
+        async with concurrency.timeout(CONNECT_TIMEOUT_S):
+            sock = await route.tunnel(host, int(port))
+        return await _handshake(
+            make_link(),
+            partial(loop.create_connection, sock=sock, ssl=tls, server_hostname=server_hostname),
+        )
     ips = await _resolve(host, int(port))
 
     def attempt(ip: str) -> Coroutine[Any, Any, Http2Link]:

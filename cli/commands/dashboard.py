@@ -82,8 +82,8 @@ def command(
             advice = "If the browser does not trust the certificate, add --proxy."
             click.echo(_qr_code(link) if qr else advice, err=True)
             return
-        ca_pem = kubeconfig.endpoint(config, target.context).ca_pem
-        async with await relay_to(server, ca_pem, _PORT if port is None else port) as listener:
+        endpoint, local_port = target.endpoint, _PORT if port is None else port
+        async with await relay_to(server, endpoint.ca_pem, local_port, endpoint.route) as listener:
             local = f"http://127.0.0.1:{listener.sockets[0].getsockname()[1]}"
             click.echo(await _login_link(client, local, target.namespace_flag, duration))
             click.echo(f"{_VALIDITY}\nForwarding to {server}. Press Ctrl-C to stop.", err=True)

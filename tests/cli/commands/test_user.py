@@ -11,6 +11,7 @@ import yaml
 
 from holdfast.api import kubeconfig
 from holdfast.cli import help_sections, main
+from tests.alert_sinks import LoopbackProxy
 
 pytestmark = pytest.mark.timeout(120)
 HOST_POD = """
@@ -120,6 +121,40 @@ def test_a_kubeconfig_from_an_address_a_ca_and_a_token(local_cluster, files):
     new.run("config", "use-context", "team")
     new.run("create", "ingress", "web", "--rule=fay.test/*=web:http,tls=cert", "--dry-run=server")
     assert "cannot reach" in new.refused("get", "pods", "--server=https://127.0.0.1:port")
+
+
+def with_cluster_fields(cluster, path, fields):
+    tree = yaml.safe_load(cluster.kubeconfig.read_text())
+    tree["clusters"][0]["cluster"] |= fields
+    path.write_text(json.dumps(tree))
+    return dataclasses.replace(cluster, kubeconfig=path)
+
+
+def test_a_kubeconfig_with_a_proxy(local_cluster, files):
+    port = local_cluster.port
+    with LoopbackProxy() as proxy:
+        fields = {"proxy-url": proxy.url, "extensions": []}
+        user = with_cluster_fields(local_cluster, files / "proxied", fields)
+        assert "kube-system" in user.run("get", "namespaces")
+        assert set(proxy.requests) == {f"CONNECT 127.0.0.1:{each}" for each in (port - 1, port)}
+    for url in (
+        f"http://ann:s3cret@{proxy.address}",
+        "ftp://ann:s3cret@127.0.0.1",
+        "http://127.0.0.1:s3cret",
+    ):
+        user = with_cluster_fields(local_cluster, files / "proxied", {"proxy-url": url})
+        error = user.refused("get", "namespaces")
+        assert "proxy-url" in error
+        assert "s3cret" not in error
+
+
+@pytest.mark.parametrize("fields", [{}, {"extensions": []}])
+def test_a_kubeconfig_with_a_server_name(local_cluster, files, fields):
+    def named(name):
+        return with_cluster_fields(local_cluster, files / name, fields | {"tls-server-name": name})
+
+    assert "kube-system" in named("localhost").run("get", "namespaces")
+    assert "certificate" in named("other.test").refused("get", "namespaces")
 
 
 def test_the_client_needs_no_call_that_only_linux_has(local_cluster):
