@@ -15,8 +15,6 @@ there the same Ready persists them first.
 Pure module: no I/O, clock or randomness.
 """
 
-from collections.abc import Sequence
-
 from holdfast.control.raft.changes import ConfChange, ConfChangeV2
 from holdfast.control.raft.core.config import RaftConfig, ReadOnlyOption
 from holdfast.control.raft.core.membership import apply_conf_change
@@ -36,16 +34,12 @@ from holdfast.control.raft.messages import (
     MessageType,
     RaftEntry,
     RaftMessage,
-    RaftSnapshot,
     encode_conf_change,
-    entries_size,
 )
 from holdfast.control.raft.ready import RaftRole, RaftStatus, ReadState, Ready, SoftState
 from holdfast.control.raft.storage_messages import (
     storage_append_message,
-    storage_append_responses,
     storage_apply_message,
-    storage_apply_response,
 )
 
 __all__ = [
@@ -175,7 +169,8 @@ class RawNode:
         progress = {}
         if raft.role is RaftRole.LEADER:
             progress = {
-                member: member_progress.clone() for member, member_progress in raft.tracker.visit()
+                member: member_progress.clone()
+                for member, member_progress in raft.tracker.progress.items()
             }
         return RaftStatus(
             raft.id,
@@ -198,11 +193,10 @@ class RawNode:
             return True
         if raft.role is not soft.role or raft.leader != soft.leader:
             return True
-        unstable = log.unstable
-        return (
-            unstable.has_next_entries()
-            or unstable.next_snapshot() is not None
-            or (log.applying < log.committed and log.has_next_committed(not self._asynchronous))
+        return bool(
+            log.unstable.queued
+            or log.unstable.queued_snapshot
+            or (log.applying < log.committed and log.appliable(not self._asynchronous))
         )
 
     def ready(self) -> Ready:
@@ -214,36 +208,28 @@ class RawNode:
         raft = self.raft
         if self._on_advance:
             raise RaftPanic("ready() was called again before advance()")
-        log = raft.log
-        hard_state, soft_state = raft.hard_state, raft.soft_state
-        previous_hard_state = self._hard_state
-        entries = log.unstable.next_entries()
-        committed = log.next_committed(not self._asynchronous)
-        snapshot = log.unstable.next_snapshot()
-        changed_hard_state = hard_state if hard_state != previous_hard_state else None
-        messages = raft.messages
-        if self._asynchronous:
-            append = storage_append_message(raft, changed_hard_state, entries, snapshot)
-            if append is not None:
-                messages.append(append)
-            if committed:
-                messages.append(storage_apply_message(raft, committed))
-        else:
-            self._split_after_append(messages, snapshot, committed)
+        hard_before, soft_before = self._hard_state, self._soft_state
+        hard, soft = self._hard_state, self._soft_state = raft.hard_state, raft.soft_state
+        changed_hard = hard if hard != hard_before else None
+        snapshot, entries = raft.log.unstable.take_write()
+        committed = raft.log.take_committed(allow_unstable=not self._asynchronous)
+        if append := storage_append_message(raft, changed_hard, entries, snapshot):
+            self._request_storage(append)
+        if committed:
+            self._request_storage(storage_apply_message(raft, committed))
         ready = Ready(
-            soft_state=soft_state if soft_state != self._soft_state else None,
-            hard_state=changed_hard_state,
+            soft_state=soft if soft != soft_before else None,
+            hard_state=changed_hard,
             read_states=raft.read_states,
             entries=entries,
             snapshot=snapshot,
             committed_entries=committed,
-            messages=messages,
+            messages=raft.messages,
             must_sync=bool(entries)
-            or hard_state.vote != previous_hard_state.vote
-            or hard_state.term != previous_hard_state.term,
+            or hard.vote != hard_before.vote
+            or hard.term != hard_before.term,
         )
-        self._soft_state, self._hard_state = soft_state, hard_state
-        self._accept(committed)
+        raft.messages, raft.messages_after_append, raft.read_states = [], [], []
         return ready
 
     def advance(self) -> None:
@@ -254,30 +240,15 @@ class RawNode:
         for message in messages:
             self.raft.step(message)
 
-    def _accept(self, committed: Sequence[RaftEntry]) -> None:
-        """Record that the pending messages, entries and reads were handed out in a Ready."""
-        raft = self.raft
-        raft.messages, raft.messages_after_append, raft.read_states = [], [], []
-        raft.log.unstable.accept_in_progress()
-        if committed:
-            raft.log.accept_applying(
-                committed[-1].index, entries_size(committed), not self._asynchronous
-            )
+    def _request_storage(self, request: RaftMessage) -> None:
+        """Queue a request to write or apply entries.
 
-    def _split_after_append(
-        self,
-        messages: list[RaftMessage],
-        snapshot: RaftSnapshot | None,
-        committed: Sequence[RaftEntry],
-    ) -> None:
-        """Route the messages that must wait for the disk, in synchronous mode.
-
-        Messages to peers join `messages`, because the caller persists before it sends. Messages to
-        this node are processed by `advance`.
+        In synchronous mode, the caller does that work from the Ready's fields. Only the responses
+        remain, which it sends to the peers afterwards, and which `advance` delivers to this node.
         """
         raft = self.raft
-        for message in raft.messages_after_append:
-            (self._on_advance if message.to == raft.id else messages).append(message)
-        self._on_advance += storage_append_responses(raft, snapshot)
-        if committed:
-            self._on_advance.append(storage_apply_response(raft, committed))
+        if self._asynchronous:
+            raft.messages.append(request)
+            return
+        for response in request.responses:
+            (self._on_advance if response.to == raft.id else raft.messages).append(response)

@@ -1,7 +1,6 @@
 """Build the local messages of a Raft Ready: storage append and apply requests and responses.
 
-`RawNode` uses these functions. In synchronous mode it needs only the responses, which it processes
-itself in `advance`.
+`RawNode` uses these functions. In synchronous mode it keeps only the responses.
 
 A Ready is one batch of work that the Raft core hands to its caller, as in etcd-io/raft.
 

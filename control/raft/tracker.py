@@ -9,12 +9,13 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import ItemsView
+from collections.abc import Callable
 from typing import NamedTuple
 
+from holdfast.control.raft.inflights import Inflights
 from holdfast.control.raft.messages import ConfState
 from holdfast.control.raft.progress import Progress
-from holdfast.control.raft.quorum import JointConfig, MajorityConfig, VoteResult
+from holdfast.control.raft.quorum import JointConfig, MajorityConfig
 
 
 class TrackerConfig(NamedTuple):
@@ -49,6 +50,7 @@ class ProgressTracker:
         self.max_inflight = max_inflight
         self.max_inflight_bytes = max_inflight_bytes
         self.votes: dict[int, bool] = {}
+        """Each member's first answer in the current election."""
         self._progress: dict[int, Progress] = {}
 
     @property
@@ -85,52 +87,17 @@ class ProgressTracker:
         voters = self.config.voters
         return len(voters.incoming) == 1 and not voters.outgoing
 
-    def committed(self) -> int:
-        """Return the highest index that the voters' acknowledgements commit."""
-        return self.config.voters.committed_index(self._acked)
-
-    def visit(self) -> ItemsView[int, Progress]:
-        """Return the members' (id, progress), ascending by id."""
-        return self._progress.items()
-
-    def quorum_active(self) -> bool:
-        """Return whether a quorum has responded since the last quorum check."""
-        active = {
-            member: progress.recent_active
-            for member, progress in self._progress.items()
-            if not progress.is_learner
-        }
-        return self.config.voters.vote_result(active) is VoteResult.WON
-
-    def voter_nodes(self) -> tuple[int, ...]:
-        """Return the voters of either half, ascending."""
-        return self.config.voters.ids()
-
-    def learner_nodes(self) -> tuple[int, ...]:
-        """Return the learners, ascending."""
-        return self.config.learners
-
-    def reset_votes(self) -> None:
-        """Clear all votes, at the start or end of an election."""
+    def start_term(self, own_id: int, last_index: int) -> None:
+        """Forget the votes, and all that was known about the other members' logs."""
         self.votes = {}
+        for member, old in self._progress.items():
+            self._progress[member] = Progress(
+                Inflights(self.max_inflight, self.max_inflight_bytes),
+                match=last_index if member == own_id else 0,
+                next=last_index + 1,
+                is_learner=old.is_learner,
+            )
 
-    def record_vote(self, member: int, granted: bool) -> None:
-        """Record a vote. Only a member's first vote counts."""
-        self.votes.setdefault(member, granted)
-
-    def tally_votes(self) -> tuple[int, int, VoteResult]:
-        """Return the numbers of granted and rejected votes, and the election result."""
-        granted = rejected = 0
-        for member, progress in self._progress.items():
-            vote = self.votes.get(member)
-            if vote is None or progress.is_learner:
-                continue
-            if vote:
-                granted += 1
-            else:
-                rejected += 1
-        return granted, rejected, self.config.voters.vote_result(self.votes)
-
-    def _acked(self, member: int) -> int | None:
-        progress = self._progress.get(member)
-        return None if progress is None else progress.match
+    def reached_by_quorum(self, measure: Callable[[Progress], int]) -> int:
+        """Return the highest value of `measure` that a quorum of the voters has reached."""
+        return self.config.voters.committed_index(lambda voter: measure(self._progress[voter]))

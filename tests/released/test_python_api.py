@@ -168,6 +168,32 @@ def test_a_program_can_drive_rafts_progress_with_its_old_methods() -> None:
     assert done.returncode == 0, done.stderr
 
 
+def test_a_program_can_drive_rafts_log_and_tracker_with_their_old_methods() -> None:
+    program = """
+from holdfast.control.raft import messages, quorum, storage, tracker
+from holdfast.control.raft.log.log import RaftLog
+log, entries = RaftLog(storage.MemoryStorage(), 1), [messages.RaftEntry(i, 1) for i in (1, 2)]
+assert log.maybe_append(1, 1, [], 0) is None and log.maybe_append(0, 0, entries, 1) == 2
+assert log.maybe_commit(2, 1) and log.matches(2, 1) and not log.is_up_to_date(1, 1)
+assert log.unstable.next_entries() == entries == log.unstable.slice(1, 3)
+log.unstable.accept_in_progress()
+assert log.unstable.in_progress == 3 and not log.has_next_committed(False)
+log.storage.append(entries)
+log.unstable.stable_to(2, 1)
+assert log.unstable.last_index() is None
+assert log.next_committed(False) == log.next_committed(False) == entries[:1]
+log.accept_applying(1, 1, False)
+assert log.applying_paused
+group = tracker.ProgressTracker(1)
+group.config = tracker.TrackerConfig(quorum.JointConfig(quorum.MajorityConfig([1, 2, 3])))
+for member, granted in (1, False), (1, True), (2, True), (7, True):
+    group.record_vote(member, granted)
+assert group.tally_votes() == (1, 1, "pending") and group.committed() == 0
+"""
+    done = python("-c", program)
+    assert done.returncode == 0, done.stderr
+
+
 def test_a_program_for_the_second_release_runs() -> None:
     done = python(str(Path(__file__).with_name("old_internals.py")))
     assert done.returncode == 0, done.stderr[-2000:]

@@ -23,8 +23,11 @@ def handle_append(state: RaftState, message: RaftMessage) -> None:
         # Committed entries are identical on all members, so the leader can continue after them.
         state.send(RaftMessage(MessageType.APP_RESP, to=leader, index=log.committed))
         return
-    last_index = log.maybe_append(message.index, message.log_term, message.entries, message.commit)
-    if last_index is not None:
+    if log.term(message.index) == message.log_term:
+        log.merge(message.entries)
+        # Our entries beyond the message may be from another leader, and must not be committed.
+        last_index = message.index + len(message.entries)
+        log.commit_to(min(message.commit, last_index))
         state.send(RaftMessage(MessageType.APP_RESP, to=leader, index=last_index))
         return
     # The leader's entries up to this index have at most this term, so our entries with a higher
@@ -68,7 +71,7 @@ def _restore(state: RaftState, snapshot: RaftSnapshot) -> bool:
         return False
     if not _is_member(state.id, snapshot.conf_state):
         return False  # sent by mistake: this node is not in the snapshot's configuration
-    if log.matches(snapshot.index, snapshot.term):
+    if log.term(snapshot.index) == snapshot.term:
         log.commit_to(snapshot.index)  # we have the entries; only the commit index was behind
         return False
     log.restore(snapshot)

@@ -74,7 +74,7 @@ def _request_votes(state: RaftState, campaign: CampaignType) -> None:
         kind, term = MessageType.VOTE, state.term
     context = TRANSFER_CONTEXT if campaign is CampaignType.TRANSFER else b""
     index, log_term = state.log.last_id()
-    for voter in state.tracker.voter_nodes():
+    for voter in state.tracker.config.voters.ids():
         if voter == state.id:
             state.send(RaftMessage(_RESPONSES[kind], to=voter, term=term))
             continue
@@ -94,7 +94,8 @@ def on_vote_request(state: RaftState, message: RaftMessage) -> None:
         or (state.vote == NONE and state.leader == NONE)
         or (kind is MessageType.PRE_VOTE and message.term > state.term)
     )
-    granted = can_vote and state.log.is_up_to_date(message.index, message.log_term)
+    last_index, last_term = state.log.last_id()
+    granted = can_vote and (message.log_term, message.index) >= (last_term, last_index)
     # A grant uses the requested term, because ours may be lower in a pre-vote and the candidate
     # ignores lower terms. A rejection carries our term.
     term = message.term if granted else state.term
@@ -109,13 +110,11 @@ def on_vote_request(state: RaftState, message: RaftMessage) -> None:
 
 def on_vote_response(state: RaftState, message: RaftMessage) -> None:
     """Count a vote response. The caller has checked that it belongs to the current election."""
-    tracker = state.tracker
-    tracker.record_vote(message.sender, not message.reject)
-    granted, rejected, result = tracker.tally_votes()
+    votes = state.tracker.votes
+    votes.setdefault(message.sender, not message.reject)
+    result = state.tracker.config.voters.vote_result(votes)
     if state.logger:
-        state.logger(
-            f"{state.id:x} has {granted} votes for and {rejected} against ({message.type})"
-        )
+        state.logger(f"{state.id:x} has {len(votes)} answers ({message.type}): {result}")
     if result is VoteResult.WON:
         if state.role is RaftRole.PRE_CANDIDATE:
             _request_votes(state, CampaignType.ELECTION)

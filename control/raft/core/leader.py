@@ -40,11 +40,11 @@ def _on_send_heartbeats(state: RaftState, _message: RaftMessage) -> None:
 
 
 def _check_quorum(state: RaftState, _message: RaftMessage | None) -> None:
-    if not state.tracker.quorum_active():
+    if not state.tracker.reached_by_quorum(lambda member: member.recent_active):
         if state.logger:
             state.logger(f"{state.id:x} has lost its quorum and steps down in term {state.term}")
         state.become_follower(state.term, NONE)
-    for member, progress in state.tracker.visit():
+    for member, progress in state.tracker.progress.items():
         if member != state.id:
             progress.recent_active = False
 

@@ -120,7 +120,7 @@ def _sync_members(state: RaftState) -> None:
     if commit_advanced:
         broadcast_append(state)
         return
-    for member, progress in state.tracker.visit():
+    for member, progress in state.tracker.progress.items():
         if member != state.id:
             maybe_send_append(state, member, progress, even_empty=False)
 
@@ -137,7 +137,7 @@ def on_applied(state: RaftState, message: RaftMessage) -> None:
 
 def snapshot_applied(state: RaftState, snapshot: RaftSnapshot) -> None:
     """Record that the snapshot is durable and installed in the state machine."""
-    state.log.unstable.stable_snapshot_to(snapshot.index)
+    state.log.unstable.snapshot_written(snapshot.index)
     applied_to(state, snapshot.index, 0)
 
 

@@ -30,7 +30,7 @@ Handler: TypeAlias = Callable[[RaftState, RaftMessage], None]
 def _on_appended(state: RaftState, message: RaftMessage) -> None:
     """Handle the acknowledgement of a STORAGE_APPEND from this term."""
     if message.index:
-        state.log.unstable.stable_to(message.index, message.log_term)
+        state.log.unstable.entries_written(message.index, message.log_term)
     if message.snapshot is not None:
         snapshot_applied(state, message.snapshot)
 

@@ -46,7 +46,11 @@ def maybe_commit(state: RaftState) -> bool:
 
     Entries from older terms are committed only by a later entry of the current term (Raft 5.4.2).
     """
-    return state.log.maybe_commit(state.tracker.committed(), state.term)
+    log, index = state.log, state.tracker.reached_by_quorum(lambda member: member.match)
+    # Replicas prove nothing about an entry of an earlier term (Raft 5.4.2).
+    if is_new := index > log.committed and log.term(index) == state.term:
+        log.commit_to(index)
+    return is_new
 
 
 def send_append(state: RaftState, to: int) -> None:
@@ -56,7 +60,7 @@ def send_append(state: RaftState, to: int) -> None:
 
 def broadcast_append(state: RaftState) -> None:
     """Send an append to every other member, as `send_append` does."""
-    for member, progress in state.tracker.visit():
+    for member, progress in state.tracker.progress.items():
         if member != state.id:
             maybe_send_append(state, member, progress, even_empty=True)
 
@@ -118,7 +122,7 @@ def broadcast_heartbeat(state: RaftState) -> None:
     """Send every other member a heartbeat, which also requests confirmation of queued reads."""
     context = state.reads.context()
     committed = state.log.committed
-    for member, progress in state.tracker.visit():
+    for member, progress in state.tracker.progress.items():
         if member == state.id:
             continue
         # Cap the commit index at the match index, or the member would commit entries that it lacks.

@@ -14,10 +14,8 @@ from typing import Final
 from holdfast.control.raft.core.config import RaftConfig, ReadOnlyOption
 from holdfast.control.raft.core.readonly import ReadQueue
 from holdfast.control.raft.errors import RaftPanic
-from holdfast.control.raft.inflights import Inflights
 from holdfast.control.raft.log.log import RaftLog
 from holdfast.control.raft.messages import NONE, HardState, MessageType, RaftMessage
-from holdfast.control.raft.progress import Progress
 from holdfast.control.raft.ready import RaftRole, ReadState, SoftState
 from holdfast.control.raft.tracker import ProgressTracker
 
@@ -179,7 +177,7 @@ class RaftState:
         """Start a pre-vote, without changing the term, the vote or the timers."""
         if self.role is RaftRole.LEADER:
             raise RaftPanic("a leader cannot become a pre-candidate")
-        self.tracker.reset_votes()
+        self.tracker.votes.clear()
         self.leader = NONE
         self.role = RaftRole.PRE_CANDIDATE
         if self.logger:
@@ -201,17 +199,4 @@ class RaftState:
         self.uncommitted_bytes = 0
         self.reads = ReadQueue(self.reads.option)
         self.pending_reads = []
-        self._reset_progress()
-
-    def _reset_progress(self) -> None:
-        tracker = self.tracker
-        tracker.reset_votes()
-        last = self.log.last_index()
-        progress = tracker.progress
-        for member, old in progress.items():
-            progress[member] = Progress(
-                Inflights(tracker.max_inflight, tracker.max_inflight_bytes),
-                match=last if member == self.id else 0,
-                next=last + 1,
-                is_learner=old.is_learner,
-            )
+        self.tracker.start_term(self.id, self.log.last_index())

@@ -8,11 +8,19 @@ are limited, but one entry is always allowed.
 Pure module: no I/O, clock or randomness.
 """
 
-from collections.abc import Iterator, Sequence
+import bisect
+import contextlib
+from collections.abc import Sequence
 
 from holdfast.control.raft.errors import RaftPanic, StorageError
 from holdfast.control.raft.log.view import RaftLogView
-from holdfast.control.raft.messages import NO_LIMIT, EntryType, RaftEntry, RaftSnapshot
+from holdfast.control.raft.messages import (
+    NO_LIMIT,
+    EntryType,
+    RaftEntry,
+    RaftSnapshot,
+    entries_size,
+)
 from holdfast.control.raft.storage import LogStorage
 
 
@@ -23,7 +31,7 @@ class RaftLog(RaftLogView):
         "applied",
         "applying",
         "applying_bytes",
-        "applying_paused",
+        "budget_bytes",
         "committed",
         "max_applying_bytes",
     )
@@ -38,148 +46,85 @@ class RaftLog(RaftLogView):
         self.committed = self.applying = self.applied = storage.first_index() - 1
         self.max_applying_bytes = max_applying_bytes
         self.applying_bytes = 0
-        self.applying_paused = False  # if set, no entries are handed out until an acknowledgement
+        self.budget_bytes = max_applying_bytes
+        """How much more may be handed out before the next acknowledgement."""
 
     def append(self, entries: Sequence[RaftEntry]) -> int:
         """Append consecutive entries, overwriting existing ones. Return the new last index."""
         if entries:
             if entries[0].index <= self.committed:
                 raise RaftPanic(
-                    f"append at {entries[0].index} would replace committed entries "
-                    f"(committed: {self.committed})"
+                    f"entry {entries[0].index} conflicts with the log, and would replace committed"
+                    f" entries (committed: {self.committed})"
                 )
-            self.unstable.truncate_and_append(entries)
+            self.unstable.overwrite(entries)
         return self.last_index()
 
-    def maybe_append(
-        self, prev_index: int, prev_term: int, entries: Sequence[RaftEntry], commit: int
-    ) -> int | None:
-        """Append a leader's entries that follow (`prev_index`, `prev_term`) (Raft 5.3).
+    def merge(self, entries: Sequence[RaftEntry]) -> None:
+        """Append those of a leader's entries that the log lacks. Their predecessor must match.
 
-        Matching entries are left alone, so that a delayed duplicate does not truncate the log.
-        Return the index of the last of `entries`, or None if the preceding entry does not match.
+        The others are left alone, so that a delayed duplicate does not truncate the log. They form
+        a prefix, because logs that share an entry share all before it (Raft 5.3).
         """
-        if self.term(prev_index) != prev_term:
-            return None
-        last_new = prev_index + len(entries)
-        conflict = self._first_new(entries)
-        if conflict is not None:
-            if conflict <= self.committed:
-                raise RaftPanic(
-                    f"entry {conflict} conflicts with a committed entry "
-                    f"(committed: {self.committed})"
-                )
-            self.append(entries[conflict - prev_index - 1 :])
-        self.commit_to(min(commit, last_new))
-        return last_new
-
-    def _first_new(self, entries: Sequence[RaftEntry]) -> int | None:
-        """Return the index of the first entry that the log lacks or holds with another term."""
-        for entry in entries:
-            if self.term(entry.index) != entry.term:
-                return entry.index
-        return None
+        shared = bisect.bisect_left(entries, True, key=lambda new: self.term(new.index) != new.term)
+        self.append(entries[shared:])
 
     def commit_to(self, index: int) -> None:
         """Advance the commit index. It never decreases."""
-        if self.committed < index:
-            if self.last_index() < index:
-                raise RaftPanic(
-                    f"commit index {index} lies beyond the last entry {self.last_index()}: "
-                    "this member has lost entries that it had acknowledged"
-                )
-            self.committed = index
-
-    def maybe_commit(self, index: int, term: int) -> bool:
-        """Commit up to `index` if its entry has `term`, and return whether it did (Raft 5.4.2)."""
-        if term and index > self.committed and self.term(index) == term:
-            self.commit_to(index)
-            return True
-        return False
+        if index > self.last_index():
+            raise RaftPanic(
+                f"commit index {index} lies beyond the last entry {self.last_index()}: "
+                "this member has lost entries that it had acknowledged"
+            )
+        self.committed = max(self.committed, index)
 
     def restore(self, snapshot: RaftSnapshot) -> None:
         """Replace the log with `snapshot`, which is persisted and applied later."""
         self.committed = snapshot.index
-        self.unstable.restore(snapshot)
+        self.unstable.restart(snapshot)
 
-    def max_appliable(self, allow_unstable: bool) -> int:
-        """Return the last index that can be handed to the state machine.
+    def appliable(self, allow_unstable: bool) -> range:
+        """Return the indexes that wait for the state machine and may be handed to it now.
 
-        With `allow_unstable`, committed entries that are not yet in storage count too.
+        With `allow_unstable`, they need not be in storage. A pending snapshot must go first.
         """
-        if allow_unstable:
-            return self.committed
-        return min(self.committed, self.unstable.offset - 1)
+        if self.budget_bytes <= 0 or self.unstable.snapshot is not None:
+            return range(0)
+        end = self.committed + 1
+        return range(self.applying + 1, end if allow_unstable else min(end, self.unstable.offset))
 
-    def has_next_committed(self, allow_unstable: bool) -> bool:
-        """Return whether `next_committed` would return any entries.
-
-        No entries are applied while a snapshot is pending, because the order would be ambiguous.
-        """
-        return (
-            not self.applying_paused
-            and self.unstable.snapshot is None
-            and self.applying < self.max_appliable(allow_unstable)
-        )
-
-    def next_committed(self, allow_unstable: bool) -> Sequence[RaftEntry]:
-        """Return the next committed entries to apply, within the byte limit.
-
-        With `allow_unstable`, include entries that are not yet in storage.
-        """
-        if not self.has_next_committed(allow_unstable):
+    def take_committed(self, allow_unstable: bool) -> Sequence[RaftEntry]:
+        """Hand out as many `appliable` entries as the budget allows, but at least one."""
+        if not (indexes := self.appliable(allow_unstable)):
             return ()
-        budget_bytes = self.max_applying_bytes - self.applying_bytes
-        if budget_bytes <= 0:
-            raise RaftPanic(f"{self.applying_bytes} bytes are being applied, and not paused")
-        try:
-            return self.slice(
-                self.applying + 1, self.max_appliable(allow_unstable) + 1, budget_bytes
-            )
-        except StorageError as error:
-            raise RaftPanic(f"committed entry {self.applying + 1} cannot be read") from error
-
-    def accept_applying(self, index: int, size: int, allow_unstable: bool) -> None:
-        """Record that the result of `next_committed` was handed out.
-
-        `index` is its last index and `size` its encoded size in bytes. `allow_unstable` must be the
-        value that was passed to `next_committed`.
-        """
-        if self.committed < index:
-            raise RaftPanic(f"applying {index} beyond the committed {self.committed}")
-        self.applying = index
+        entries = self._read_committed(indexes, self.budget_bytes)
+        size = entries_size(entries)
+        self.applying += len(entries)
         self.applying_bytes += size
-        # Pause at the limit, and also if the batch was cut short: the next entry would not fit.
-        self.applying_paused = (
-            self.applying_bytes >= self.max_applying_bytes
-            or index < self.max_appliable(allow_unstable)
-        )
+        # What is left of the budget is of no use if the next entry does not fit into it.
+        self.budget_bytes = self.budget_bytes - size if len(entries) == len(indexes) else 0
+        return entries
 
     def applied_to(self, index: int, size: int) -> None:
         """Record that entries up to `index`, with an encoded size of `size` bytes, are applied."""
         if not self.applied <= index <= self.committed:
             raise RaftPanic(f"applied {index} is out of range [{self.applied}, {self.committed}]")
-        self.applied = index
-        self.applying = max(self.applying, index)
+        self.applied, self.applying = index, max(self.applying, index)
         self.applying_bytes = max(0, self.applying_bytes - size)
-        self.applying_paused = self.applying_bytes >= self.max_applying_bytes
+        self.budget_bytes = self.max_applying_bytes - self.applying_bytes
 
     def has_unapplied_conf_change(self) -> bool:
         """Return whether a configuration change is committed but not yet applied."""
-        for entries in self._pages(self.applied + 1, self.committed + 1):
-            for entry in entries:
-                if entry.type != EntryType.NORMAL:
-                    return True
+        unread = range(self.applied + 1, self.committed + 1)
+        while unread:
+            page = self._read_committed(unread, self.max_applying_bytes)
+            if any(entry.type != EntryType.NORMAL for entry in page):
+                return True
+            unread = unread[len(page) :]
         return False
 
-    def _pages(self, lo: int, hi: int) -> Iterator[Sequence[RaftEntry]]:
-        """Yield the entries in [lo, hi) in pages, to bound memory use."""
-        while lo < hi:
-            try:
-                entries = self.slice(lo, hi, self.max_applying_bytes)
-            except StorageError as error:
-                raise RaftPanic(f"committed entry {lo} cannot be read") from error
-            if not entries:
-                raise RaftPanic(f"committed entry {lo} cannot be read: nothing there")
-            yield entries
-            lo += len(entries)
+    def _read_committed(self, indexes: range, max_bytes: int) -> Sequence[RaftEntry]:
+        with contextlib.suppress(StorageError):
+            if entries := self.slice(indexes.start, indexes.stop, max_bytes):
+                return entries
+        raise RaftPanic(f"committed entry {indexes.start} cannot be read")

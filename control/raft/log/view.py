@@ -5,17 +5,12 @@ If both contain an index, the unstable entry wins, because it is about to overwr
 Pure module: no I/O, clock or randomness.
 """
 
+import bisect
 from collections.abc import Sequence
 
-from holdfast.control.raft.errors import CompactedError, RaftPanic, UnavailableError
+from holdfast.control.raft.errors import CompactedError, RaftPanic, StorageError, UnavailableError
 from holdfast.control.raft.log.unstable import Unstable
-from holdfast.control.raft.messages import (
-    NO_LIMIT,
-    RaftEntry,
-    RaftSnapshot,
-    entries_size,
-    limit_size,
-)
+from holdfast.control.raft.messages import RaftEntry, RaftSnapshot, limit_size
 from holdfast.control.raft.storage import LogStorage
 
 
@@ -35,22 +30,21 @@ class RaftLogView:
 
     def last_index(self) -> int:
         """Return the index of the last entry, durable or not."""
-        last = self.unstable.last_index()
-        return self.storage.last_index() if last is None else last
+        return self.unstable.offset + len(self.unstable.entries) - 1
 
     def term(self, index: int) -> int | None:
         """Return the term at `index`, or None if the entry is compacted or does not exist yet.
 
         The term of the entry before the first one is also known, because appends match against it.
         """
-        term = self.unstable.term(index)
-        if term is not None:
-            return term
-        if index + 1 < self.first_index() or index > self.last_index():
-            return None
+        tail, snapshot = self.unstable.entries, self.unstable.snapshot
+        if (position := index - self.unstable.offset) >= 0:
+            return tail[position].term if position < len(tail) else None
+        if snapshot is not None and index <= snapshot.index:
+            return snapshot.term if index == snapshot.index else None
         try:
             return self.storage.term(index)
-        except (CompactedError, UnavailableError):
+        except StorageError:
             return None
 
     def last_id(self) -> tuple[int, int]:
@@ -61,18 +55,6 @@ class RaftLogView:
             raise RaftPanic(f"the log does not know the term of its last entry, {index}")
         return index, term
 
-    def is_up_to_date(self, index: int, term: int) -> bool:
-        """Return whether a log ending at (`index`, `term`) is at least as up to date as this one.
-
-        This is the election restriction of Raft 5.4.1.
-        """
-        our_index, our_term = self.last_id()
-        return term > our_term or (term == our_term and index >= our_index)
-
-    def matches(self, index: int, term: int) -> bool:
-        """Return whether the entry at `index` has `term`."""
-        return self.term(index) == term
-
     def find_conflict_by_term(self, index: int, term: int) -> tuple[int, int]:
         """Return the best guess at where this log matches one that has `term` at `index`.
 
@@ -80,14 +62,13 @@ class RaftLogView:
         entry's term (0 if unknown). A rejected append is retried there, so a long divergent tail
         costs one round trip per term instead of one per entry.
         """
-        while index > 0:
-            our_term = self.term(index)
-            if our_term is None:
-                return index, 0
-            if our_term <= term:
-                return index, our_term
-            index -= 1
-        return 0, 0
+        if index <= self.last_index():
+            # Terms never fall, and the compacted entries at the beginning count as term 0.
+            index = bisect.bisect_right(range(1, index + 1), term, key=self._term_or_zero)
+        return index, self._term_or_zero(index)
+
+    def _term_or_zero(self, index: int) -> int:
+        return self.term(index) or 0
 
     def snapshot(self) -> RaftSnapshot:
         """Return the latest snapshot. Raise the same errors as `LogStorage.snapshot`."""
@@ -112,26 +93,16 @@ class RaftLogView:
             raise RaftPanic(f"[{lo}, {hi}) of a log that ends at {self.last_index()}")
         if lo < self.first_index():
             raise CompactedError
-        if lo == hi:
-            return ()
         offset = self.unstable.offset
-        if lo >= offset:
-            return limit_size(self.unstable.slice(lo, hi), max_bytes)
-        cut = min(hi, offset)
-        try:
-            stored = self.storage.entries(lo, cut, max_bytes)
-        except UnavailableError as error:
-            raise RaftPanic(f"storage does not have entries [{lo}, {cut})") from error
-        if hi <= offset or len(stored) < cut - lo:
+        stored: Sequence[RaftEntry] = ()
+        if lo < min(hi, offset):
+            try:
+                stored = self.storage.entries(lo, min(hi, offset), max_bytes)
+            except UnavailableError as error:
+                raise RaftPanic(f"storage has lost the entries from {lo}") from error
+        resume = lo + len(stored)
+        if not offset <= resume < hi:
             return stored
-        return self._join_within_limit(stored, self.unstable.slice(offset, hi), max_bytes)
-
-    def _join_within_limit(
-        self, stored: Sequence[RaftEntry], tail: Sequence[RaftEntry], max_bytes: int
-    ) -> Sequence[RaftEntry]:
-        budget_bytes = NO_LIMIT
-        if max_bytes < NO_LIMIT:
-            budget_bytes = max_bytes - entries_size(stored)
-            if budget_bytes <= 0 or tail[0].size > budget_bytes:
-                return stored
-        return [*stored, *limit_size(tail, budget_bytes)]
+        return limit_size(
+            [*stored, *self.unstable.entries[resume - offset : hi - offset]], max_bytes
+        )

@@ -19,7 +19,7 @@ def compactable_index(raft: Raft) -> int:
     if raft.role is not RaftRole.LEADER:
         return 0
     lowest = raft.log.applied
-    for member, progress in raft.tracker.visit():
+    for member, progress in raft.tracker.progress.items():
         if progress.state is ProgressState.SNAPSHOT:
             lowest = min(lowest, progress.pending_snapshot)
         elif progress.recent_active and member != raft.id:

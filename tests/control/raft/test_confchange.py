@@ -68,7 +68,7 @@ def test_restore_reproduces_the_conf_state(conf_state: ConfState) -> None:
         *conf_state.learners_next,
     }
     assert list(tracker.progress) == sorted(described)
-    for member, progress in tracker.visit():
+    for member, progress in tracker.progress.items():
         assert progress.is_learner is (member in conf_state.learners)
         assert (progress.match, progress.next, progress.recent_active) == (0, 10, True)
 
@@ -183,8 +183,8 @@ def test_simple_change_affects_one_voter_and_matches_the_joint_result(
     joint.install(*changer.enter_joint(False, wanted))
     joint.install(*Changer(joint, 10).leave_joint())
     assert simple.conf_state() == joint.conf_state() == model.conf_state(False)
-    assert {m: p.is_learner for m, p in simple.visit()} == {
-        m: p.is_learner for m, p in joint.visit()
+    assert {m: p.is_learner for m, p in simple.progress.items()} == {
+        m: p.is_learner for m, p in joint.progress.items()
     }
 
 
@@ -194,7 +194,7 @@ def test_change_does_not_mutate_its_input(
     conf_state: ConfState, wanted: tuple[ConfChangeSingle, ...]
 ) -> None:
     changer = _make_changer(conf_state)
-    before = {member: progress.fork() for member, progress in changer.tracker.visit()}
+    before = {member: progress.fork() for member, progress in changer.tracker.progress.items()}
     attempts: list[Callable[[], object]] = [
         lambda: changer.simple(wanted),
         lambda: changer.enter_joint(True, wanted),

@@ -73,7 +73,7 @@ def test_has_ready_detects_each_kind_of_change() -> None:
     for arrange in (
         lambda: node.raft.read_states.append(ReadState(1, b"")),
         lambda: (
-            node.raft.log.append([]) or node.raft.log.unstable.restore(RaftSnapshot(4, 1, THREE))
+            node.raft.log.append([]) or node.raft.log.unstable.restart(RaftSnapshot(4, 1, THREE))
         ),
         lambda: setattr(node.raft, "leader", 2),
         lambda: setattr(node.raft, "vote", 2),

@@ -1,4 +1,4 @@
-"""Tests for `ProgressTracker`, which derives the commit index, quorum and election results."""
+"""Tests for `ProgressTracker`, which derives what a quorum has reached."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import pytest
 from holdfast.control.raft.inflights import Inflights
 from holdfast.control.raft.messages import ConfState
 from holdfast.control.raft.progress import Progress
-from holdfast.control.raft.quorum import JointConfig, MajorityConfig, VoteResult
+from holdfast.control.raft.quorum import JointConfig, MajorityConfig
 from holdfast.control.raft.tracker import ProgressTracker, TrackerConfig
 
 
@@ -28,14 +28,12 @@ def test_an_empty_group() -> None:
     tracker = ProgressTracker(3)
     assert tracker.conf_state() == ConfState()
     assert not tracker.is_singleton()
-    assert list(tracker.visit()) == []
+    assert list(tracker.progress.items()) == []
 
 
 def test_members_are_visited_in_the_order_of_their_ids() -> None:
     tracker = _tracker((5, 1), (9,), (3,))
-    assert [member for member, _ in tracker.visit()] == [1, 3, 5, 9]
-    assert tracker.voter_nodes() == (1, 5, 9)
-    assert tracker.learner_nodes() == (3,)
+    assert [member for member, _ in tracker.progress.items()] == [1, 3, 5, 9]
 
 
 def test_conf_state() -> None:
@@ -58,9 +56,9 @@ def test_learners_do_not_advance_the_commit_index() -> None:
     tracker = _tracker((1, 2, 3), learners=(4, 5))
     for member, match in ((1, 9), (4, 9), (5, 9)):
         tracker.progress[member].match = match
-    assert tracker.committed() == 0
+    assert tracker.reached_by_quorum(lambda member: member.match) == 0
     tracker.progress[2].match = 7
-    assert tracker.committed() == 7
+    assert tracker.reached_by_quorum(lambda member: member.match) == 7
 
 
 @pytest.mark.parametrize(
@@ -68,25 +66,15 @@ def test_learners_do_not_advance_the_commit_index() -> None:
 )
 def test_learners_do_not_count_towards_quorum(active: set[int], quorum: bool) -> None:
     tracker = _tracker((1, 2, 3), learners=(4, 5))
-    for member, progress in tracker.visit():
+    for member, progress in tracker.progress.items():
         progress.recent_active = member in active
-    assert tracker.quorum_active() is quorum
+    assert tracker.reached_by_quorum(lambda member: member.recent_active) == quorum
 
 
-def test_a_member_votes_once() -> None:
-    tracker = _tracker((1, 2, 3))
-    tracker.record_vote(1, False)
-    tracker.record_vote(1, True)
-    tracker.record_vote(2, True)
-    assert tracker.tally_votes() == (1, 1, VoteResult.PENDING)
-    tracker.record_vote(3, True)
-    assert tracker.tally_votes() == (2, 1, VoteResult.WON)
-    tracker.reset_votes()
-    assert tracker.tally_votes() == (0, 0, VoteResult.PENDING)
-
-
-def test_votes_of_learners_and_non_members_are_not_counted() -> None:
-    tracker = _tracker((1, 2, 3), learners=(4,))
-    for member in (1, 4, 7, 8):
-        tracker.record_vote(member, True)
-    assert tracker.tally_votes() == (1, 0, VoteResult.PENDING)
+def test_a_new_term_forgets_all_but_the_roles() -> None:
+    tracker = _tracker((1, 2), learners=(3,))
+    tracker.votes[2], tracker.progress[2].match = True, 5
+    tracker.start_term(1, 9)
+    assert not tracker.votes
+    known = [(each.match, each.next, each.is_learner) for each in tracker.progress.values()]
+    assert known == [(9, 10, False), (0, 10, False), (0, 10, True)]

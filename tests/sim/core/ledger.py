@@ -89,7 +89,7 @@ class Ledger:
         offset = index - self.base - 1
         if offset < 0 or term <= self._applied_terms[offset] or index < log.first_index():
             return
-        if not log.matches(index, self.places[offset].entry.term):
+        if log.term(index) != self.places[offset].entry.term:
             self.add_violation(
                 Checker.ACKNOWLEDGED,
                 f"member {member} leads in term {term} without the acknowledged index {index}",

@@ -76,9 +76,9 @@ MUTANTS = (
         3, "an entry from an older term is committed by counting replicas", "AS", "core",
         (
             Edit(
-                LOG,
-                "        if term and index > self.committed and self.term(index) == term:\n",
-                "        if term and index > self.committed:\n",
+                "control/raft/core/replication.py",
+                " index > log.committed and log.term(index) == state.term:\n",
+                " index > log.committed:\n",
             ),
         ),
     ),
@@ -97,9 +97,9 @@ MUTANTS = (
         (
             Edit(
                 "control/raft/tracker.py",
-                "        return self.config.voters.committed_index(self._acked)\n",
+                "        return self.config.voters.committed_index(",
                 "        counted = (*self.config.voters.incoming, *self.config.learners)\n"
-                "        return MajorityConfig(counted).committed_index(self._acked)\n",
+                "        return MajorityConfig(counted).committed_index(",
             ),
         ),
     ),
@@ -132,13 +132,8 @@ MUTANTS = (
         (
             Edit(
                 LOG,
-                "        conflict = self._first_new(entries)\n",
-                "        conflict = entries[0].index if entries else None\n",
-            ),
-            Edit(
-                LOG,
-                "            if conflict <= self.committed:\n",
-                "            if conflict < 0:\n",
+                "        self.append(entries[shared:])\n",
+                "        self.append(entries)\n",
             ),
             Edit(
                 LOG,
@@ -152,8 +147,8 @@ MUTANTS = (
         (
             Edit(
                 "control/raft/log/unstable.py",
-                "        if index < self.offset or self.term(index) != term:\n",
-                "        if index < self.offset or self.term(index) is None:\n",
+                " and self.entries[count - 1].term == term:\n",
+                ":\n",
             ),
             Edit(
                 "control/raft/core/raft.py",

@@ -71,6 +71,15 @@ def test_a_majority_of_votes_elects_a_leader(
     assert (node.raft.role, node.raft.term) == (role, 1)
 
 
+def test_only_the_first_answer_of_each_voter_counts() -> None:
+    node = node_with(storage_with(ConfState((1, 2, 3), (4,))))
+    node.campaign()
+    for sender, reject in (2, True), (2, False), (4, False), (7, False), (3, False), (1, False):
+        assert node.raft.role is RaftRole.CANDIDATE
+        node.raft.step(RaftMessage(MessageType.VOTE_RESP, sender=sender, term=1, reject=reject))
+    assert node.raft.role is RaftRole.LEADER
+
+
 def test_own_vote_counts_once_it_is_durable() -> None:
     storage = storage_with(ConfState((1,)))
     node = node_with(storage)

@@ -178,7 +178,7 @@ def test_a_commit_index_beyond_the_log_panics() -> None:
 def test_a_conflict_with_a_committed_entry_panics() -> None:
     node = node_with(storage_with(THREE, (1, 1), HardState(1, 0, 2)))
     with pytest.raises(RaftPanic, match="committed"):
-        node.raft.log.maybe_append(0, 0, [RaftEntry(1, 2)], 0)
+        node.raft.log.merge([RaftEntry(1, 2)])
 
 
 # Figure 7 of the Raft paper: the log of the leader of term 8, and possible follower logs.

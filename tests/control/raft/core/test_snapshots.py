@@ -219,7 +219,7 @@ class TestRestoring:
         message.entries = [RaftEntry(8, 1, data=b"x")]
         ready = node.ready()
         node.step(message)
-        assert not node.raft.log.has_next_committed(allow_unstable=True)
+        assert not node.raft.log.appliable(allow_unstable=True)
         storage.apply_snapshot(ready.snapshot or RaftSnapshot())
         node.advance()
         _, applied = process_ready(node, storage)

@@ -87,42 +87,29 @@ def test_a_storage_that_lost_entries_panics() -> None:
 
 
 @pytest.mark.parametrize(
-    ("index", "term", "entries", "commit", "last", "committed"),
+    ("after", "terms", "result", "written"),
     [
-        (3, 2, (), 3, None, 1),  # Term mismatch.
-        (4, 4, (4,), 4, None, 1),  # Gap.
-        (3, 3, (), 3, 3, 3),
-        (3, 3, (), 2, 3, 2),
-        (3, 3, (), 9, 3, 3),
-        (3, 3, (4,), 3, 4, 3),
-        (3, 3, (4, 4), 9, 5, 5),
-        (2, 2, (4,), 3, 3, 3),
-        (1, 1, (4, 4), 1, 3, 1),
-        (0, 0, (), 9, 0, 1),
+        (3, [], [1, 2, 3], []),
+        (3, [4, 4], [1, 2, 3, 4, 4], [4, 5]),
+        (0, [1, 2], [1, 2, 3], []),  # A delayed duplicate.
+        (0, [1, 2, 3, 3], [1, 2, 3, 3], [4]),
+        (1, [2, 4], [1, 2, 4], [3]),
+        (1, [4], [1, 4], [2]),
     ],
 )
-def test_maybe_append(
-    index: int, term: int, entries: tuple[int, ...], commit: int, last: int | None, committed: int
-) -> None:
-    """Append entries with the terms `entries` after (`index`, `term`), with the leader's `commit`.
-
-    `last` is the index of the last new entry, or None if the append is rejected. `committed` is the
-    resulting commit index.
-    """
-    log = log_of(1, 2, 3, stable=2)
+def test_merge_writes_only_what_differs(after, terms, result, written) -> None:
+    log = log_of(1, 2, 3, stable=3)
     log.commit_to(1)
-    new = [RaftEntry(index + i, entry) for i, entry in enumerate(entries, 1)]
-    assert log.maybe_append(index, term, new, commit) == last
-    assert log.committed == committed
-    if last and entries:
-        assert [log.term(e.index) for e in new] == list(entries)
+    log.merge([RaftEntry(index, term) for index, term in enumerate(terms, after + 1)])
+    assert [entry.term for entry in log.entries(1, NO_LIMIT)] == result
+    assert [entry.index for entry in log.unstable.take_write()[1]] == written
 
 
 def test_committed_entries_are_never_replaced() -> None:
     log = log_of(1, 2, 3, stable=3)
     log.commit_to(2)
     with pytest.raises(RaftPanic, match="conflicts"):
-        log.maybe_append(1, 1, [RaftEntry(2, 4)], 2)
+        log.merge([RaftEntry(2, 4)])
     with pytest.raises(RaftPanic, match="replace"):
         log.append([RaftEntry(2, 4)])
     with pytest.raises(RaftPanic, match="lost"):
@@ -148,15 +135,14 @@ def test_find_conflict_by_term(index: int, term: int, expected: tuple[int, int])
     assert log.find_conflict_by_term(index, term) == expected
 
 
-def test_next_committed_respects_the_size_limit() -> None:
+def test_take_committed_respects_the_size_limit() -> None:
     log = log_of(*[1] * 6, stable=6, limit=20)
     log.commit_to(6)
     indexes = []
-    while entries := log.next_committed(allow_unstable=False):
+    while entries := log.take_committed(allow_unstable=False):
         size = entries_size(entries)
         assert size <= 20
-        log.accept_applying(entries[-1].index, size, allow_unstable=False)
-        assert not log.has_next_committed(allow_unstable=False)  # the rest did not fit
+        assert not log.appliable(allow_unstable=False)  # the rest did not fit
         log.applied_to(entries[-1].index, size)
         indexes += [entry.index for entry in entries]
     assert indexes == [1, 2, 3, 4, 5, 6]
@@ -166,15 +152,15 @@ def test_next_committed_respects_the_size_limit() -> None:
 def test_unstable_entries_are_applied_only_if_allowed() -> None:
     log = log_of(1, 1, 1, stable=1)
     log.commit_to(3)
-    assert [e.index for e in log.next_committed(allow_unstable=False)] == [1]
-    assert [e.index for e in log.next_committed(allow_unstable=True)] == [1, 2, 3]
+    assert [e.index for e in log.take_committed(allow_unstable=False)] == [1]
+    assert [e.index for e in log.take_committed(allow_unstable=True)] == [2, 3]
 
 
 def test_no_entries_are_applied_while_a_snapshot_is_pending() -> None:
     log = log_of(1, 1, stable=2)
     log.restore(RaftSnapshot(5, 2))
     assert (log.committed, log.first_index(), log.last_index()) == (5, 6, 5)
-    assert log.next_committed(allow_unstable=True) == ()
+    assert log.take_committed(allow_unstable=True) == ()
     assert log.snapshot() == RaftSnapshot(5, 2)
     assert log.term(5) == 2
 
@@ -186,16 +172,16 @@ def test_applied_index_out_of_range_panics(index: int) -> None:
     log.applied_to(1, 0)
     with pytest.raises(RaftPanic):
         log.applied_to(index, 0)
-    with pytest.raises(RaftPanic):
-        log.accept_applying(3, 0, allow_unstable=True)
 
 
-def test_applying_more_than_the_size_limit_panics() -> None:
-    log = log_of(1, 1, stable=2, limit=10)
+def test_an_entry_above_the_size_limit_is_applied_alone() -> None:
+    log = log_of(1, 1, stable=2, limit=1)
+    log.commit_to(1)
+    (first,) = log.take_committed(allow_unstable=True)
     log.commit_to(2)
-    log.applying_bytes = 10
-    with pytest.raises(RaftPanic):
-        log.next_committed(allow_unstable=True)
+    assert log.take_committed(allow_unstable=True) == ()
+    log.applied_to(1, first.size)
+    assert log.appliable(allow_unstable=True) == range(2, 3)
 
 
 def test_only_committed_conf_changes_count_as_unapplied() -> None:
