@@ -13,6 +13,7 @@ from functools import partial
 from urllib.parse import urlsplit
 
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.transport import tunnels
 from holdfast.api.transport.routes import DIRECT, ServerRoute
 
 CONNECT_S = 10.0
@@ -36,7 +37,9 @@ async def relay_to(
         open_tls = partial(asyncio.open_connection, ssl=tls, server_hostname=route.tls_name(host))
         async with asyncio.timeout(CONNECT_S):
             if route.proxy_url:
-                return await open_tls(sock=await route.tunnel(host, server_port))
+                return await open_tls(
+                    sock=await tunnels.connect(route.proxy_url, host, server_port)
+                )
             return await open_tls(host, server_port)
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

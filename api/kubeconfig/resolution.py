@@ -21,6 +21,7 @@ from urllib.parse import urlsplit
 from holdfast.api import kubeconfig
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kubeconfig.files import Config
+from holdfast.api.transport import tunnels
 
 DISCOVERY_S = 10.0
 VERSION_BYTES_MAX = 64 << 10
@@ -68,7 +69,7 @@ def _discover(cluster: Mapping[str, Any], owner: str, origin: Path) -> str:
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         tls.load_verify_locations(cadata=ca_pem.decode())
         connection = http.client.HTTPSConnection(host, port, context=tls)
-        with route.connect_blocking(host, port, DISCOVERY_S) as plain:
+        with tunnels.connect_blocking(route.proxy_url, host, port, DISCOVERY_S) as plain:
             connection.sock = tls.wrap_socket(plain, server_hostname=route.tls_name(host))
         try:
             connection.request("GET", "/version")

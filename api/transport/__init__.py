@@ -9,7 +9,8 @@ client or server can be at the other end.
 - `link` connects an HTTP/2 connection to an asyncio transport.
 - `stream` is the receiving half of a call.
 - `server` and `servercall` are the server. `channel` and `clientcall` are the client.
-- `dialer`, `routes`, `race` and `tls_contexts` open connections. `failures` describes errors.
+- `dialer`, `routes`, `tunnels`, `race` and `tls_contexts` open connections, and `failures`
+  describes their errors.
 
 `spdy` (for exec and port forwarding) and `arp` (for floating addresses) are not part of gRPC.
 

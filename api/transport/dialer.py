@@ -20,7 +20,7 @@ from itertools import islice
 from typing import Any
 
 from holdfast.api import concurrency
-from holdfast.api.transport import race
+from holdfast.api.transport import race, tunnels
 from holdfast.api.transport.link import Http2Link
 from holdfast.api.transport.routes import DIRECT, ServerRoute
 
@@ -51,7 +51,7 @@ async def dial(
     server_hostname = route.tls_name(host) if tls is not None else None
     if route.proxy_url:
         async with concurrency.timeout(CONNECT_TIMEOUT_S):
-            sock = await route.tunnel(host, int(port))
+            sock = await tunnels.connect(route.proxy_url, host, int(port))
         return await _handshake(
             make_link(),
             partial(loop.create_connection, sock=sock, ssl=tls, server_hostname=server_hostname),
