@@ -213,6 +213,7 @@ class YearTeam(NamespaceUser):
         text, host = f"release-{self.number()}", f"blog.{self.namespace}.example"
         image = f"holdfast.internal/blog:{text}"
         files = {"busybox": Path(static_busybox()).read_bytes(), "index.html": text.encode()}
+        files["bin/true"] = b"#!/busybox sh\n"  # `nodes_serve` runs it in any of a team's pods.
         command = ["/busybox", "sh", "-c", "trap exit TERM; /busybox httpd -f -p 80 -h / & wait"]
         archive = write_image(self.config.with_suffix(".tar"), image, files, command=command)
         self.holdfast("image", "push", archive)
