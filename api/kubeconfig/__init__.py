@@ -112,10 +112,13 @@ def load(files: tuple[Path, ...], context: str | None = None) -> Endpoint:
 def load_admin(path: Path) -> Endpoint:
     """Return the administrator's endpoint from a control node's own kubeconfig. Raises ApiError.
 
-    The "holdfast" cluster and user are used, whichever context is selected in the file.
+    The "holdfast" cluster and user are used, whichever context is selected in the file. The
+    connection is direct, because a proxy or server name in the file is meant for other machines.
     """
     contexts = {NAME: {"cluster": NAME, "user": NAME}}
-    return endpoint(replace(read((path,)), contexts=contexts), NAME)
+    config, direct = read((path,)), {"proxy-url": "", "tls-server-name": ""}
+    clusters = {name: {**cluster, **direct} for name, cluster in config.clusters.items()}
+    return endpoint(replace(config, clusters=clusters, contexts=contexts), NAME)
 
 
 def endpoint(config: Config, context: str | None = None) -> Endpoint:
