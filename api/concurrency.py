@@ -11,7 +11,7 @@ import asyncio
 import contextlib
 import signal
 import sys
-from collections.abc import AsyncIterator, Coroutine, Iterator
+from collections.abc import AsyncIterator, Awaitable, Coroutine, Iterator
 from types import TracebackType
 from typing import Any, Self, TypeVar
 
@@ -67,6 +67,34 @@ def timeout_at(when: float | None) -> asyncio.Timeout:
 def timeout(delay_s: float | None) -> asyncio.Timeout:
     """Return a corrected `asyncio.timeout`."""
     return _Timeout(None if delay_s is None else asyncio.get_running_loop().time() + delay_s)
+
+
+if sys.version_info >= (3, 14):
+
+    def shield(work: Awaitable[Result]) -> asyncio.Future[Result]:
+        """Like `asyncio.shield`, which now logs a traceback if the work fails after a caller left.
+
+        Such errors are routine here, and the work's other callers or its owner handle them.
+        """
+        inner = asyncio.ensure_future(work)
+        if inner.done():
+            return inner
+        outer = inner.get_loop().create_future()
+
+        def copy_outcome(_: object) -> None:
+            if inner.cancelled() or outer.done():
+                outer.cancel()
+            elif (error := inner.exception()) is not None:
+                outer.set_exception(error)
+            else:
+                outer.set_result(inner.result())
+
+        inner.add_done_callback(copy_outcome)
+        outer.add_done_callback(lambda _: inner.remove_done_callback(copy_outcome))
+        return outer
+
+else:
+    shield = asyncio.shield  # noqa: TID251
 
 
 async def cancel_and_wait(*tasks: asyncio.Future[Any]) -> None:

@@ -15,6 +15,7 @@ from functools import partial
 from typing import ParamSpec, TypeVar
 from weakref import WeakValueDictionary
 
+from holdfast.api.concurrency import shield
 from holdfast.api.crd.kind import CustomKind
 from holdfast.api.kinds import Kind
 from holdfast.api.objects.field_errors import FieldErrors
@@ -42,7 +43,7 @@ async def run_offloaded(
     done = loop.run_in_executor(None, partial(copy_context().run, work, *args, **options))
     done.add_done_callback(lambda _: lock.release())  # A thread outlasts a cancelled caller.
     try:
-        return await asyncio.shield(done)
+        return await shield(done)
     finally:
         del done  # Otherwise an error and this frame would refer to each other.
 

@@ -25,7 +25,7 @@ from holdfast.api import build_info, heap, ip_families, machine_identity, quanti
 from holdfast.api.client import Client, Endpoint, Event
 from holdfast.api.client.backoff import JitteredBackoff
 from holdfast.api.client.endpoint import token_listener
-from holdfast.api.concurrency import cancel_and_wait
+from holdfast.api.concurrency import cancel_and_wait, shield
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.gc_scheduler import GcScheduler
 from holdfast.api.machine_identity import MachineMatch
@@ -117,7 +117,7 @@ async def _run_until_shutdown(
     """Run `work` until cancelled. If the host is shutting down, terminate the pods first."""
     agent_task = asyncio.create_task(work)
     try:
-        await asyncio.shield(agent_task)
+        await shield(agent_task)
     except asyncio.CancelledError:
         if config.shutdown_grace_s and await asyncio.to_thread(host.is_shutting_down):
             log.info("host is shutting down, terminating pods", within_s=config.shutdown_grace_s)

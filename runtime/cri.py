@@ -23,6 +23,7 @@ import grpc
 import grpc.aio
 
 from holdfast.api import ip_families
+from holdfast.api.concurrency import shield
 from holdfast.api.containerd.v1 import events_pb2, events_pb2_grpc
 from holdfast.api.cri.v1 import cri_pb2 as cri
 from holdfast.api.cri.v1 import cri_pb2_grpc
@@ -375,7 +376,7 @@ class CriRuntime:
         """
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(limit_s):
-                return await asyncio.shield(call)
+                return await shield(call)
         try:
             await self.version()
         except ContainerRuntimeError:

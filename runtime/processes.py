@@ -29,6 +29,7 @@ import grpc.aio
 from google.protobuf.any_pb2 import Any as AnyMessage
 
 from holdfast.api import file_descriptors
+from holdfast.api.concurrency import shield
 from holdfast.api.containerd.v1 import containers_pb2, containers_pb2_grpc, processes_pb2_grpc
 from holdfast.api.containerd.v1 import processes_pb2 as wire
 from holdfast.runtime.interface import (
@@ -150,7 +151,7 @@ class TaskService:
         start_task = asyncio.create_task(process.start(spec, command))
         try:
             # If the start of a terminal is cancelled, the pod's other commands hang.
-            await asyncio.shield(start_task)
+            await shield(start_task)
         except BaseException:
             await asyncio.gather(start_task, return_exceptions=True)
             await process.close()

@@ -339,7 +339,7 @@ class GrpcChannel:
                 raise rpc_error(grpc.StatusCode.UNAVAILABLE, self._failure)
             self._connecting = loop.create_future()
             self._task = loop.create_task(self._connect(self._connecting))
-        link = await asyncio.shield(self._connecting)
+        link = await concurrency.shield(self._connecting)
         if link is None:
             if self._closed:
                 raise rpc_error(grpc.StatusCode.CANCELLED, "the channel was closed")

@@ -210,7 +210,7 @@ class Http2Link(asyncio.Protocol):
         """Wait until the link is closed, giving the peer CLOSE_TIMEOUT_S to shut down TLS."""
         try:
             async with concurrency.timeout(CLOSE_TIMEOUT_S):
-                await asyncio.shield(self._closed)
+                await concurrency.shield(self._closed)
         except TimeoutError:
             if self.transport is not None:  # otherwise it never connected
                 self.abort("the peer did not close")

@@ -22,6 +22,7 @@ from pathlib import Path
 import structlog
 
 from holdfast.api import inotify, proxy_variables, ready
+from holdfast.api.concurrency import shield
 from holdfast.api.errors import ApiError, Reason
 from holdfast.cli.cluster import log_rotation, plan, startup_timeout
 from holdfast.cli.cluster.plan import ProcessSpec
@@ -112,7 +113,7 @@ class ProcessSupervisor:
             log_rotation.rotate(self._settings.logs, LOG_BYTES_MAX)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(log_rotation.INTERVAL_S):
-                    raise await asyncio.shield(self._given_up)
+                    raise await shield(self._given_up)
 
     async def stop(self, *programs: str) -> None:
         """Stop the processes of these programs with SIGTERM, and with SIGKILL after ten seconds."""

@@ -18,6 +18,7 @@ from typing import NamedTuple
 import structlog
 from pyroute2 import IPRoute, NetlinkError
 
+from holdfast.api.concurrency import shield
 from holdfast.api.transport import arp
 
 RENEW_S = 1.0
@@ -100,7 +101,7 @@ class FloatingAddress:
                 last_problem = problem
                 await asyncio.sleep(RENEW_S)
         finally:
-            await asyncio.shield(loop.run_in_executor(self._thread, self._release))
+            await shield(loop.run_in_executor(self._thread, self._release))
 
     def _renew(self) -> str:
         """Add the address or extend its lifetime, and announce it. Return the error, if any."""

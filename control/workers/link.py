@@ -19,6 +19,7 @@ import socket
 from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar, cast
 
+from holdfast.api.concurrency import shield
 from holdfast.api.errors import ApiError
 from holdfast.api.file_descriptors import wait_writable
 from holdfast.control.store.engine import StoreError, UnknownOutcomeError
@@ -140,7 +141,7 @@ class WorkerLink(asyncio.Protocol):
         """Wait until the link has closed, or for `timeout_s`."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
-                await asyncio.shield(self.closed)
+                await shield(self.closed)
 
     def abort(self) -> None:
         """Close the link at once."""

@@ -12,6 +12,7 @@ from contextvars import ContextVar
 from sys import intern
 from typing import NamedTuple
 
+from holdfast.api.concurrency import shield
 from holdfast.api.identity import Identity
 from holdfast.control.cache import Cache, CacheEntry
 from holdfast.control.registry.drafts import IMPOSSIBLE_REVISION
@@ -103,7 +104,7 @@ class ReplicaEngine:
         if not self.state.alone:
             if self._next_barrier is None:
                 self._next_barrier = outlive_callers(self._call_barrier())
-            await self._reach(await asyncio.shield(self._next_barrier))
+            await self._reach(await shield(self._next_barrier))
         return self.revision
 
     def rows(self, resource: str) -> list[StoreRow]:

@@ -11,6 +11,7 @@ import contextlib
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
+from holdfast.api.concurrency import shield
 from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.errors import ApiError
 from holdfast.api.identity import Identity
@@ -129,7 +130,7 @@ class WorkerServices:
 
     def _commit(self, *arguments: Any) -> asyncio.Future[bytes]:
         """Commit in a task that outlives the worker, so that the change history has the writes."""
-        return asyncio.shield(outlive_callers(self._check_and_commit(*arguments)))
+        return shield(outlive_callers(self._check_and_commit(*arguments)))
 
     async def _check_and_commit(
         self, data: bytes, caller: Identity, subresource: str, prepared_at: int

@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable, Sequence
 import dns.rcode
 import structlog
 
-from holdfast.api.concurrency import cancel_and_wait
+from holdfast.api.concurrency import cancel_and_wait, shield
 from holdfast.api.objects.dns_service import DnsForwardError, parse_forwarding
 from holdfast.netproxy.dns.answers import error_reply, question_name
 from holdfast.netproxy.dns.cache import (
@@ -111,7 +111,7 @@ class DnsForwarder:
         self.counters.forwarded += 1
         if (query, tcp) not in self._pending:
             self._pending[query, tcp] = asyncio.create_task(self._fetch(name, query, tcp=tcp))
-        return await asyncio.shield(self._pending[query, tcp])
+        return await shield(self._pending[query, tcp])
 
     async def _fetch(self, name: str, query: bytes, *, tcp: bool) -> UpstreamResponse | None:
         cache = self._cache  # If the rules change meanwhile, the new cache must not get the answer.

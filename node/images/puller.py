@@ -17,6 +17,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from holdfast.api.concurrency import shield
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
 from holdfast.api.names import STORED_IMAGES, image_on_node
@@ -195,7 +196,7 @@ class ImagePuller:
             task = asyncio.create_task(pull())
             self._pulling[key] = task
             task.add_done_callback(lambda _: self._pulling.pop(key, None))
-        return await asyncio.shield(task)
+        return await shield(task)
 
     async def _pull_once(
         self, image: str, credentials: tuple[RegistryCredentials, ...], secrets: list[core.Secret]

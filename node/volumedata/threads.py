@@ -7,6 +7,8 @@ import contextlib
 from collections.abc import Callable
 from typing import TypeVar
 
+from holdfast.api.concurrency import shield
+
 _Result = TypeVar("_Result")
 
 
@@ -20,10 +22,10 @@ async def run_to_end(
     """
     thread = asyncio.ensure_future(asyncio.to_thread(work))
     try:
-        return await asyncio.shield(thread)
+        return await shield(thread)
     except asyncio.CancelledError:
         stop()
         while not thread.done():
             with contextlib.suppress(asyncio.CancelledError):
-                await asyncio.shield(asyncio.gather(thread, return_exceptions=True))
+                await shield(asyncio.gather(thread, return_exceptions=True))
         raise

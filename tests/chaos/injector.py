@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Mapping
 
+from holdfast.api.concurrency import shield
 from tests.chaos import remote
 from tests.chaos.evidence import InjectedFault
 from tests.chaos.fault_scripts import LATE_S, build_scripts
@@ -161,7 +162,7 @@ async def _run_locally(host: Host, command: str) -> None:
         remote.local(("sh", "-c", command), host.machine.name, timeout_s=POWER_S)
     )
     try:
-        await asyncio.shield(task)
+        await shield(task)
     except asyncio.CancelledError:
         await task
         raise

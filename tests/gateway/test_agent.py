@@ -9,6 +9,7 @@ from typing import Any, NamedTuple, cast
 import pytest
 
 from holdfast.api.client import Client, Endpoint
+from holdfast.api.concurrency import shield
 from holdfast.api.errors import ApiError, Reason, not_leader
 from holdfast.api.features.gateway.routing.keys import STANDBY_KEY
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem, RoutingUpdate
@@ -126,6 +127,6 @@ async def test_the_gateway_does_not_retire_while_it_is_on_standby(lab: AgentLab)
     await stream.send(frontends(2, 30001), frontends(3, removed=["30001"]))
     await stream.until_applied(3)
     with pytest.raises(TimeoutError):  # An idle timer would be due before this one.
-        await asyncio.wait_for(asyncio.shield(lab.agent.retired), 0.05)
+        await asyncio.wait_for(shield(lab.agent.retired), 0.05)
     await stream.send(frontends(4, removed=[STANDBY_KEY]))
     assert "no Ingress or Gateway" in await lab.agent.retired

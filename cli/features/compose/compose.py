@@ -16,7 +16,7 @@ from typing import Any
 import click
 
 from holdfast.api import codec
-from holdfast.api.concurrency import in_background
+from holdfast.api.concurrency import in_background, shield
 from holdfast.api.names import subdomain
 from holdfast.cli import session
 from holdfast.cli.commands import apply
@@ -265,7 +265,7 @@ async def _attach(cluster: ProjectClient, project: ComposeProject, services: Seq
     async with in_background(
         printer.follow(WarningPrinter().warn, until_finished=may_end)
     ) as following:
-        if not await _is_interrupted(asyncio.shield(following)):
+        if not await _is_interrupted(shield(following)):
             return
         click.echo("Gracefully stopping... (press Ctrl+C again to stop all at once)", err=True)
         workloads = [item for item in await cluster.objects() if item.service in labels]

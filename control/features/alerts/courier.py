@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 from holdfast.api.alerts.v1.alerts_pb2 import AlertDelivery
 from holdfast.api.backoff import backoff_s
 from holdfast.api.client import Client, Endpoint
+from holdfast.api.concurrency import shield
 from holdfast.api.errors import ApiError
 from holdfast.api.features.alerts.alerts import ALERTS, AnyAlert, AnyReceiver
 from holdfast.control.features.alerts import machine, notifications
@@ -57,7 +58,7 @@ class AlertCourier:
         if uid not in self._running:
             self._running[uid] = asyncio.create_task(self._deliver(receiver, url, owed, term))
             self._running[uid].add_done_callback(lambda _: self._running.pop(uid))
-        return await asyncio.shield(self._running[uid])
+        return await shield(self._running[uid])
 
     async def stop(self) -> None:
         """Begin no more deliveries, and finish those that have begun."""

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 import structlog
 
-from holdfast.api.concurrency import wait_for_event
+from holdfast.api.concurrency import shield, wait_for_event
 from holdfast.api.objects import conditions, rollouts
 from holdfast.api.redaction import redact_credentials
 from holdfast.api.rpc.v1 import changes_pb2 as wire
@@ -116,7 +116,7 @@ class ChangeRecorder:
             # The round continues if the caller gives up, so that it loses no change.
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(timeout_s):
-                    await asyncio.shield(self._round(FLUSH_WEIGHT))
+                    await shield(self._round(FLUSH_WEIGHT))
 
     async def stop(self) -> None:
         """Store the queued changes before the control node hands over its leadership."""

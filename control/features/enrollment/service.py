@@ -18,7 +18,7 @@ import structlog
 from holdfast.api import build_info, ip_families
 from holdfast.api.client import Client
 from holdfast.api.client.endpoint import in_preferred_order
-from holdfast.api.concurrency import TaskSet
+from holdfast.api.concurrency import TaskSet, shield
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.enrollment import cluster_settings
 from holdfast.api.identity import Identity
@@ -111,7 +111,7 @@ class EnrollmentService:
             async with Client.connect(self._manager.admin_endpoint()) as client:
                 await removal.drain_node(client, node, request)
             # A revoked node cannot call again, so this step outlives an interrupted call.
-            await asyncio.shield(self._deletions.spawn(forget()))
+            await shield(self._deletions.spawn(forget()))
         finally:
             self._leaving.remove(node)
         return wire.LeaveReply()

@@ -19,7 +19,7 @@ import orjson
 from google.protobuf.json_format import MessageToDict
 
 from holdfast.api import names, proxy_variables
-from holdfast.api.concurrency import TaskSet, in_background
+from holdfast.api.concurrency import TaskSet, in_background, shield
 from holdfast.api.phrases import truncate
 from holdfast.api.redaction import Redactor
 from holdfast.control import library_process, proxy_passwords
@@ -89,7 +89,7 @@ class ProcessProvider:
             raise MachineProviderError(message) from None
         # A change of the leader must not interrupt a program between an effect and its record.
         work = _communicate(process, orjson.dumps(request), provider.timeoutSeconds)
-        if (result := await asyncio.shield(self._calls.spawn(work))) is None:
+        if (result := await shield(self._calls.spawn(work))) is None:
             message = f"{action} did not end within {provider.timeoutSeconds} s"
             raise MachineProviderTimeoutError(message)
         output, errors = result
@@ -152,12 +152,12 @@ async def _communicate(
             if process.stdin and not process.stdin.is_closing():
                 process.stdin.write(request)
                 process.stdin.close()
-            return await asyncio.wait_for(asyncio.shield(finished), timeout_s)
+            return await asyncio.wait_for(shield(finished), timeout_s)
         except TimeoutError:
             for number in (signal.SIGTERM, signal.SIGKILL):
                 send(number)
                 with contextlib.suppress(TimeoutError):
-                    await asyncio.wait_for(asyncio.shield(finished), min(STOP_S, timeout_s))
+                    await asyncio.wait_for(shield(finished), min(STOP_S, timeout_s))
             return None
         finally:
             send(signal.SIGKILL)

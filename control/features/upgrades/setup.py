@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import grpc
 
 from holdfast.api import imports
+from holdfast.api.concurrency import shield
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.upgrades import upgrades
 from holdfast.api.features.upgrades.upgrades import RESOURCE
@@ -121,5 +122,5 @@ class UpgradesService:
                 )
                 raise ApiError(Reason.CONFLICT, message)
         # A caller that hangs up must not interrupt the creation of the new format's objects.
-        await asyncio.shield(manager.format_upgrader.raise_now())
+        await shield(manager.format_upgrader.raise_now())
         return wire.RaiseFormatReply(format=formats.in_view(manager.cache))

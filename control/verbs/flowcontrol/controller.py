@@ -13,6 +13,7 @@ from functools import partial
 from types import TracebackType
 from typing import Any
 
+from holdfast.api.concurrency import shield
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import ADMINS, MEMBERS, NODES, Identity
 from holdfast.api.objects.flowcontrol import LEVELS, SCHEMAS
@@ -205,7 +206,7 @@ class FlowController:
         try:
             async with asyncio.timeout(WAIT_S):
                 # The seats may be granted between a cancellation and the handler below.
-                await asyncio.shield(granted)
+                await shield(granted)
         except BaseException as error:
             if granted.done():  # the seats were granted just now
                 _release_seats(queues, flow, seats)

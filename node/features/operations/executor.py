@@ -18,7 +18,7 @@ from google.protobuf.message import DecodeError
 
 from holdfast.api import atomic_files, names
 from holdfast.api.atomic_files import ORDINARY_MODE, Durability
-from holdfast.api.concurrency import cancel_and_wait
+from holdfast.api.concurrency import cancel_and_wait, shield
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.operations.operations import (
     MESSAGE_BYTES_MAX,
@@ -106,7 +106,7 @@ class OperationExecutor:
             task.add_done_callback(lambda _: self._work.pop(key))
         if request.hang_up:
             work.hang_up.set()
-        return await asyncio.shield(work.task)
+        return await shield(work.task)
 
     async def stop(self) -> None:
         """Hang up all commands. Their results become Unknown."""

@@ -13,6 +13,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from holdfast.api.concurrency import shield
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups.restic import layout
@@ -269,7 +270,7 @@ async def test_a_full_repository_and_a_full_node_are_told_apart(node, tmp_path):
 async def let_run(task):
     """Give a task time to make a mistake. No test depends on how far it gets."""
     with contextlib.suppress(TimeoutError):
-        await asyncio.wait_for(asyncio.shield(task), 0.3)
+        await asyncio.wait_for(shield(task), 0.3)
 
 
 class SlowPublishing(ThreadPoolExecutor):

@@ -19,6 +19,7 @@ from collections.abc import AsyncIterator, Iterator, Sequence
 from pathlib import Path
 
 from holdfast.api import installed_programs, outside_programs, proxy_variables
+from holdfast.api.concurrency import shield
 from holdfast.api.features.backups.restic import failures, layout
 from holdfast.api.features.backups.restic.failures import ResticCause, ResticError
 from holdfast.api.rpc.v1.volume_tasks_pb2 import RepositoryAccess
@@ -50,7 +51,7 @@ class ResticProcess:
 
     async def wait(self) -> int:
         """Return the exit code. Call it after reading all of the standard output."""
-        await asyncio.shield(self._reading_errors)
+        await shield(self._reading_errors)
         return await self._child.wait()
 
     async def stop(self) -> None:
