@@ -11,7 +11,15 @@ from h2.events import DataReceived, StreamEnded, StreamReset
 from h2.settings import SettingCodes
 
 from holdfast.gateway.haproxy.directory import send_command
-from tests.integration.gateway.haproxy.harness import backend, curl, route, to, until
+from tests.integration.gateway.haproxy.harness import (
+    backend,
+    curl,
+    free_port,
+    frontend,
+    route,
+    to,
+    until,
+)
 from tests.integration.gateway.haproxy.test_mirrors import mirror
 
 pytestmark = [pytest.mark.integration, pytest.mark.asyncio(loop_scope="module")]
@@ -125,9 +133,23 @@ async def test_a_client_that_leaves_frees_its_request(site, rule):
 
 async def test_the_backend_gets_the_same_request_over_both_protocols(site):
     await site.plane.put(route("a.test"))
-    url = f"http://a.test:{site.ports['http']}/p?q=1"
+    url = f"http://a.test:{site.ports['http']}/p?q=%C3%A9"
     flags = ("--interface", "127.0.0.9", "-Hx-real-ip: 192.0.2.1", "-Hx-holdfast-client: 1")
     flags += ("-Hx-request-id: 1", "-Hb3: 0", "-dformat=csv")
     new, old = [json.loads((await curl(url, flag, *flags))[1]) for flag in (HTTP2, "--http1.1")]
     assert new == old
     assert new["x-real-ip"] == "127.0.0.9"
+
+
+async def test_clients_keep_their_addresses_on_reused_connections_and_across_reloads(site):
+    async def addresses_seen(source):
+        url = f"https://a.test:{site.ports['ingress-tls']}/[1-100]"
+        flags = ("--http2", "--rate", "50/s", "--interface", source, "-w\\n")
+        return [json.loads(line)["x-real-ip"] for line in (await curl(url, *flags))[1].splitlines()]
+
+    await site.plane.put(route("a.test", listeners=["ingress-tls/all"]))
+    sources = [f"127.0.0.{number}" for number in range(2, 8)]
+    results = asyncio.gather(*map(addresses_seen, sources))
+    await asyncio.sleep(0.5)
+    await site.plane.put(*frontend("added", free_port()))
+    assert await results == [[source] * 100 for source in sources]
