@@ -529,11 +529,12 @@ def _header_rules(client: _ClientFormats) -> str:
 def _guard_rules(port: int, private: str) -> str:
     """Return the first rules of a frontend, which send a download over HTTP/2 to the guard.
 
-    gRPC needs none, because its clients miss the status in the trailers.
+    gRPC needs none, because its clients miss the status in the trailers. The socket exists with
+    every version, because the agent restarts a HAProxy that lacks one of the configured sockets.
     """
     return f"""\
-.if version_before(2.7)
     bind unix@guarded{port}.sock {private} accept-proxy name guarded
+.if version_before(2.7)
     acl http2 fc_http_major eq 2
     acl download method GET
     acl download req.hdr_val(content-length) le {_GUARDED_BODY_BYTES_MAX}
