@@ -72,7 +72,7 @@ def timeout(delay_s: float | None) -> asyncio.Timeout:
 if sys.version_info >= (3, 14):
 
     def shield(work: Awaitable[Result]) -> asyncio.Future[Result]:
-        """Like `asyncio.shield`, which now logs a traceback if the work fails after a caller left.
+        """Like `asyncio.shield`, but log no traceback if the work fails after a caller left.
 
         Such errors are routine here, and the work's other callers or its owner handle them.
         """

@@ -180,7 +180,7 @@ def read_route(cluster: Mapping[str, Any], owner: str, origin: Path) -> ServerRo
         # The name is that of `server`. The other control nodes need not have it.
         with contextlib.suppress(ValueError):
             host = urlsplit("//" + str(cluster.get("server")).removeprefix("https://")).hostname
-            return ServerRoute(proxy_url, ((host or "", str(name)),))
+            return ServerRoute(proxy_url, host or "", str(name))
     return ServerRoute(proxy_url)
 
 
@@ -253,7 +253,7 @@ def cluster_entry(cluster: Endpoint, server: str) -> dict[str, Any]:
         extension["cluster-id"] = cluster.cluster_id
     return {
         "server": server,
-        **({"tls-server-name": names[0][1]} if (names := cluster.route.tls_names) else {}),
+        **({"tls-server-name": name} if (name := cluster.route.tls_server_name) else {}),
         "certificate-authority-data": _base64(cluster.ca_pem),
         "extensions": [{"name": EXTENSION, "extension": extension}],
     }

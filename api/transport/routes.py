@@ -20,12 +20,13 @@ class ServerRoute:
 
     proxy_url: str = field(default="", repr=False)
     """The result of `parse_proxy_url`, or "". It can contain a password."""
-    tls_names: tuple[tuple[str, str], ...] = ()
-    """Hosts, each with the name that its certificate must have instead."""
+    server_host: str = ""
+    tls_server_name: str = ""
+    """The name that the certificate of `server_host` must have instead. Both or neither are set."""
 
     def tls_name(self, host: str) -> str:
         """Return the name that a host's certificate must have."""
-        return dict(self.tls_names).get(host, host)
+        return self.tls_server_name if host == self.server_host else host
 
 
 DIRECT = ServerRoute()

@@ -47,7 +47,6 @@ def maybe_commit(state: RaftState) -> bool:
     Entries from older terms are committed only by a later entry of the current term (Raft 5.4.2).
     """
     log, index = state.log, state.tracker.reached_by_quorum(lambda member: member.match)
-    # Replicas prove nothing about an entry of an earlier term (Raft 5.4.2).
     if is_new := index > log.committed and log.term(index) == state.term:
         log.commit_to(index)
     return is_new
