@@ -51,7 +51,8 @@ def program() -> Path:
     override = os.environ.get("HOLDFAST_HELM4")
     if override:
         return Path(override)
-    return go_builds.build(f"helm-{VERSION}", f"helm.sh/helm/v4/cmd/helm@{VERSION}") / "helm"
+    package = f"helm.sh/helm/v4/cmd/helm@{VERSION}"
+    return go_builds.build(f"helm-{VERSION}", *go_builds.QUICK, package) / "helm"
 
 
 @pytest.mark.timeout(1800)  # the first run builds helm

@@ -6,9 +6,6 @@ compiled without optimisation, which is much faster.
 
 from __future__ import annotations
 
-import os
-import subprocess
-import tempfile
 import zlib
 from pathlib import Path
 
@@ -18,8 +15,7 @@ from tests.machines.light.public_images import Recipe, build_archive
 
 MODULE = Path(__file__).with_name("programs")
 _FLAGS = (
-    "-gcflags=all=-N -l -dwarf=false",
-    "-ldflags=-s -w",
+    *go_builds.QUICK,
     # Prometheus leaves out the service discovery of cloud providers.
     "-tags=remove_all_sd,enable_kubernetes_sd",
 )
@@ -30,25 +26,18 @@ def program(package: str) -> Path:
     """Return the path of a Go package's program, building it if necessary."""
     sources = [MODULE / "go.mod", *sorted(MODULE.rglob("*.go"))]
     version = zlib.crc32(b"".join(file.read_bytes() for file in sources))
-    path = go_builds.cache_path(f"addons-{version:08x}") / package / "main"
-    if not path.exists():
-        path.parent.mkdir(parents=True, exist_ok=True)
-        with tempfile.TemporaryDirectory(dir=path.parent) as folder:
-            output = Path(folder) / path.name
-            _go("build", *_FLAGS, "-o", str(output), package)
-            output.rename(path)
-    return path
+    name = f"addons-{version:08x}/{package}/main"
+    return go_builds.compiled(name, MODULE, package, "build", *_FLAGS)
 
 
 def source(module: str) -> Path:
     """Return the folder of a Go module, at the version that go.mod requires."""
-    _go("mod", "download", module)
-    return Path(_go("list", "-m", "-f", "{{.Dir}}", module).strip())
+    return go_builds.module_folder(MODULE, module)
 
 
 def architecture() -> str:
     """Return Go's name for this machine's architecture."""
-    return _go("env", "GOARCH").strip()
+    return go_builds.go(MODULE, "env", "GOARCH").strip()
 
 
 def image(name: str, package: str, path: str, *links: LayerEntry) -> dict[str, Path]:
@@ -64,8 +53,3 @@ def image(name: str, package: str, path: str, *links: LayerEntry) -> dict[str, P
 def archive(name: str, recipe: Recipe) -> Path:
     """Return the archive of an image, building it if necessary."""
     return build_archive(f"localhost/addons/{name}:test", recipe)
-
-
-def _go(*arguments: str) -> str:
-    variables = {**os.environ, "CGO_ENABLED": "0", "GOGC": "400"}
-    return subprocess.check_output(["go", *arguments], cwd=MODULE, env=variables, text=True)

@@ -28,7 +28,7 @@ def suite() -> Path:
     if override := os.environ.get("HOLDFAST_CONFORMANCE"):
         return Path(override)
     checksum = zlib.crc32((MODULE / "suite_test.go").read_bytes())
-    return _build_program(f"{_NAME}-{checksum:08x}.test", ".", "test", "-c", "-vet=off")
+    return _build_program(f"{_NAME}-{checksum:08x}.test", ".", *go_builds.TEST_BINARY)
 
 
 def tool(package: str) -> Path:
@@ -38,16 +38,15 @@ def tool(package: str) -> Path:
 
 def test_binary(module: str, version: str, package: str) -> Path:
     """Return the compiled tests of a package in another module, building them if necessary."""
-    folder = json.loads(_go("mod", "download", "-json", f"{module}@{version}", module=Path("/")))
-    name, verb = f"{Path(package).name}-{version}", ("test", "-c", "-vet=off", "-mod=readonly")
+    folder = json.loads(go_builds.go(Path("/"), "mod", "download", "-json", f"{module}@{version}"))
+    name, verb = f"{Path(package).name}-{version}", (*go_builds.TEST_BINARY, "-mod=readonly")
     return _build_program(name, f"./{package}", *verb, module=Path(folder["Dir"]))
 
 
 @functools.cache
 def source() -> Path:
     """Return the folder of the k8s.io/kubernetes module."""
-    _go("mod", "download", "k8s.io/kubernetes")
-    return Path(_go("list", "-m", "-f", "{{.Dir}}", "k8s.io/kubernetes").strip())
+    return go_builds.module_folder(MODULE, "k8s.io/kubernetes")
 
 
 def published() -> list[str]:
@@ -66,27 +65,8 @@ def compiled_tests() -> list[str]:
 
 
 def _build_program(name: str, package: str, *verb: str, module: Path = MODULE) -> Path:
-    path = go_builds.cache_path(name)
-    if not path.exists():
-        path.parent.mkdir(parents=True, exist_ok=True)
-        with tempfile.TemporaryDirectory(dir=path.parent) as folder:
-            output = Path(folder) / path.name
-            _go(
-                *verb,
-                go_builds.NO_OPTIMIZATION,
-                kubectl.LINKING,
-                "-o",
-                str(output),
-                package,
-                module=module,
-            )
-            output.rename(path)
-    return path
-
-
-def _go(*arguments: str, module: Path = MODULE) -> str:
-    variables = {**os.environ, "CGO_ENABLED": "0", "GOGC": "800"}
-    return subprocess.check_output(["go", *arguments], cwd=module, env=variables, text=True)
+    flags = (go_builds.NO_OPTIMIZATION, kubectl.LINKING)
+    return go_builds.compiled(name, module, package, *verb, *flags)
 
 
 if __name__ == "__main__":

@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import os
 import re
-import subprocess
-import tempfile
 from pathlib import Path
 
 from holdfast.runtime.images.archive import LayerEntry
@@ -15,12 +12,11 @@ from tests.machines.light.public_images import Recipe, build_archive
 VERSION = "v1.6.3"
 MODULE = Path(__file__).with_name("suite")
 CONFORMANCE = "sigs.k8s.io/gateway-api/conformance"
-_NO_OPTIMIZATION = "-gcflags=all=-N -l -dwarf=false"
 
 
 def suite() -> Path:
     """Return the test binary."""
-    return _build("suite.test", ".", "test", "-c", "-vet=off")
+    return _build("suite.test", ".", *go_builds.TEST_BINARY)
 
 
 def images() -> list[Path]:
@@ -32,7 +28,7 @@ def images() -> list[Path]:
     """
     echo = _build("echo-basic", f"{CONFORMANCE}/echo-basic", "build").read_bytes()
     dns = _build("whoami", "./whoami", "build").read_bytes()
-    source = Path(_go("list", "-m", "-f", "{{.Dir}}", CONFORMANCE).strip())
+    source = go_builds.module_folder(MODULE, CONFORMANCE)
     manifests = (
         path.read_text() for folder in ("base", "tests") for path in source.glob(f"{folder}/*.yaml")
     )
@@ -48,16 +44,5 @@ def _recipe(program: bytes) -> Recipe:
 
 
 def _build(name: str, package: str, *verb: str) -> Path:
-    path = go_builds.cache_path(f"gateway-api-{VERSION}/{name}")
-    if not path.exists():
-        path.parent.mkdir(parents=True, exist_ok=True)
-        with tempfile.TemporaryDirectory(dir=path.parent) as folder:
-            output = Path(folder) / name
-            _go(*verb, _NO_OPTIMIZATION, "-ldflags=-s -w", "-o", str(output), package)
-            output.rename(path)
-    return path
-
-
-def _go(*arguments: str) -> str:
-    variables = {**os.environ, "CGO_ENABLED": "0", "GOGC": "800"}
-    return subprocess.check_output(["go", *arguments], cwd=MODULE, env=variables, text=True)
+    name = f"gateway-api-{VERSION}/{name}"
+    return go_builds.compiled(name, MODULE, package, *verb, *go_builds.QUICK)

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import subprocess
-import tempfile
 from pathlib import Path
 
 from holdfast.runtime.images.archive import LayerEntry
@@ -25,17 +22,8 @@ _RECIPES = {
 
 def suite() -> Path:
     """Return the test binary."""
-    path = go_builds.cache_path(f"mcs-api-{VERSION}/suite.test")
-    if not path.exists():
-        path.parent.mkdir(parents=True, exist_ok=True)
-        with tempfile.TemporaryDirectory(dir=path.parent) as folder:
-            output = Path(folder) / path.name
-            flags = ("-vet=off", "-gcflags=all=-N -l -dwarf=false", "-ldflags=-s -w")
-            variables = {**os.environ, "CGO_ENABLED": "0", "GOGC": "800"}
-            command = ["go", "test", "-c", *flags, "-o", str(output), "."]
-            subprocess.run(command, cwd=MODULE, env=variables, check=True)
-            output.rename(path)
-    return path
+    name = f"mcs-api-{VERSION}/suite.test"
+    return go_builds.compiled(name, MODULE, ".", *go_builds.TEST_BINARY, *go_builds.QUICK)
 
 
 def images() -> list[Path]:

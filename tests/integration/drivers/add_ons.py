@@ -15,6 +15,7 @@ from typing import Any
 import yaml
 
 from holdfast.runtime.images import archive, builtin
+from tests.clients import go_builds
 from tests.integration.drivers import binaries
 from tests.machines.light.clusters import Cluster
 
@@ -46,7 +47,7 @@ def create_claim(cluster: Cluster, storage_class: str) -> None:
 
 def install_local_path(cluster: Cluster, data: Path) -> None:
     """Install local-path-provisioner and its class `local-path`, with volumes below `data`."""
-    module = binaries.module_folder(binaries.SIDECARS, "github.com/rancher/local-path-provisioner")
+    module = go_builds.module_folder(binaries.SIDECARS, "github.com/rancher/local-path-provisioner")
     text = (module / "deploy/local-path-storage.yaml").read_text()
     manifests = list(yaml.safe_load_all(text.replace("/opt/local-path-provisioner", str(data))))
     (container,) = _pod_spec(_single_manifest(manifests, "Deployment"))["containers"]
@@ -60,7 +61,7 @@ def install_local_path(cluster: Cluster, data: Path) -> None:
 
 def install_hostpath(cluster: Cluster, data: Path) -> Manifest:
     """Install the driver and its sidecars in one pod, and return its StatefulSet."""
-    module = binaries.module_folder(binaries.SOURCE, "k8s.io/kubernetes")
+    module = go_builds.module_folder(binaries.SOURCE, "k8s.io/kubernetes")
     folder = module / "test/e2e/testing-manifests/storage-csi"
     files = [
         *(f"external-{name.removeprefix('csi-')}/rbac.yaml" for name in _SIDECARS),

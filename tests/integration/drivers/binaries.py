@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-import os
 import shutil
-import subprocess
-import tempfile
 import zlib
 from pathlib import Path
 
-from tests.clients.go_builds import cache_path
+from tests.clients import go_builds
 
 SOURCE = Path(__file__).parent / "mock"
 """The Go module of the mock CSI driver."""
@@ -27,7 +24,7 @@ def program() -> Path:
 def build() -> None:
     """Build the mock driver unless it is cached."""
     if not program().exists():
-        _go(SOURCE, "build", "-p", "1", "-o", str(program()), ".")
+        go_builds.go(SOURCE, "build", "-p", "1", "-o", str(program()), ".")
 
 
 def sidecars() -> Path:
@@ -36,27 +33,10 @@ def sidecars() -> Path:
     They are compiled without optimisation, like the Kubernetes conformance suite that other tests
     build, so that the two share Go's build cache.
     """
-    folder = _cached_path("sidecars", SIDECARS)
-    if not folder.exists():
-        folder.parent.mkdir(parents=True, exist_ok=True)
-        with tempfile.TemporaryDirectory(dir=folder.parent) as temporary:
-            flags = ("-gcflags=all=-N -l -dwarf=false", "-ldflags=-s -w")
-            _go(SIDECARS, "build", *flags, "-o", f"{temporary}/bin/", "tool")
-            Path(temporary, "bin").rename(folder)
-    return folder
-
-
-def module_folder(source: Path, module: str) -> Path:
-    """Return the directory of a Go module, at the version that the module in `source` requires."""
-    _go(source, "mod", "download", module)
-    return Path(_go(source, "list", "-m", "-f", "{{.Dir}}", module).strip())
+    name = _cached_path("sidecars", SIDECARS).name
+    return go_builds.build(name, *go_builds.QUICK, "tool", source=SIDECARS)
 
 
 def _cached_path(name: str, source: Path) -> Path:
     version = zlib.crc32(b"".join(file.read_bytes() for file in sorted(source.iterdir())))
-    return cache_path(f"{name}-{version:08x}")
-
-
-def _go(source: Path, *arguments: str) -> str:
-    variables = {**os.environ, "CGO_ENABLED": "0"}
-    return subprocess.check_output(["nice", "go", *arguments], cwd=source, env=variables, text=True)
+    return go_builds.cache_path(f"{name}-{version:08x}")

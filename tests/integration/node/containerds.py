@@ -7,10 +7,7 @@ The long suite `runtimes` runs the container runtime tests on it.
 
 from __future__ import annotations
 
-import os
-import subprocess
 import sys
-import tempfile
 from pathlib import Path
 
 from tests.clients import go_builds
@@ -30,17 +27,8 @@ def directory() -> Path:
 
 def build() -> None:
     """Build the programs unless they are cached."""
-    build_dir = directory()
-    if build_dir.exists():
-        return
-    build_dir.parent.mkdir(parents=True, exist_ok=True)
-    with tempfile.TemporaryDirectory(dir=build_dir.parent) as name:
-        bin_dir = Path(name) / "bin"
-        variables = {**os.environ, "CGO_ENABLED": "0", "GOGC": "800", "GOBIN": str(bin_dir)}
-        packages = [f"{_MODULE}/cmd/{program}@{CURRENT}" for program in _PROGRAMS]
-        argv = ["go", "install", go_builds.NO_OPTIMIZATION, "-ldflags=-s -w", f"-tags={_LEFT_OUT}"]
-        subprocess.run([*argv, *packages], cwd=name, env=variables, check=True)
-        bin_dir.rename(build_dir)
+    packages = [f"{_MODULE}/cmd/{program}@{CURRENT}" for program in _PROGRAMS]
+    go_builds.build(directory().name, *go_builds.QUICK, f"-tags={_LEFT_OUT}", *packages)
 
 
 if __name__ == "__main__":

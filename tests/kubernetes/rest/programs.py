@@ -6,9 +6,6 @@ a quarter of an hour of CPU time.
 
 from __future__ import annotations
 
-import os
-import subprocess
-import tempfile
 from pathlib import Path
 
 from tests.clients import go_builds, kubectl
@@ -29,13 +26,5 @@ def program(name: str) -> Path:
 
 def build(name: str, package: str) -> Path:
     """Build a Go package or file with the module's dependencies, unless `name` is cached."""
-    path = go_builds.cache_path(f"kubernetes-{kubectl.VERSION}/{name}")
-    if not path.exists():
-        path.parent.mkdir(parents=True, exist_ok=True)
-        with tempfile.TemporaryDirectory(dir=path.parent) as folder:
-            output = Path(folder) / name
-            flags = ("-gcflags=all=-dwarf=false", kubectl.LINKING, "-o", str(output))
-            variables = {**os.environ, "CGO_ENABLED": "0", "GOGC": "800"}
-            subprocess.run(["go", "build", *flags, package], cwd=MODULE, env=variables, check=True)
-            output.rename(path)
-    return path
+    command = ("build", "-gcflags=all=-dwarf=false", kubectl.LINKING)
+    return go_builds.compiled(f"kubernetes-{kubectl.VERSION}/{name}", MODULE, package, *command)
