@@ -94,6 +94,7 @@ def main(
     for seed, code in zip(seeds, codes, strict=True):
         result = {0: "no violation", 1: "invariant violated"}.get(code, "the run did not finish")
         click.echo(f"seed {seed}: {result}")
+    click.echo(f"{codes.count(0)} of {len(codes)} seeds passed")
     sys.exit(max(codes))
 
 

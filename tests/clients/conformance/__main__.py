@@ -97,11 +97,11 @@ def main(args: argparse.Namespace) -> int:
     for title, failed in (("failed", comparison.failed), ("REGRESSED", comparison.lost)):
         for name, failure in failed.items():
             sys.stdout.write(f"{title}: {name}\n    {failure[:SHOWN_MAX]}\n")
+    lost = len(comparison.lost)
+    sys.stdout.write(f"{len(new)} passed for the first time, {lost} regressed\n")
     for need in Needs if group is CONFORMANCE else ():
         _write_counts(need, [name for name in published if needs(name) is need], results)
     _write_counts("all", published, results)
-    lost = len(comparison.lost)
-    sys.stdout.write(f"{len(new)} passed for the first time, {lost} regressed\n")
     return 1 if lost else 0
 
 

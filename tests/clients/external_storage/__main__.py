@@ -54,8 +54,9 @@ def main() -> int:
         status = runner.start(cluster, path, ginkgo_flags, suite_flags).wait()
         report = json.loads(path.read_bytes())
         failures = sum(_summarize(report, driver.stem, focus) for driver in DRIVERS)
-    if not results.outcomes(report):
+    if not (outcomes := list(results.outcomes(report).values())):
         sys.exit("no test ran")
+    sys.stdout.write(f"{outcomes.count('')} passed, {failures} failed\n")
     return 1 if status or failures else 0
 
 

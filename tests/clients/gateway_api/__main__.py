@@ -51,6 +51,7 @@ def main(names: Sequence[str]) -> int:
         sys.stdout.writelines(f"{title}: {name} ({reason})\n" for name, reason in failed.items())
     if not names:
         _write_counts(output / "report.yaml")
+    sys.stdout.write(f"{list(results.values()).count('')} passed of {len(results)} run, ")
     sys.stdout.write(f"{len(comparison.new)} added, {len(comparison.lost)} regressed\n")
     return 1 if comparison.lost else 0
 

@@ -73,8 +73,8 @@ def _write_results(report: Any) -> None:
             groups = [*spec["ContainerHierarchyLabels"], spec["LeafNodeLabels"]]
             is_required = any("Required" in group for group in groups)
             passed["Required" if is_required else "Optional"].append(spec["State"] == "passed")
-    for level, results in passed.items():
-        sys.stdout.write(f"{level}: {sum(results)} of {len(results)} passed\n")
+    counts = (f"{level}: {sum(each)} of {len(each)} passed" for level, each in passed.items())
+    sys.stdout.write("; ".join(counts) + "\n")
 
 
 if __name__ == "__main__":
