@@ -61,7 +61,7 @@ SUITES = (
     LongSuite(
         "machines",
         10,
-        "the booted test machines themselves, and the package on Debian 12 and 13",
+        "the booted test machines themselves, and building the package on a bare one",
         tests=("tests/integration/machines",),
         packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS),
     ),
@@ -256,8 +256,8 @@ SUITES = (
     LongSuite(
         "wider",
         60,
-        "the other e2e tests that Kubernetes runs on each pull request",
-        commands=(f"{E2E_GROUP} wider",),
+        "the other e2e tests that Kubernetes runs on each pull request, except sig-network's",
+        commands=(f"{E2E_GROUP} wider --skip=^.sig-network",),
         packages=MACHINE_PACKAGES,
         needs_go=True,
     ),

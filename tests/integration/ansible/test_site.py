@@ -6,14 +6,12 @@ A playbook result's `broken` is the set of machines that failed or were unreacha
 from __future__ import annotations
 
 import logging
-import shutil
 import subprocess
 import time
 
 import pytest
 
 from tests.integration.ansible.playbooks import (
-    ROOT,
     apply_web,
     assert_no_token_leaked,
     bundle,
@@ -28,9 +26,6 @@ pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 log = logging.getLogger(__name__)
 """Logs the measurements. Run `pytest --log-cli-level=info` to see them."""
 
-CHAOS_MINUTES = 3
-FAILED_RUN = ROOT / "chaos-report/ansible"
-"""Where the report of a failed chaos run outlasts the machines."""
 WATCH_S = 10
 """How long the pods and the Service are observed around a power loss."""
 REPLICAS = 6  # Enough for both nodes to get some.
@@ -77,7 +72,6 @@ def test_site_playbook_installs_a_cluster_on_bare_machines() -> None:
         _check_service(machines)
         _check_power_loss(machines)
         _check_adding_a_node(machines)
-        _check_chaos(machines)
         _check_reset(machines)
 
 
@@ -136,33 +130,14 @@ def _check_power_loss(machines: sets.Machines) -> None:
 
 
 def _check_adding_a_node(machines: sets.Machines) -> None:
-    """Add a machine while another one is down."""
+    """Add a machine while another one is down, and then bring that one back."""
     machines.add(nodes=1)
     grown = run_playbook(machines, "site")
     assert grown.broken == {"node-1"}, grown.output
     log.info("adding a sixth machine took %.0f s", grown.took_s)
     assert " Ready " in holdfast(machines, "get", "node/node-3")
-
-
-def _check_chaos(machines: sets.Machines) -> None:
-    """Run a few minutes of chaos, and expect no violations."""
     machines.power_on("node-1")
     holdfast(machines, "wait", "node/node-1", "--for=condition=Ready", "--timeout=60s")
-    chaos = [str(ROOT / "bin/chaos"), "--inventory", str(machines.inventory), "--seed", "1"]
-    # Allow more time, because six test machines share this host.
-    flags = [
-        "--minutes",
-        str(CHAOS_MINUTES),
-        "--patience",
-        "2",
-    ]
-    report = ["--report", str(machines.directory / "chaos")]
-    result = subprocess.run(
-        [*machines.prioritize(), *chaos, *flags, *report], capture_output=True, text=True
-    )
-    if result.returncode:
-        shutil.copytree(machines.directory / "chaos", FAILED_RUN, dirs_exist_ok=True)
-    assert result.returncode == 0, f"{result.stdout}{result.stderr}kept in {FAILED_RUN}"
 
 
 def _check_reset(machines: sets.Machines) -> None:

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from holdfast.api import package_files
 from holdfast.api.tls import tokens
 from tests.integration.ansible.playbooks import assert_no_token_leaked
 from tests.integration.lifecycle import applications
@@ -28,6 +29,20 @@ OCCUPY = """
 import socket, subprocess, sys
 held = [socket.create_server(("", port)) for port in (80, 6444)]
 sys.exit(subprocess.run(sys.argv[1:]).returncode)
+"""
+USE_THE_SYSTEM = """
+import ctypes, importlib, os, pkgutil, ssl, holdfast
+for module in pkgutil.walk_packages(holdfast.__path__, "holdfast."):
+    if not module.name.endswith("__main__"):
+        importlib.import_module(module.name)
+assert ssl.create_default_context().get_ca_certs() and os.memfd_create and os.pidfd_open
+ctypes.CDLL("libnftables.so.1")
+"""
+LIST_PROGRAMS = """
+from holdfast.api import installed_programs
+for each in installed_programs.survey(is_node=True):
+    assert each.version and not each.problem, each
+    print(each.path)
 """
 
 
@@ -61,15 +76,39 @@ def test_from_the_package_file_to_https(
         began = time.monotonic()
         packages.install(machines, fresh.names, package)
         apt_s = time.monotonic() - began
+        _check_unused_package(fresh, package)
+        began = time.monotonic()
         line = fresh.create()
         applications.deploy_web(fresh)
         with capsys.disabled():
-            total_s = time.monotonic() - began
+            total_s = apt_s + time.monotonic() - began
             sys.stdout.write(f"\n{suite}: HTTPS after {total_s:.0f} s, {apt_s:.0f} s of it apt\n")
         assert line.count("\n") == 1
         assert fresh.holdfast("member", "list", on="control-3").count("voter") == 2
         assert fresh.attempt(FIRST, "systemctl", "is-active", "haproxy").returncode
         assert_no_token_leaked(machines, fresh.holdfast("check"))
+        _check_that_the_cluster_outlives_the_package(fresh)
+
+
+def _check_unused_package(cluster: InstalledCluster, package: Path) -> None:
+    version = _shell(cluster, "PYTHONHOME=/none runuser -u admin -- holdfast version --client")
+    assert package_files.read(package).release in version
+    assert _shell(cluster, "systemctl list-units --no-legend 'holdfast*'") == ""
+    cluster.run(FIRST, "/usr/lib/holdfast/bin/python3", "-c", USE_THE_SYSTEM)
+
+
+def _check_that_the_cluster_outlives_the_package(cluster: InstalledCluster) -> None:
+    processes = "systemctl show -p MainPID containerd holdfast-control holdfast-node"
+    before = _shell(cluster, processes)
+    _shell(cluster, "apt-get -y --autoremove purge holdfast haproxy; test ! -e /usr/lib/holdfast")
+    assert _shell(cluster, processes) == before
+    assert " Ready " in _shell(cluster, f"/usr/local/bin/holdfast get node {FIRST}")
+    paths = cluster.run(FIRST, "/opt/holdfast/current/bin/python3", "-c", LIST_PROGRAMS)
+    assert "/libexec/haproxy" in paths and "/libexec/restic" in paths
+
+
+def _shell(cluster: InstalledCluster, script: str) -> str:
+    return cluster.run(FIRST, "env", "-i", "PATH=/usr/sbin:/usr/bin", "sh", "-ec", script)
 
 
 def test_a_control_node_leaves_and_joins_again_under_load(cluster: InstalledCluster) -> None:
