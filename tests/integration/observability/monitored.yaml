@@ -124,3 +124,12 @@ apiVersion: v1
 kind: Secret
 metadata: {name: password}
 stringData: {password: not-in-the-metrics}
+---
+apiVersion: multicluster.x-k8s.io/v1beta1
+kind: ServiceExport
+metadata: {name: exported}
+---
+apiVersion: multicluster.x-k8s.io/v1beta1
+kind: ServiceImport
+metadata: {name: imported}
+spec: {type: ClusterSetIP, ports: [{port: 80}]}

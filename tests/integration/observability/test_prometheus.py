@@ -23,6 +23,7 @@ import shutil
 import subprocess
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from importlib import resources
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -130,6 +131,10 @@ def monitored(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Monitored]:
     with cluster() as lab, node_address(lab):
         lab.holdfast("up", "--detach")
         lab.holdfast("apply", "-f", str(EXAMPLES / "rbac.yaml"))
+        # Only a federation installs these definitions by itself.
+        definitions = resources.files("holdfast.api.features.federation") / "crds/mcs_api"
+        lab.holdfast("apply", "-f", str(definitions))
+        lab.holdfast("wait", "--for=condition=Established", "crd", "--all")
         lab.holdfast("apply", "-f", str(Path(__file__).with_name("monitored.yaml")))
         token = lab.holdfast("create", "token", "prometheus", "-n", "monitoring")
         (directory / "token").write_text(token.strip())
