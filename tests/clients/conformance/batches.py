@@ -22,11 +22,15 @@ LONGEST_LIMIT_S = 1500
 """The timeout per test in a batch that includes a test that matches `_LONGEST`."""
 SERIAL_PER_CLUSTER = 12
 """The most serial tests that one cluster runs, one after another."""
-_SERIAL = re.compile(r"\[Serial\]|should mutate a Deployment \[|different Service CIDRs")
+_SERIAL = re.compile(
+    r"\[Serial\]|should mutate a Deployment \[|different Service CIDRs"
+    r"|CustomResourcePublishOpenAPI .*(multiple CRDs|when one version)"
+)
 """Tests that need a cluster to themselves.
 
 "should mutate a Deployment" requests 1,337 replicas, which fill every node before it ends.
 "different Service CIDRs" adds a Service range that contains another test's external IP.
+The OpenAPI tests poll /openapi/v2, and parse it again whenever any other test changes a CRD.
 """
 _LONG = re.compile(
     r"CronJob should (replace|schedule)|should \*not\* be restarted|monotonically increasing"
