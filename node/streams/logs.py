@@ -136,6 +136,8 @@ class LogReader:
         self._options = options
         self._has_exited = has_exited
         self._bytes_left = options.limit_bytes
+        # The log may grow after the start of its tail was found.
+        self._lines_left = None if options.follow else options.tail
         self._incomplete_record = b""
         self._open_lines: set[bytes] = set()  # The streams whose last record was a partial line.
 
@@ -185,7 +187,7 @@ class LogReader:
                 if block:
                     for piece in self._pieces(block):
                         yield piece
-                    if self._bytes_left == 0:
+                    if self._bytes_left == 0 or self._lines_left == 0:
                         return
                 elif not follow:
                     return
@@ -235,7 +237,12 @@ class LogReader:
 
     def _records(self, block: bytes) -> Iterator[CriLogLine]:
         *records, self._incomplete_record = (self._incomplete_record + block).split(b"\n")
-        yield from filter(None, map(parse, records))
+        for line in filter(None, map(parse, records)):
+            if self._lines_left == 0:
+                return
+            if self._lines_left and line.ended:
+                self._lines_left -= 1
+            yield line
 
     def _filter_lines(self, lines: Iterator[CriLogLine]) -> Iterator[tuple[bytes, bytes]]:
         since, stamped = self._options.since, self._options.timestamps

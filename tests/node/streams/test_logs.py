@@ -204,3 +204,13 @@ async def test_the_last_lines_of_a_container_are_waited_for(tmp_path):
     assert not waiting.done()
     runtime.kill(container_id, 0)
     await waiting
+
+
+async def test_a_tail_leaves_out_lines_that_are_written_while_it_is_read(tmp_path):
+    path, record = tmp_path / "0.log", f"{STAMP} stdout F line\n"
+    path.write_text(record * 3)
+    pieces = LogReader(path, LogOptions(tail=2), lambda: False).pieces()
+    assert (await anext(pieces)).text == b"line\nline\n"
+    with path.open("a") as file:
+        file.write(record)
+    assert [piece async for piece in pieces] == []
