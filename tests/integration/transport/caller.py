@@ -16,12 +16,15 @@ from holdfast.api.transport.channel import GrpcChannel
 
 CALL_S = 1.5
 """The timeout of the call. It is shorter than h2specd's timeout for a test case."""
+LINGER_S = 0.3
+"""How long the channel stays open after the call, because some cases send more frames then."""
 
 
 async def _call(address: str) -> None:
     async with GrpcChannel(address) as channel:
         with contextlib.suppress(grpc.aio.AioRpcError):  # h2specd decides the result.
             await channel.unary_unary("/t.T/Echo")(b"x", timeout=CALL_S)
+        await asyncio.sleep(LINGER_S)
 
 
 if __name__ == "__main__":
