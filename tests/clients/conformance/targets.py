@@ -11,6 +11,7 @@ from typing import NamedTuple
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.ingress.classes import DEFAULT_CLASS
 from holdfast.cli.cluster import network, settings
+from holdfast.node import cgroups
 from tests.clients.conformance.groups import ZONES, E2eGroup
 from tests.integration.ansible.playbooks import bundle, run_playbook
 from tests.machines import sets
@@ -22,6 +23,7 @@ from tests.machines.networks.topologies import TOPOLOGIES
 
 LOOP_DEVICES = 16
 """How many loop devices a test machine has, for the 12 tests of local volumes that each use one."""
+POD_CPU_SHARES = 8 * 1024
 OUTSIDE_ADDRESS = "198.51.100.2"
 """The address of the client outside the cluster. One test requires it to differ from the nodes'
 addresses within the first 16 bits."""
@@ -58,6 +60,7 @@ def by_up(group: E2eGroup, nodes: int, flags: Sequence[str]) -> ClusterFactory:
     def local_cluster(logs: Path) -> Iterator[ClusterUnderTest]:
         with cluster() as instance, contextlib.ExitStack() as stack:
             instance.holdfast("up", "--detach", "--nodes", str(nodes), *group.up_flags, *flags)
+            _raise_cpu_shares_of_pods()
             if group.annotations:
                 instance.holdfast("annotate", "namespace", "kube-system", *group.annotations)
             _unmark_default_ingress_class(instance)
@@ -124,6 +127,18 @@ def by_ansible(nodes: int, *, colocated: bool) -> ClusterFactory:
                     (logs / f"{member.name}.log").write_text(journal)
 
     return installed
+
+
+def _raise_cpu_shares_of_pods() -> None:
+    """Keep the suite's processes from starving the pods, whose probes would time out.
+
+    Without systemd's slices, the kernel gives each session as much CPU time as the pods of all
+    clusters get together. The last `down --purge` removes the cgroup.
+    """
+    pods = cgroups.MOUNT / "cpu" / "holdfast"
+    if pods.parent.is_dir():
+        pods.mkdir(exist_ok=True)
+        (pods / "cpu.shares").write_text(str(POD_CPU_SHARES))
 
 
 def _unmark_default_ingress_class(instance: Cluster) -> None:
