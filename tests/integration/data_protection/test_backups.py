@@ -117,6 +117,8 @@ def restic(directory: Path, part: str, *arguments: str) -> bytes:
 
 
 def test_a_backup_is_incremental_and_readable_with_restic(lab: Cluster, directory: Path) -> None:
+    new_rows = "head -c 3000000 /dev/urandom > /data/rows"  # Another test may have saved the old.
+    lab.holdfast("exec", "db", "-n", "shop", "--", "sh", "-c", new_rows)
     assert "2 claims" in backup(lab, "create", "first")
     start(lab, "second", before="echo dumped > /data/dump")
     first, second = status_of(lab, "first"), final_status(lab, "second")
@@ -129,8 +131,10 @@ def test_a_backup_is_incremental_and_readable_with_restic(lab: Cluster, director
     file.write_bytes(restic(directory, "objects", "dump", first["clusterSnapshot"], file.name))
     assert "persistentvolumeclaims" in backup(lab, "inspect", str(file))
     assert "read claim shop/index" in backup(lab, "verify", "second")
+    listing = ("snapshots", "--json", "--tag=backup=first", "--tag=backup=second")
+    assert len(json.loads(restic(directory, "volumes/shop", *listing))) == 4
     backup(lab, "delete", "first", "second")
-    assert not json.loads(restic(directory, "volumes/shop", "snapshots", "--json"))
+    assert not json.loads(restic(directory, "volumes/shop", *listing))
     for log in lab.data_dir.glob("logs/*"):
         assert PASSWORD.encode() not in log.read_bytes()
 
