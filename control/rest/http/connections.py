@@ -23,8 +23,11 @@ BODY_S = 60.0
 """The time limit for receiving a request's body."""
 CHUNK = b"%x\r\n%s\r\n"
 """The format of a chunk of a streamed body, given its length and its bytes."""
-FIRST_REQUEST_S = 20.0
-"""A new connection that sends no request within this time is closed."""
+FIRST_REQUEST_S = 120.0
+"""A new connection that sends no request within this time is closed.
+
+Go clients keep a spare connection for 90 s, and do not repeat a write that crosses its closing.
+"""
 IDLE_S = 120.0
 """How long a connection is kept open between requests."""
 LINGER_S = 10.0

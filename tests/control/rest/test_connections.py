@@ -115,6 +115,26 @@ async def test_connection_stays_open_while_busy_and_closes_when_idle(
     assert (await _exchange(GET, slow)).endswith(b"</>")
 
 
+class _SkippingLoop(asyncio.SelectorEventLoop):
+    skipped_s = 0.0
+
+    def time(self) -> float:
+        return super().time() + self.skipped_s
+
+
+def test_an_unused_connection_stays_open_for_as_long_as_go_clients_keep_it() -> None:
+    async def use_after_90_s() -> bytes:
+        async with _connect() as (reader, writer):
+            await asyncio.sleep(0.05)
+            asyncio.get_running_loop().skipped_s = 90
+            await asyncio.sleep(0.05)
+            writer.write(CLOSING_GET)
+            return await reader.read()
+
+    with asyncio.Runner(loop_factory=_SkippingLoop) as runner:
+        assert runner.run(use_after_90_s()).endswith(b"</last>")
+
+
 async def test_slow_reader_of_a_large_response_is_disconnected(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
