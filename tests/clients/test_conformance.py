@@ -114,9 +114,15 @@ def test_only_load_balancer_tests_run_outside_the_cluster() -> None:
     outside = "[sig-network] LoadBalancers should work [Slow]"
     (batches,) = distribute([inside, outside], 12)
     assert [(batch.names, batch.outside) for batch in batches] == [
-        ([inside], False),
         ([outside], True),
+        ([inside], False),
     ]
+
+
+def test_fast_tests_wait_for_slow_ones_only_beside_load_balancer_tests() -> None:
+    names = ["[sig-network] LoadBalancers should work", "one [Slow]", "a fast one"]
+    assert [batch.waits for batch in distribute(names, 12)[0]] == [False, False, True]
+    assert [batch.waits for batch in distribute(names[1:], 12)[0]] == [False, False]
 
 
 def test_a_run_is_compared_with_what_passed_before() -> None:

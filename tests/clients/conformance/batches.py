@@ -3,7 +3,8 @@
 A [Serial] test needs a cluster to itself while it runs, so the serial tests are spread over several
 clusters. The other tests share one cluster. There, the slow tests, which spend minutes waiting, all
 start at once, alongside the fast ones. So do the load balancer tests, which run on a client outside
-the cluster.
+the cluster. With those, the fast tests follow the slow ones: all three groups together overload two
+cores, and the load balancer tests last longer than the other two groups anyway.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -67,22 +68,23 @@ class Batch(NamedTuple):
     limit_s: int
     outside: bool = False
     """Whether the suite runs on the client outside the cluster."""
+    waits: bool = False
+    """Whether the batch starts only after the previous one has ended."""
 
 
 def distribute(names: Sequence[str], processes: int) -> list[list[Batch]]:
-    """Return, for each cluster, the batches that run on it concurrently."""
+    """Return, for each cluster, the batches that run on it."""
     serial = [name for name in names if _SERIAL.search(name)]
     outside = [name for name in names if name not in serial and _OUTSIDE.search(name)]
     inside = [name for name in names if name not in serial and name not in outside]
     slow = [name for name in inside if _LONG.search(name)]
     fast = [name for name in inside if name not in slow]
-    shared = [
-        _batch(group, parallelism)
-        for group, parallelism in ((slow, len(slow)), (fast, processes))
-        if group
-    ]
-    if outside:
-        shared.append(_batch(outside, len(outside))._replace(outside=True))
+    groups = (
+        _batch(outside, len(outside))._replace(outside=True),
+        _batch(slow, len(slow)),
+        _batch(fast, processes)._replace(waits=bool(outside and slow)),
+    )
+    shared = [batch for batch in groups if batch.names]
     serial.sort(key=lambda name: not _LONG.search(name))
     cluster_count = -(-len(serial) // SERIAL_PER_CLUSTER)
     serial_batches = [[_batch(serial[first::cluster_count], 1)] for first in range(cluster_count)]

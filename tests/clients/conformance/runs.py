@@ -52,8 +52,11 @@ class Runner:
     def _on_cluster(self, batches: Sequence[Batch], folder: Path) -> dict[str, str]:
         reports = [folder / f"batch-{number}.json" for number in range(len(batches))]
         with self.cluster(folder) as cluster, contextlib.ExitStack() as stack:
+            started: list[subprocess.Popen[bytes]] = []  # The stack waits for them on exit.
             for batch, report in zip(batches, reports, strict=True):
-                stack.enter_context(self._start_batch(cluster, batch, report))  # waited for on exit
+                if batch.waits:
+                    started[-1].wait()
+                started.append(stack.enter_context(self._start_batch(cluster, batch, report)))
         results = {name: "the test did not run" for batch in batches for name in batch.names}
         for report in filter(Path.exists, reports):
             results |= outcomes(json.loads(report.read_bytes()))
