@@ -11,7 +11,7 @@ import asyncio
 import contextlib
 import signal
 import sys
-from collections.abc import AsyncIterator, Awaitable, Coroutine, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator
 from types import TracebackType
 from typing import Any, Self, TypeVar
 
@@ -95,6 +95,19 @@ if sys.version_info >= (3, 14):
 
 else:
     shield = asyncio.shield  # noqa: TID251
+
+
+async def uninterrupted(work: Awaitable[Result], stop: Callable[[], None] = lambda: None) -> Result:
+    """Await `work`. If cancelled, call `stop`, and raise CancelledError once the work has ended."""
+    task = asyncio.ensure_future(work)
+    try:
+        return await shield(task)
+    except asyncio.CancelledError:
+        stop()
+        while not task.done():
+            with contextlib.suppress(asyncio.CancelledError):
+                await shield(asyncio.gather(task, return_exceptions=True))
+        raise
 
 
 async def cancel_and_wait(*tasks: asyncio.Future[Any]) -> None:

@@ -29,7 +29,7 @@ import grpc.aio
 from google.protobuf.any_pb2 import Any as AnyMessage
 
 from holdfast.api import file_descriptors
-from holdfast.api.concurrency import shield
+from holdfast.api.concurrency import uninterrupted
 from holdfast.api.containerd.v1 import containers_pb2, containers_pb2_grpc, processes_pb2_grpc
 from holdfast.api.containerd.v1 import processes_pb2 as wire
 from holdfast.runtime.interface import (
@@ -148,13 +148,11 @@ class TaskService:
         container_spec = await self._oci_spec(container_id)
         spec = AnyMessage(type_url=_SPEC_TYPE, value=build_process_spec(container_spec, command))
         process = TaskProcess(self._tasks, self._call, container_id, self._directory)
-        start_task = asyncio.create_task(process.start(spec, command))
         try:
             # If the start of a terminal is cancelled, the pod's other commands hang.
-            await shield(start_task)
+            await uninterrupted(process.start(spec, command))
         except BaseException:
-            await asyncio.gather(start_task, return_exceptions=True)
-            await process.close()
+            await uninterrupted(process.close())
             raise
         return process
 
@@ -264,7 +262,11 @@ class TaskProcess:
                 return code
 
     async def close(self) -> None:
-        """Release the process. If it is still running, it gets SIGHUP."""
+        """Release the process. If it is still running, it gets SIGHUP.
+
+        Do not cancel this. A process that stays in the shim's table can be given the exit of a
+        later one with the same PID, which then seems to run forever.
+        """
         await self.end_input()
         for descriptor in self._outputs:
             os.close(descriptor)

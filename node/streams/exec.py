@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 from typing import Any
 
-from holdfast.api.concurrency import cancel_and_wait
+from holdfast.api.concurrency import cancel_and_wait, uninterrupted
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.runtime.interface import (
@@ -43,8 +43,13 @@ async def serve(process: ContainerProcess, stream: Any) -> None:
             await stream.write(wire.Frame(channel=_CHANNELS[output], data=data))
         await stream.write(wire.Frame(exit_code=await process.exit_code()))
     finally:
-        await cancel_and_wait(input_task)
-        await process.close()
+        # The client leaves as soon as it has the exit code, which cancels this task.
+        await uninterrupted(_release(process, input_task))
+
+
+async def _release(process: ContainerProcess, input_task: asyncio.Task[None]) -> None:
+    await cancel_and_wait(input_task)
+    await process.close()
 
 
 async def _forward_input(stream: Any, process: ContainerProcess) -> None:

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import Callable
 from typing import TypeVar
 
-from holdfast.api.concurrency import shield
+from holdfast.api.concurrency import uninterrupted
 
 _Result = TypeVar("_Result")
 
@@ -20,12 +19,4 @@ async def run_to_end(
     Use it for all work that changes a directory. After `asyncio.to_thread` is cancelled, its thread
     goes on, and races with the cleanup and with the next attempt.
     """
-    thread = asyncio.ensure_future(asyncio.to_thread(work))
-    try:
-        return await shield(thread)
-    except asyncio.CancelledError:
-        stop()
-        while not thread.done():
-            with contextlib.suppress(asyncio.CancelledError):
-                await shield(asyncio.gather(thread, return_exceptions=True))
-        raise
+    return await uninterrupted(asyncio.to_thread(work), stop)

@@ -18,7 +18,7 @@ from google.protobuf.message import DecodeError
 
 from holdfast.api import atomic_files, names
 from holdfast.api.atomic_files import ORDINARY_MODE, Durability
-from holdfast.api.concurrency import cancel_and_wait, shield
+from holdfast.api.concurrency import cancel_and_wait, shield, uninterrupted
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.operations.operations import (
     MESSAGE_BYTES_MAX,
@@ -259,7 +259,7 @@ async def _await_command(
             reply.result = PodResult.SUCCEEDED
     finally:
         with contextlib.suppress(ContainerRuntimeError):
-            await process.close()
+            await uninterrupted(process.close())
     return reply
 
 
