@@ -24,7 +24,7 @@ LONGEST_LIMIT_S = 1500
 SERIAL_PER_CLUSTER = 12
 """The most serial tests that one cluster runs, one after another."""
 _SERIAL = re.compile(
-    r"\[Serial\]|should mutate a Deployment \[|different Service CIDRs"
+    r"\[Serial\]|should mutate a Deployment \[|different Service CIDRs|execute 1000 times"
     r"|CustomResourcePublishOpenAPI .*(multiple CRDs|when one version)"
 )
 """Tests that need a cluster to themselves.
@@ -32,6 +32,7 @@ _SERIAL = re.compile(
 "should mutate a Deployment" requests 1,337 replicas, which fill every node before it ends.
 "different Service CIDRs" adds a Service range that contains another test's external IP.
 The OpenAPI tests poll /openapi/v2, and parse it again whenever any other test changes a CRD.
+The pod of the 1,000 execs requests no CPU, so it gets almost none beside busy pods that do.
 """
 _LONG = re.compile(
     r"CronJob should (replace|schedule)|should \*not\* be restarted|monotonically increasing"
