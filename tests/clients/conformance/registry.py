@@ -45,6 +45,8 @@ class _Server(ThreadingHTTPServer):
 
 class _PullHandler(BaseHTTPRequestHandler):
     server: _Server
+    default_request_version = "HTTP/1.0"
+    """containerd 2 tries TLS first, and falls back only if the refusal has a status line."""
 
     def do_GET(self) -> None:
         if self.path == "/v2/":  # CRI-O checks the API's version first.
