@@ -22,6 +22,28 @@ HOST_DEVICES = 64
 REMOVE_S = 30.0
 _CONTROL = Path("/dev/loop-control")
 _ADD, _REMOVE = 0x4C80, 0x4C81  # LOOP_CTL_ADD and LOOP_CTL_REMOVE of linux/loop.h
+_LOSETUP = """#!/bin/sh
+if [ "$1" = --find ] && [ $# -gt 1 ]; then
+    exec 9<"$0" && flock 9
+    for device in /dev/loop[0-9]*; do
+        if [ ! -e "/sys/block/${device#/dev/}/loop" ]; then
+            shift
+            exec /usr/sbin/losetup "$device" "$@"
+        fi
+    done
+fi
+exec /usr/sbin/losetup "$@"
+"""
+
+
+def install_losetup(root: Path) -> None:
+    """Make `losetup --find FILE` choose one of the devices of the machine at `root`.
+
+    Debian 13's would choose a free one of the host's first eight, which the machine cannot open.
+    """
+    wrapper = root / "usr/local/sbin/losetup"
+    wrapper.write_text(_LOSETUP)
+    wrapper.chmod(0o755)
 
 
 def create(record: Path) -> str:

@@ -283,6 +283,7 @@ class Machines:
         return self._machines_dir / name / "loop-devices"
 
     def _declare_loop_devices(self, name: str, count: int) -> None:
+        loop_devices.install_losetup(self.root(name))
         with (self.root(name) / _DEVICES).open("a") as file:
             file.writelines(loop_devices.create(self._loop_record(name)) for _ in range(count))
 

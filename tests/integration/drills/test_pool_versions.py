@@ -22,8 +22,6 @@ INSTALL = """
 export DEBIAN_FRONTEND=noninteractive TMPDIR=/tmp
 echo 'deb [trusted=yes] file:/srv/trixie ./' >/etc/apt/sources.list
 apt-get update
-# The newer losetup asks for loop devices that these machines were not given.
-cp /usr/sbin/losetup /usr/local/sbin/
 printf 'path-exclude=/usr/share/%s/*\\n' doc locale >/etc/dpkg/dpkg.cfg.d/test
 apt-get --yes --no-install-recommends install eatmydata
 eatmydata apt-get --yes --no-install-recommends -o Dpkg::Options::=--force-confold install "$@"

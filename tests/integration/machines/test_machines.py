@@ -111,9 +111,10 @@ def test_a_full_disk_is_full_for_one_machine_only(machines: sets.Machines) -> No
     assert machines.run("node-2", "sh", "-c", "df -P / /var/lib/holdfast | wc -l") == "3\n"
 
 
-def test_mounts_and_loop_devices_stay_on_their_machine() -> None:
+@pytest.mark.parametrize("suite", ["bookworm", "trixie"])
+def test_mounts_and_loop_devices_stay_on_their_machine(suite: str) -> None:
     """This is what Kubernetes' tests of local volumes do to a node."""
-    with sets.booted() as machines:
+    with sets.booted(suite=suite) as machines:
         name = "control-1"
         for kind in ("ipc", "mnt", "net", "pid", "uts"):
             namespace = machines.run(name, "readlink", f"/proc/1/ns/{kind}").strip()
@@ -123,7 +124,8 @@ def test_mounts_and_loop_devices_stay_on_their_machine() -> None:
         attach = "truncate -s 20M /tmp/disk && losetup --find --show /tmp/disk"
         device = machines.run(name, "sh", "-c", attach).strip()
         assert machines.run(name, "sh", "-c", "echo /dev/loop*").strip() == device
-        machines.run(name, "sh", "-c", f"mkfs.ext4 -q {device} && mount {device} /mnt")
+        subprocess.run(["mkfs.ext4", "-q", device], check=True)  # A bare Debian 13 lacks it.
+        machines.run(name, "mount", device, "/mnt")
         assert device not in Path("/proc/self/mounts").read_text()
         machines.run(name, "sh", "-c", "truncate -s 1M /tmp/second && ! losetup -f /tmp/second")
     assert not Path(device).exists()
