@@ -19,6 +19,11 @@ FOLDERS = (
     "tests/integration/netproxy",
     "tests/integration/emulated",
 )
+RUN_MESH = """
+import runpy, sys
+sys.path.append(".")  # The packaged Python ignores the working directory and PYTHONPATH.
+runpy.run_module("tests.integration.emulated.mixed_mesh", run_name="__main__")
+"""
 
 
 def test_the_kernels_module_works_with_itself_and_with_wireguard_go() -> None:
@@ -29,7 +34,7 @@ def test_the_kernels_module_works_with_itself_and_with_wireguard_go() -> None:
     ):
         output = node.run(
             "base64 -d | tar xzm; modprobe --all br_netfilter nf_conntrack tun; "
-            f"{node.release_directory}/bin/python3 -m tests.integration.emulated.mixed_mesh",
+            f"{node.release_directory}/bin/python3 -c '{RUN_MESH}'",
             stdin=base64.b64encode(archive).decode(),
         )
     assert output.splitlines()[-1] == "kernel kernel wireguard-go", output
