@@ -68,7 +68,8 @@ class FuseClient:
     async def mount(self, path: str, target: Path, options: Sequence[str]) -> None:
         """See `VolumeClient.mount`."""
         flags = ("-f", "--client_mountpoint", path, "-o", ",".join(("suid", *options)))
-        await self._start(("ceph-fuse", *self._user.flags, *flags, target), target)
+        cache = f"--client_oc={str('async' in options).lower()}"
+        await self._start(("ceph-fuse", *self._user.flags, cache, *flags, target), target)
 
     async def disconnect(self, *, force: bool) -> None:
         """See `VolumeClient.disconnect`."""

@@ -29,7 +29,10 @@ class VolumeClient(Protocol):
         """Make the device as large as its image has become."""
 
     async def mount(self, path: str, target: Path, options: Sequence[str]) -> None:
-        """Mount a directory of the shared file system."""
+        """Mount a directory of the shared file system. It caches writes only with `async`.
+
+        Both clients drop cached writes when they are shut out, and `fsync` then still succeeds.
+        """
 
     async def disconnect(self, *, force: bool) -> None:
         """End the connection, if any. With `force`, do not wait for the pool or for users."""

@@ -63,7 +63,7 @@ class KernelClient:
     async def mount(self, path: str, target: Path, options: Sequence[str]) -> None:
         """See `VolumeClient.mount`."""
         own = (f"name={self._user.name}", f"conf={self._user.path}", _OPTIONS)
-        flags = ("-t", "ceph", "-o", ",".join((*options, *own)))
+        flags = ("-t", "ceph", "-o", ",".join(("sync", *options, *own)))
         await commands.run("mount", *flags, f":{path}", target, timeout_s=_CONNECT_S)
 
     async def disconnect(self, *, force: bool) -> None:

@@ -36,6 +36,7 @@ CAPABILITIES = {
     "raw": {"block": {}, "access_mode": {"mode": "SINGLE_NODE_WRITER"}},
     "ceph": {"mount": {}, "access_mode": {"mode": "MULTI_NODE_MULTI_WRITER"}},
 }
+CACHED = CAPABILITIES["ceph"] | {"mount": {"mount_flags": ["async"]}}
 _OVERRIDE = "ExecStart=\nExecStart=/opt/holdfast/current/bin/python3 /root/lone_driver.py\n"
 
 
@@ -105,10 +106,10 @@ class Volume:
     def _secrets(self) -> dict[str, str]:
         return {keys.USER_FIELD: keys.attachment_user(self.id, str(self._attachments))}
 
-    def mount(self) -> None:
+    def mount(self, capability: Any = None) -> None:
         self._attachments += 1
         self._lab.guest.run(f"printf {self._attachments} >{lone_driver.ATTACHMENT}")
-        use = {"volume_capability": self._capability}
+        use = {"volume_capability": capability or self._capability}
         context = self._call("ControllerPublish", secrets=self._secrets(), **use).publish_context
         self._call("NodeStage", staging_target_path=self._staging, publish_context=context, **use)
         self._call("NodePublish", target_path=self.path, volume_context={POD_UID: self.id})
@@ -180,6 +181,18 @@ def test_a_volume_grows_and_is_fenced(lab: KernelLab, kind: str) -> None:
     volume.unmount()
 
 
+def test_a_shared_volume_caches_no_write_that_fencing_would_drop(lab: KernelLab) -> None:
+    volume = Volume(lab, "uncached", "ceph")
+    volume.mount()
+    assert volume.write("old") == ""
+    lab.guest.run(f"echo new 1<>{volume.file}")
+    volume.detach()
+    volume.unmount()
+    volume.mount()
+    assert volume.read() == "new"
+    volume.unmount()
+
+
 def test_a_shared_volume_has_a_quota_and_is_cloned(lab: KernelLab) -> None:
     volume = Volume(lab, "source", "ceph")
     volume.mount()
@@ -194,8 +207,10 @@ def test_a_shared_volume_has_a_quota_and_is_cloned(lab: KernelLab) -> None:
 
 def test_mounts_outlive_the_daemon_and_are_flushed_at_shutdown(lab: KernelLab) -> None:
     volumes = [Volume(lab, "flushed", kind) for kind in ("xfs", "ceph")]
-    for volume in volumes:
-        volume.mount()
+    block, shared = volumes
+    block.mount()
+    shared.mount(CACHED)
+    assert "sync" not in lab.guest.run(f"findmnt -no OPTIONS {shared.path}").split(",")
     lab.guest.run(f"systemctl restart {UNIT}; sysctl vm.dirty_writeback_centisecs=0")
     for volume in volumes:
         lab.guest.run(f"echo last >{volume.file}")

@@ -130,11 +130,27 @@ def pods_with_broken_mounts_are_replaced(lab):
         eventually(lambda: succeeds(lab, "block", "test -s count"), "the counting has begun")
         lab.run("ceph", *admin, "osd", "blocklist", "add", address.strip())
     (shared,) = storage_dir(lab, "node-4").glob("volumes/shared-*")
-    lab.run("ceph", *admin, "tell", "mds.shared:0", "client", "evict", f"auth_name={shared.name}")
+    evict = ("tell", "mds.shared:0", "client", "evict", f"auth_name={shared.name}")
+    mount = json.loads((shared / "record.json").read_text())["path"]
+    write_around(f"{mount}/word", partial(lab.run, "ceph", *admin, *evict))
     eventually(lambda: len(uids() - before) == 2, "both pods are new")
     assert "VolumeBroken" in lab.holdfast("events")
     eventually(lambda: succeeds(lab, "block", "true"), "the pod runs")
     assert int(lab.holdfast("exec", "block-0", "--", "cat", "/data/count")) >= synced.result() > 0
+    eventually(lambda: succeeds(lab, "shared", "true"), "the pod runs")
+    assert lab.holdfast("exec", "shared-0", "--", "cat", "/data/word") == "new"
+
+
+def write_around(path, fault):
+    """Replace "old" with "new" in a file, and cause the fault before syncing that."""
+    descriptor = os.open(path, os.O_CREAT | os.O_WRONLY, 0o644)
+    os.pwrite(descriptor, b"old", 0)
+    os.fsync(descriptor)
+    os.pwrite(descriptor, b"new", 0)
+    fault()
+    for call in (os.fsync, os.close):
+        with contextlib.suppress(OSError):
+            call(descriptor)
 
 
 def count_until_refused(path):
