@@ -152,6 +152,7 @@ class DatabaseMaintenance:
         while self._needs_sweep:
             up_to = min(store.swept + SWEEP_REVISIONS, store.write_behind.saved_meta.floor)
             await store.writer.transact(_sweep_slice, store, up_to)
+            store.swept = up_to
 
     async def _discard(self) -> None:
         """Delete the rows that a snapshot replaced."""
@@ -174,8 +175,11 @@ class DatabaseMaintenance:
 
 
 def _sweep_slice(connection: sqlite3.Connection, store: OpenStore, up_to: int) -> None:
-    """Sweep on the writer's thread, so that no snapshot is installed between check and sweep."""
-    after = store.swept
+    """Sweep on the writer's thread, so that no snapshot is installed between check and sweep.
+
+    The slice starts where the database says that the last one ended. A gap would keep an old
+    version of an object, which becomes current again when the object's tombstone is swept.
+    """
+    (after,) = connection.execute("SELECT swept FROM meta").fetchone()
     if after < up_to <= store.write_behind.saved_meta.floor:
         image.sweep(connection, after, up_to)
-        store.swept = up_to

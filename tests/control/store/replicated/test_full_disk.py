@@ -15,7 +15,8 @@ from typing import Any
 import pytest
 
 from holdfast.control.raft.shell import driver
-from holdfast.control.store.commands import Key
+from holdfast.control.store import image
+from holdfast.control.store.commands import ANY, Commit, Key, StoreWrite
 from holdfast.control.store.disk import DatabaseConnection, FileDisk
 from holdfast.control.store.engine import DiskFullError, UnknownOutcomeError
 from tests.control.store.replicated.group import Group, leads, put, within
@@ -27,6 +28,8 @@ class FillableDisk(FileDisk):
     def __init__(self, path: Path) -> None:
         super().__init__(path)
         self.is_full = False
+        self.fails_next_sweep = False
+        self.swept = 0
 
     async def connect(self, cache_bytes: int, *, reads: bool = False) -> Any:
         return FillableDiskConnection(await super().connect(cache_bytes, reads=reads), self)
@@ -48,6 +51,12 @@ class FillableDiskConnection:
 
         def run_work(connection: sqlite3.Connection) -> None:
             work(connection, *args, **kwargs)
+            _, swept = image.load_meta(connection)
+            if swept > self._disk.swept and self._disk.fails_next_sweep:
+                # SQLite needs the space only when it commits, after the statements have run.
+                self._disk.fails_next_sweep = False
+                raise DiskFullError(f"the disk of {self._disk.path} is full")
+            self._disk.swept = swept
 
         await self._inner.transact(run_work)
 
@@ -84,6 +93,23 @@ async def test_leader_with_a_full_disk_steps_down(group: Group) -> None:
     set_disk_full(group, first.member, full=False)
     await group.wait_until_synced()
     assert first.row(Key("pods", "", "b"))
+
+
+async def test_a_deleted_object_stays_deleted_after_a_sweep_without_space(group: Group) -> None:
+    leader, key = await group.leader(), Key("pods", "", "a")
+    await put(leader, "a")
+    await put(leader, "a", value=b"newer")
+    leader.disk.fails_next_sweep = True
+    await leader.compact(leader.revision)
+    await within(lambda: not leader.disk.fails_next_sweep)
+
+    await leader.commit(Commit(b"", [StoreWrite(key, None, ANY)]))
+    await leader.compact(leader.revision)
+    await within(lambda: leader.disk.swept == leader.revision)
+    member = leader.member
+    await leader.stop()
+    restarted = await group.start(member)
+    assert restarted.row(key) is None
 
 
 async def test_a_follower_without_space_catches_up(group: Group) -> None:
