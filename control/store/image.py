@@ -227,8 +227,14 @@ def sweep(connection: sqlite3.Connection, after: int, upto: int) -> None:
         " (SELECT replaced FROM changes WHERE revision > ? AND revision <= ? AND replaced > 0)",
         span,
     )
+    # A tombstone takes all earlier rows of its key with it. Older releases skipped a range when the
+    # disk was full, and a row that they left would otherwise become current again.
     connection.execute(
-        "DELETE FROM changes WHERE revision > ? AND revision <= ? AND value IS NULL", span
+        "DELETE FROM changes WHERE revision IN (SELECT earlier.revision FROM changes AS tombstone"
+        " CROSS JOIN changes AS earlier USING (resource, namespace, name)"
+        " WHERE tombstone.revision > ? AND tombstone.revision <= ? AND tombstone.value IS NULL"
+        " AND earlier.revision <= tombstone.revision)",
+        span,
     )
     connection.execute("UPDATE meta SET swept = ?", (upto,))
 

@@ -156,10 +156,13 @@ class DatabaseMaintenance:
 
     async def _discard(self) -> None:
         """Delete the rows that a snapshot replaced."""
-        self._discarding = False
-        store = self._store
-        while await store.writer.run(snapshot_tables.discard_replaced_rows):
-            pass
+        self._discarding = False  # cleared first, because another snapshot may arrive meanwhile
+        try:
+            while await self._store.writer.run(snapshot_tables.discard_replaced_rows):
+                pass
+        except StoreError:
+            self._discarding = True
+            raise
 
     async def _shrink(self) -> None:
         """Release free pages until few are left, letting commits run in between."""
@@ -177,8 +180,7 @@ class DatabaseMaintenance:
 def _sweep_slice(connection: sqlite3.Connection, store: OpenStore, up_to: int) -> None:
     """Sweep on the writer's thread, so that no snapshot is installed between check and sweep.
 
-    The slice starts where the database says that the last one ended. A gap would keep an old
-    version of an object, which becomes current again when the object's tombstone is swept.
+    The slice starts where the database says that the last one ended, because a commit can fail.
     """
     (after,) = connection.execute("SELECT swept FROM meta").fetchone()
     if after < up_to <= store.write_behind.saved_meta.floor:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import sqlite3
 from collections.abc import AsyncIterator, Callable
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +20,8 @@ from holdfast.control.store import image
 from holdfast.control.store.commands import ANY, Commit, Key, StoreWrite
 from holdfast.control.store.disk import DatabaseConnection, FileDisk
 from holdfast.control.store.engine import DiskFullError, UnknownOutcomeError
+from holdfast.control.store.replicated import snapshot_tables
+from holdfast.control.store.replicated.writer import LogRetention
 from tests.control.store.replicated.group import Group, leads, put, within
 
 
@@ -29,7 +32,12 @@ class FillableDisk(FileDisk):
         super().__init__(path)
         self.is_full = False
         self.fails_next_sweep = False
+        self.fails_next_discard = False
         self.swept = 0
+
+    def execute(self, statement: str, *values: object) -> list[Any]:
+        with closing(sqlite3.connect(self.name, isolation_level=None)) as connection:
+            return connection.execute(statement, values).fetchall()
 
     async def connect(self, cache_bytes: int, *, reads: bool = False) -> Any:
         return FillableDiskConnection(await super().connect(cache_bytes, reads=reads), self)
@@ -43,6 +51,9 @@ class FillableDiskConnection:
         self._disk = disk
 
     async def run(self, work: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
+        if work is snapshot_tables.discard_replaced_rows and self._disk.fails_next_discard:
+            self._disk.fails_next_discard = False
+            raise DiskFullError(f"the disk of {self._disk.path} is full")
         return await self._inner.run(work, *args, **kwargs)
 
     async def transact(self, work: Callable[..., None], *args: Any, **kwargs: Any) -> None:
@@ -110,6 +121,46 @@ async def test_a_deleted_object_stays_deleted_after_a_sweep_without_space(group:
     await leader.stop()
     restarted = await group.start(member)
     assert restarted.row(key) is None
+
+
+async def test_a_slice_that_an_older_release_skipped_brings_no_object_back(group: Group) -> None:
+    first, key = await group.leader(), Key("pods", "", "a")
+    await put(first, "a", "b")
+    await put(first, "a", "b", value=b"newer")
+    member, skipped = first.member, first.revision
+    await first.stop()
+    first.disk.execute("UPDATE meta SET swept = ?", skipped)
+    leader = await group.leader(member)
+    upgraded = await group.start(member)
+
+    await leader.commit(Commit(b"", [StoreWrite(key, None, ANY)]))
+    await leader.commit(Commit(b"", [StoreWrite(Key("pods", "", "b"), None, ANY)]))
+    await put(leader, "b", value=b"created again")
+    await leader.compact(leader.revision)
+    await within(lambda: upgraded.disk.swept == leader.revision)
+    await upgraded.stop()
+    restarted = await group.start(member)
+    assert [row.value for row in restarted.rows("pods")] == [b"created again"]
+
+
+async def test_rows_that_a_snapshot_replaced_go_once_there_is_space(tmp_path: Path) -> None:
+    group = Group(tmp_path, LogRetention(entries=2, entries_max=10), FillableDisk)
+    await group.found(1, 2, 3)
+    try:
+        leader = await group.leader()
+        behind = next(engine for engine in group.engines.values() if engine is not leader)
+        group.wires.cut.append(behind.member)
+        for n in range(40):
+            await put(leader, f"a{n}")
+        behind.disk.fails_next_discard = True
+        group.wires.cut.clear()
+        await within(lambda: not behind.disk.fails_next_discard)
+
+        await put(leader, "b")
+        tables = "SELECT 1 FROM sqlite_master WHERE name = ?"
+        await within(lambda: not behind.disk.execute(tables, f"changes{snapshot_tables.OLD}"))
+    finally:
+        await group.stop()
 
 
 async def test_a_follower_without_space_catches_up(group: Group) -> None:
