@@ -381,7 +381,7 @@ SUITES = (
     ),
     LongSuite(
         "storage-faults",
-        120,
+        85,
         "PostgreSQL on a replicated volume through 200 seeded faults of three booted machines",
         commands=("python -m tests.storage_faults",),
         packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS),
