@@ -22,6 +22,11 @@ systemctl stop holdfast-control
 dd if=/dev/urandom of={STORE} bs=4096 seek=1 count=64 conv=notrunc
 systemctl start --no-block holdfast-control
 """
+DELETE_TOMBSTONE = f"""
+import sqlite3
+with sqlite3.connect("{STORE}") as store:
+    assert store.execute("DELETE FROM changes WHERE name = 'deleted' AND value IS NULL").rowcount
+"""
 
 
 def member_ids(drill: Drill) -> set[str]:
@@ -125,6 +130,18 @@ def test_a_members_store_is_corrupt(drill: Drill) -> None:
     assert drill.recover(about_machine("control-3")) is DrillOutcome.CURED
     assert len(member_ids(drill)) == 3 and len(member_ids(drill) - members) == 1
     cluster.run("control-3", "sh", "-c", f"ls /var/lib/holdfast/set-aside/*{STORE}")
+
+
+def test_a_deleted_object_is_back_in_a_members_store(drill: Drill) -> None:
+    cluster, members = drill.cluster, member_ids(drill)
+    for verb in ("create", "delete"):
+        cluster.holdfast(verb, "configmap", "deleted", on="control-3")
+    cluster.run("control-3", "systemctl", "stop", "holdfast-control")
+    cluster.run("control-3", "/opt/holdfast/current/bin/python3", "-c", DELETE_TOMBSTONE)
+    cluster.run("control-3", "systemctl", "start", "--no-block", "holdfast-control")
+    assert drill.recover(about_machine("control-3")) is DrillOutcome.CURED
+    assert len(member_ids(drill) - members) == 1
+    assert "not found" in cluster.refused("get", "configmap/deleted", on="control-3")
 
 
 def test_join_replaces_a_corrupt_member_only_after_its_removal(drill: Drill) -> None:
