@@ -184,9 +184,10 @@ def remove_orphaned_namespaces(
 
 def _used_namespaces() -> set[tuple[int, int]]:
     in_use = set()
-    for process in Path("/proc").glob("[0-9]*/ns/net"):
-        with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # The process has exited.
-            in_use.add(_identity(process))
+    for process in Path("/proc").glob("[0-9]*"):
+        # The process has exited, or it has more privileges than the agent and so is not in a pod.
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError, PermissionError):
+            in_use.add(_identity(process / "ns/net"))
     return in_use
 
 
