@@ -228,9 +228,11 @@ class Pleg:
                     await self._deliver_exit_status(container_id, ContainerOwner(uid, name))
         await self._stop_duplicates([listed for listed in containers if listed.id in running])
         await self._remove_duplicate_sandboxes(sandboxes.values())
-        if orphans := await runtime.remove_orphans(self._deps.node_context.data):
-            log.warning("removed orphaned runtime resources", count=orphans)
-        await asyncio.to_thread(self._deps.cgroups.remove_container_cgroups, orphaned)
+        with _isolate_failure("runtime resources"):
+            if orphans := await runtime.remove_orphans(self._deps.node_context.data):
+                log.warning("removed orphaned runtime resources", count=orphans)
+        with _isolate_failure("container cgroups"):
+            await asyncio.to_thread(self._deps.cgroups.remove_container_cgroups, orphaned)
         if self._pods_synced():
             await self._remove_leftovers(sandboxes.values())
 
@@ -244,7 +246,8 @@ class Pleg:
                 log.info("removing an orphaned pod", uid=uid)
                 with _isolate_failure(uid):
                     await sandboxes.clean(self._deps, uid)
-        await asyncio.to_thread(self._deps.cgroups.sweep, self._machines)
+        with _isolate_failure("pod cgroups"):
+            await asyncio.to_thread(self._deps.cgroups.sweep, self._machines)
 
     async def _remove_duplicate_sandboxes(self, all_sandboxes: Iterable[Sandbox]) -> None:
         """Remove a pod's extra sandboxes, whose start seemed to fail during a runtime outage."""
@@ -311,7 +314,7 @@ def _is_orphaned(
 
 @contextlib.contextmanager
 def _isolate_failure(leftover_id: str) -> Iterator[None]:
-    """Log a failed removal of the leftover with this ID, and leave it to the next relist.
+    """Log a failed removal of the leftover with this ID or kind, and leave it to the next relist.
 
     The failure must not count as a runtime failure, which would keep the whole node from being
     Ready. Only an error that says that the runtime is unavailable is raised again.

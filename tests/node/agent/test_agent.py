@@ -336,6 +336,21 @@ async def test_orphaned_pod_directory_is_removed(tmp_path):
         assert len(stage.hollow.sandboxes) == 1
 
 
+class StuckOrphanRuntime(HollowRuntime):
+    async def remove_orphans(self, data):
+        raise PermissionError(f"cannot remove an orphan in {data}")
+
+
+async def test_an_orphan_that_cannot_be_removed_does_not_keep_the_node_from_being_ready(tmp_path):
+    orphan_dir = tmp_path / "data" / "pods" / "uid-9"
+    orphan_dir.mkdir(parents=True)
+    stage = AgentHarness(tmp_path)
+    stage.tools.runtime = StuckOrphanRuntime(stage.hollow, SteadyClock(), INSTANT, random.Random(1))
+    async with stage:
+        await stage.until(lambda: "" in stage.problems, "healthy")
+    assert not orphan_dir.exists()
+
+
 class FlakyListRuntime(HollowRuntime):
     """A runtime that fails the first request to list sandboxes, and then sets `asked`."""
 
