@@ -21,6 +21,7 @@ from socket import gethostname
 
 import pytest
 
+from holdfast.cli.cluster.plan import EVICTION
 from holdfast.runtime import containerd
 from tests.machines.bridges import Bridge
 from tests.machines.claims import claim
@@ -170,7 +171,8 @@ def test_a_machine_joins_as_documented(machines: tuple[Machine, Machine]) -> Non
     start_containerd(other)
     with contextlib.ExitStack() as stack:
         stack.callback(remove_pods, other)
-        agent = other.start(node.replace("TOKEN", token))
+        # The default thresholds need 15% of the host's disk to be free.
+        agent = other.start(f"{node.replace('TOKEN', token)} --eviction-hard '{EVICTION}'")
         other.until("ls /var/lib/holdfast/node/credentials/tls.crt 2>/dev/null")
         other.start(netproxy)
         first.until("holdfast get nodes -o name")  # `wait` fails if the node has not registered.

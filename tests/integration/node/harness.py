@@ -20,6 +20,7 @@ from holdfast.api.codec import decode_object
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import cluster_pb2, cluster_pb2_grpc
+from holdfast.cli.cluster.plan import EVICTION
 from holdfast.node.streams import logformat
 
 IMAGE = "localhost/holdfast-demo:1"
@@ -76,6 +77,7 @@ class ScenarioCluster:
             *("--join-file", str(self.directory / "token"), "--server", f"127.0.0.1:{PORT + 1}"),
             *("--containerd", str(self.socket), "--bridge", "hf0"),
             *("--cgroup-root", f"/{self.directory.name}/pods"),
+            *("--eviction-hard", EVICTION),  # The default needs 15% of the host's disk to be free.
         ]
 
     async def stop(self) -> None:

@@ -7,7 +7,6 @@ import contextlib
 import sys
 from pathlib import Path
 
-from holdfast.cli.cluster.plan import EVICTION
 from holdfast.runtime.cri import CriRuntime
 from tests.integration.node import resources, scenarios
 from tests.integration.node.harness import (
@@ -18,13 +17,6 @@ from tests.integration.node.harness import (
     first_container,
     pod,
 )
-
-
-class SharedDiskCluster(ScenarioCluster):
-    """A cluster whose node does not need 15% of the host's disk to be free."""
-
-    def agent_command(self) -> list[str]:
-        return [*super().agent_command(), f"--eviction-hard={EVICTION}"]
 
 
 async def signalled(world: ScenarioCluster) -> None:
@@ -75,6 +67,4 @@ SCENARIOS = {
 }
 
 if __name__ == "__main__":
-    asyncio.run(
-        scenarios.run_on_cluster(SharedDiskCluster(Path(sys.argv[1])), sys.argv[2:], SCENARIOS)
-    )
+    asyncio.run(scenarios.main(Path(sys.argv[1]), sys.argv[2:], SCENARIOS))
