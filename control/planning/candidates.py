@@ -181,9 +181,11 @@ def _obstacles(
 
 
 def _taint_steps(taint: core.Taint, name: str) -> Sequence[FixStep]:
+    fields = (taint.key, taint.value, taint.effect)
+    if taint.key in taints.PRESSURE_TAINTS.values():
+        return (steps.RelievePressure(1.5, name, *fields),)
     if taint.key.startswith(SYSTEM_TAINT_PREFIXES):
         return ()
-    fields = (taint.key, taint.value, taint.effect)
     return (steps.AddToleration(2.0, "", *fields), steps.RemoveTaint(2.5, name, *fields))
 
 

@@ -21,6 +21,11 @@ if TYPE_CHECKING:
 
 Amounts = tuple[tuple[str, int], ...]
 """Pairs of resource and amount, in the units of `objects.requests`."""
+_LACKING_BY_TAINT = {
+    taints.PRESSURE_TAINTS["DiskPressure"]: "disk space",
+    taints.PRESSURE_TAINTS["MemoryPressure"]: "memory",
+    taints.PRESSURE_TAINTS["PIDPressure"]: "process IDs",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,6 +140,20 @@ class RemoveTaint(FixStep):
 
     def change_node(self, node: core.Node) -> None:
         remove_where(node.spec.taints, lambda t: (t.key, t.effect) == (self.key, self.effect))
+
+
+@dataclass(frozen=True, slots=True)
+class RelievePressure(RemoveTaint):
+    """Frees what a node is short of, after which the cluster removes the pressure taint."""
+
+    @property
+    def text(self) -> str:
+        return f"free some {_LACKING_BY_TAINT[self.key]} on {self.node}"
+
+    @property
+    def command(self) -> str:
+        """Return the command that shows the shortage, since only the user knows what can go."""
+        return f"holdfast why node/{self.node}"
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,6 +21,7 @@ from hypothesis import strategies as st
 from holdfast.api import codec, patches
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.objects.taints import PRESSURE_TAINTS
 from holdfast.api.rpc.v1 import planning_pb2 as wire
 from holdfast.control.planning.trials import PlacementTrials, copy_table
 from holdfast.control.planning.why import WhyQuery
@@ -107,6 +108,19 @@ async def test_a_request_that_is_a_little_too_large() -> None:
         "spec": {"containers": [{"name": "main", "resources": {"requests": {"cpu": "2"}}}]}
     }
     assert second.text == "add a node like n1, but with at least 2200m cpu"
+
+
+@pytest.mark.parametrize(
+    ("pressure", "lacking"),
+    [("DiskPressure", "disk space"), ("MemoryPressure", "memory"), ("PIDPressure", "process IDs")],
+)
+async def test_relieving_a_node_comes_before_adding_one(pressure: str, lacking: str) -> None:
+    taint = {"key": PRESSURE_TAINTS[pressure], "effect": "NoSchedule"}
+    world = await cluster(node_manifest("n1", taints=[taint]))
+    await world.create("pods", pod("p"))
+    problem = await only_trouble(world, "p")
+    assert proposal_texts(problem) == [f"free some {lacking} on n1", "add a node like n1"]
+    assert problem.proposals[0].lines == ["holdfast why node/n1"]
 
 
 async def test_taints_cordons_and_labels() -> None:
