@@ -18,6 +18,7 @@ from tests.integration.node.harness import ScenarioCluster, container, pod, read
 
 FLAGS = (
     *("--capacity", "memory=404Mi", "--capacity", "hugepages-2Mi=4Mi"),
+    *("--eviction-hard", "memory.available<100Mi,nodefs.available<10%"),
     *("--eviction-pressure-transition-period", "2s"),
 )
 DISK = "256m"
