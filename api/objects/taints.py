@@ -36,6 +36,8 @@ PRESSURE_TAINTS = {
     "PIDPressure": "node.kubernetes.io/pid-pressure",
 }
 """The taint for each node pressure condition."""
+SHORTAGE_OVER = "the shortage is over"
+"""How the message of a pressure condition begins while only the transition period keeps it True."""
 _UNREACHABLE = core.Taint(key=UNREACHABLE, effect=NO_EXECUTE)
 
 

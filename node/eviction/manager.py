@@ -93,10 +93,8 @@ class EvictionManager:
         observed, before, now = await self._observe(), self._state, self._clock()
         thresholds, transition_s = self._settings.thresholds, self._settings.transition_s
         state = self._state = pressure.evaluate(thresholds, observed, before, transition_s, now)
-        if state.conditions.keys() != before.conditions.keys():
-            self._callbacks.set_conditions(
-                {kind: message for kind, (message, _) in state.conditions.items()}
-            )
+        if state.messages != before.messages:
+            self._callbacks.set_conditions(state.messages)
         # `state.due` holds the thresholds that require an eviction, with those for memory first.
         if state.due and (now >= self._retry_at or self._victim_is_gone()):
             await self._reclaim(state.due, observed)

@@ -11,7 +11,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
+from holdfast.api import times
 from holdfast.api.objects import requests
+from holdfast.api.objects.taints import SHORTAGE_OVER
 from holdfast.node.eviction.thresholds import EvictionSignal, EvictionThreshold
 
 MEMORY, DISK, PROCESSES = "MemoryPressure", "DiskPressure", "PIDPressure"
@@ -30,6 +32,8 @@ FILL_BYTES_PER_S = 2 << 30
 """How fast pods are assumed to take memory between two polls."""
 PLENTIFUL_S, USUAL_S, SCARCE_S = 5.0, 1.0, 0.2
 """The longest polling interval, the usual one, and the one while memory is scarce."""
+SHORTAGE_OVER_S = 10.0
+"""How long a shortage must be over before the condition says so. This limits status updates."""
 
 
 class SignalObservation(NamedTuple):
@@ -56,6 +60,11 @@ class PressureState(NamedTuple):
     due: tuple[EvictionThreshold, ...] = ()
     """The thresholds that require an eviction, with those for memory first."""
 
+    @property
+    def messages(self) -> dict[str, str]:
+        """Return the message of each active condition, by type."""
+        return {kind: message for kind, (message, _) in self.conditions.items()}
+
 
 def evaluate(
     thresholds: Iterable[EvictionThreshold],
@@ -74,16 +83,18 @@ def evaluate(
         for threshold in thresholds
         if is_met(threshold, observed, with_minimum_reclaim=threshold in before.due)
     )
+    period = times.duration_text(round(transition_s * 1e9))
+    over = f"{SHORTAGE_OVER}, and the condition ends within {period}"
     conditions = {
-        condition_type: previous
-        for condition_type, previous in before.conditions.items()
-        if now - previous[1] < transition_s
+        condition_type: (message if now - met_at < SHORTAGE_OVER_S else over, met_at)
+        for condition_type, (message, met_at) in before.conditions.items()
+        if now - met_at < transition_s
     }
     for threshold, _ in met:
         condition_type = CONDITIONS[threshold.signal]
         message = (
             conditions[condition_type][0]
-            if condition_type in conditions
+            if condition_type in conditions and conditions[condition_type][0] != over
             else condition_message(threshold, observed[threshold.signal])
         )
         conditions[condition_type] = message, now

@@ -112,11 +112,12 @@ def check_conditions(context: DiagnosisContext, node: core.Node) -> Diagnosis:
     for condition in node.status.conditions:
         if condition.type != "Ready" and condition.status == "True":
             is_known = condition.type.endswith(("Pressure", "Unavailable"))
+            is_over = condition.message.startswith(taints.SHORTAGE_OVER)
             start = repair_step(node.metadata.name, "start netproxy")
             diagnosis.report(
                 reason_code(condition.type, "NodeCondition"),
                 f"it reports {condition.type}{detail_suffix(condition.message)}",
-                _CONDITION_HINTS.get(condition.type, ""),
+                "" if is_over else _CONDITION_HINTS.get(condition.type, ""),
                 state=ProblemState.LASTING if is_known else ProblemState.NOTICE,
                 since=condition.lastTransitionTime.seconds,
                 detail=f"{condition.type}: {condition.message}",

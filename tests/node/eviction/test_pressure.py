@@ -110,6 +110,14 @@ def test_conditions_persist_for_the_transition_period():
     assert _evaluate(state, 1, hold_s=0).conditions == {}
 
 
+def test_a_condition_says_when_its_shortage_is_over():
+    short = _evaluate(PressureState(), 0, disk=0)
+    assert _evaluate(short, 9).conditions == short.conditions
+    over = _evaluate(short, 10)
+    assert over.conditions[DISK][0] == "the shortage is over, and the condition ends within 1m0s"
+    assert _evaluate(over, 11, disk=0).conditions[DISK][0] == short.conditions[DISK][0]
+
+
 def test_low_memory_is_polled_more_often():
     for available, wait_s in (
         (1 << 40, pressure.PLENTIFUL_S),
