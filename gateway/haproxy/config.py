@@ -46,6 +46,12 @@ _MIRROR_TIMEOUT_MS = 10_000
 _TIMEOUT_MS_MAX = 2_000_000_000
 _GUARDED_BODY_BYTES_MAX = 8192
 """The guard sends a request in one piece, so that an early response cannot make the write fail."""
+_PADDING = "0" * 64
+"""The value of a response header that makes the router's first chunk overflow the guard's buffer.
+
+HAProxy 2.6.12 can stop reading for good if a chunk ends exactly where its buffer is full (its
+issue 2262). All stages have buffers of one size, so a large response would always begin that way.
+"""
 _DRAWS = 1_000_000
 """The resolution of the share of requests that are traced."""
 
@@ -340,6 +346,12 @@ backend copier from internal
 {_TO_FILTER}\
     server next unix@copied.sock proto h2
 
+# Over HTTP/2, the response would pass two guards, and each chunk would fill the second's buffer.
+backend guarded_copier from internal
+    http-request set-header x-holdfast-mirrors %[var(txn.mirrors)]
+{_TO_FILTER}\
+    server next unix@copied.sock
+
 frontend counted from http_frontend
     bind unix@counted.sock {{private}}
     filter lua.count_body
@@ -544,6 +556,8 @@ def _guard_rules(port: int, private: str) -> str:
     acl unguarded stopping
     http-request allow if http2 download !unguarded
     use_backend guard{port} if http2 !{{ var(txn.request) -m found }}
+    acl has_length res.fhdr(content-length) -m found
+    http-response add-header x-holdfast-padding {_PADDING} if {{ so_name guarded }} !has_length
 .endif
 """
 
@@ -560,6 +574,7 @@ backend guard{port} from internal
     http-request del-header x-holdfast-client
     http-request set-header x-holdfast-client {certificate} if {{ so_name -m beg v }}
     http-request wait-for-body time 1h
+    http-response del-header x-holdfast-padding
     server next unix@guarded{port}.sock send-proxy-v2 proxy-v2-options authority
 """
 
@@ -623,6 +638,7 @@ frontend http{port} from http_frontend
     http-response lua.respond if {{ var(txn.respond) -m found }}
     http-after-response set-header strict-transport-security %[var(txn.hsts)] if hsts !has_hsts
     use_backend counter if {{ var(txn.body_bytes_max) -m found }}
+    use_backend guarded_copier if {{ var(txn.mirrors) -m found }} {{ so_name guarded }}
     use_backend copier if {{ var(txn.mirrors) -m found }}
     use_backend %[{_SLOT}]
 

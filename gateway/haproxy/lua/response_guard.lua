@@ -14,7 +14,8 @@ function ResponseGuard.new()
 end
 
 function ResponseGuard:http_headers(txn, message)
-  if message:is_resp() and txn.f:res_fhdr_cnt("content-length") == 0 then
+  local has_no_length = message:is_resp() and txn.f:res_fhdr_cnt("content-length") == 0
+  if has_no_length and txn.f:fc_http_major() == 2 then
     self.end_analyze = nil
     filter.register_data_filter(self, message.channel) -- Only a data filter gets http_end.
   end

@@ -131,6 +131,12 @@ async def test_a_client_that_leaves_frees_its_request(site, rule):
     assert code == 23
 
 
+@pytest.mark.parametrize("rule", RULES)
+async def test_the_client_gets_no_internal_headers(site, rule):
+    _, output = await download(site, CHUNKED + chunk(5) + chunk(0), rule, HTTP2, "--include")
+    assert output == b"HTTP/2 200 \r\n\r\n" + bytes(5)
+
+
 async def test_the_backend_gets_the_same_request_over_both_protocols(site):
     await site.plane.put(route("a.test"))
     url = f"http://a.test:{site.ports['http']}/p?q=%C3%A9"
