@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.clients.conformance.batches import distribute
+from tests.clients.conformance.batches import SERIAL_PER_CLUSTER, distribute
 from tests.clients.conformance.classes import RACY, needs_machines
 from tests.clients.conformance.groups import (
     CONFORMANCE,
@@ -100,7 +100,7 @@ def test_concurrent_runs_lose_no_passing_test(tmp_path: Path) -> None:
 
 def test_each_test_runs_once_and_serial_ones_alone() -> None:
     names = (FOLDER / CONFORMANCE.passing_file).read_text().splitlines()
-    clusters = distribute(names, 12)
+    clusters = [cluster for stage in distribute(names, 12) for cluster in stage.clusters]
     assert (
         sorted(name for cluster in clusters for batch in cluster for name in batch.names) == names
     )
@@ -109,10 +109,23 @@ def test_each_test_runs_once_and_serial_ones_alone() -> None:
             assert [batch.processes for batch in batches] == [1]
 
 
+def test_the_shared_cluster_has_the_machine_to_itself() -> None:
+    serial = [f"test {number} [Serial]" for number in range(SERIAL_PER_CLUSTER + 1)]
+    stages = distribute([*serial, "a fast one"], 12)
+    assert [(stage.name, len(stage.clusters)) for stage in stages] == [("shared", 1), ("serial", 2)]
+    assert distribute(serial, 12) == stages[1:]
+
+
+def shared_batches(names):
+    (stage,) = distribute(names, 12)
+    (batches,) = stage.clusters
+    return batches
+
+
 def test_only_load_balancer_tests_run_outside_the_cluster() -> None:
     inside = "[sig-network] Services should prevent NodePort collisions"
     outside = "[sig-network] LoadBalancers should work [Slow]"
-    (batches,) = distribute([inside, outside], 12)
+    batches = shared_batches([inside, outside])
     assert [(batch.names, batch.outside) for batch in batches] == [
         ([outside], True),
         ([inside], False),
@@ -121,8 +134,8 @@ def test_only_load_balancer_tests_run_outside_the_cluster() -> None:
 
 def test_fast_tests_wait_for_slow_ones_only_beside_load_balancer_tests() -> None:
     names = ["[sig-network] LoadBalancers should work", "one [Slow]", "a fast one"]
-    assert [batch.waits for batch in distribute(names, 12)[0]] == [False, False, True]
-    assert [batch.waits for batch in distribute(names[1:], 12)[0]] == [False, False]
+    assert [batch.waits for batch in shared_batches(names)] == [False, False, True]
+    assert [batch.waits for batch in shared_batches(names[1:])] == [False, False]
 
 
 def test_a_run_is_compared_with_what_passed_before() -> None:

@@ -158,8 +158,8 @@ def _run(args: argparse.Namespace, names: Sequence[str]) -> dict[str, str]:
             new_cluster = targets.by_up(group, nodes, ["--runtime", args.runtime, *args.up_flags])
         runner = Runner(new_cluster, hollow=args.runtime == "hollow")
         kind = args.network or f"{nodes}-{'machines' if on_machines else 'nodes'}"
-        folder = output / f"{group.name}-{kind}"
-        results |= runner.run(batches.distribute(selected, args.processes), folder)
+        for stage in batches.distribute(selected, args.processes):
+            results |= runner.run(stage.clusters, output / f"{group.name}-{kind}-{stage.name}")
     return results
 
 

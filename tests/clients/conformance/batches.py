@@ -6,6 +6,9 @@ start at once, alongside the fast ones. So do the load balancer tests, which run
 the cluster. With those, the fast tests follow the slow ones: all three groups together overload two
 cores, and the load balancer tests last longer than the other two groups anyway.
 
+The serial clusters start after the shared one has ended. The kernel divides CPU time among
+sessions, and all test processes are in one, so every further cluster's daemons slow them down.
+
 Pure module: no I/O, clock or randomness.
 """
 
@@ -73,8 +76,16 @@ class Batch(NamedTuple):
     """Whether the batch starts only after the previous one has ended."""
 
 
-def distribute(names: Sequence[str], processes: int) -> list[list[Batch]]:
-    """Return, for each cluster, the batches that run on it."""
+class Stage(NamedTuple):
+    """Clusters that run at the same time."""
+
+    name: str
+    clusters: Sequence[Sequence[Batch]]
+    """The batches of each cluster."""
+
+
+def distribute(names: Sequence[str], processes: int) -> list[Stage]:
+    """Return the stages that run the tests, in order."""
     serial = [name for name in names if _SERIAL.search(name)]
     outside = [name for name in names if name not in serial and _OUTSIDE.search(name)]
     inside = [name for name in names if name not in serial and name not in outside]
@@ -89,7 +100,8 @@ def distribute(names: Sequence[str], processes: int) -> list[list[Batch]]:
     serial.sort(key=lambda name: not _LONG.search(name))
     cluster_count = -(-len(serial) // SERIAL_PER_CLUSTER)
     serial_batches = [[_batch(serial[first::cluster_count], 1)] for first in range(cluster_count)]
-    return [shared, *serial_batches] if shared else serial_batches
+    stages = Stage("shared", [shared] if shared else []), Stage("serial", serial_batches)
+    return [stage for stage in stages if stage.clusters]
 
 
 def _batch(names: Sequence[str], processes: int) -> Batch:
