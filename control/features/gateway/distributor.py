@@ -236,6 +236,8 @@ class RoutingTerm:
         stream.serves_path_responses = report.serves_path_responses
         stream.verifies_certificates = report.verifies_certificates
         stream.feed.acknowledge(report.applied_sequence)
+        if stream.feed.applied is not None:
+            self._runner.enqueue(self._endpoints, self._endpoints.caught_up(node))
         self._report_progress(node, stream)
         self._notify_waiters()
         # An agent that has just started says nothing about its HAProxy, which may still be running
@@ -256,12 +258,19 @@ class RoutingTerm:
         self._set_state(node, state)
 
     def _disconnect(self, node: str) -> None:
-        del self._streams[node]
+        stream = self._streams.pop(node)
         self._on_applied(node, 0)
         self._notify_waiters()
         if node in self._states:
             self.connections.lost_at[node] = self._clock()
             self._set_state(node, replace(self._states[node], connected=False))
+            if not stream.has_applied(self._position.version):
+                self._record_missed_change(node)
+
+    def _record_missed_change(self, node: str) -> None:
+        if self.is_synced:  # Until then, changes only rebuild the previous leader's table.
+            keys = self._endpoints.missed_change(node, self._clock())
+            self._runner.enqueue(self._endpoints, keys)
 
     def _set_state(self, node: str, state: GatewayState) -> None:
         if stream := self._streams.get(node):
@@ -335,6 +344,8 @@ class RoutingTerm:
             for stream in self._streams.values():
                 stream.feed.advance(self._position, changed)
                 stream.may_send.set()
+            for node in self.gateway_connections().keys() - self._streams.keys():
+                self._record_missed_change(node)
 
     def _report_progress(self, node: str, stream: _GatewayStream) -> None:
         if stream.feed.applied is not None:

@@ -23,6 +23,7 @@ from holdfast.control.features.gateway.controllers.classes import (
     BuiltInClassesController,
 )
 from holdfast.control.features.gateway.controllers.endpoints import (
+    CATCH_UP_S,
     EVENT_INTERVAL_S,
     GatewayEndpointsController,
     GatewayState,
@@ -31,7 +32,7 @@ from holdfast.control.features.gateway.controllers.exposure import Exposure, Exp
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.sessions import node_updates
 from holdfast.control.sessions.liveness import NodeLiveness
-from holdfast.netproxy.forwarding import ServiceEndpoint, ports_of
+from holdfast.netproxy.forwarding import ServiceEndpoint, endpoints_per_node, ports_of
 from tests.control.controllers.world import World
 from tests.features.gateway.objects import (
     SLICES,
@@ -118,6 +119,28 @@ async def test_a_new_port_leaves_the_others_alone_and_netproxy_prefers_the_local
     assert len(forwarded.targets) == 2
     await _expose(world, _ingress())
     assert not world.all("services", "kube-system") + world.all(SLICES, "kube-system")
+
+
+@pytest.mark.parametrize(
+    ("behind_s", "other_is_connected", "expected"),
+    [(CATCH_UP_S, True, ["n1"]), (0, True, ["n1", "n2"]), (CATCH_UP_S, False, ["n1", "n2"])],
+)
+async def test_a_gateway_that_stays_behind_gets_only_the_traffic_that_no_other_can_take(
+    behind_s: float, other_is_connected: bool, expected: list[str]
+) -> None:
+    world = await _cluster()
+    port = (await _expose(world, _ingress(80))).node_ports[80]
+    _lead(world, n1=_listening(port), n2=_listening(port))
+    assert await _listed(world) == ["n1", "n2"]
+    controller = GatewayEndpointsController({"n1": _listening(port, connected=other_is_connected)})
+    controller.missed_change("n2", world.now - behind_s)
+    world.start(controller)
+    assert await _listed(world) == ["n1", "n2"]
+    (service,), slices = world.all("services", "kube-system"), world.all(SLICES, "kube-system")
+    assert sorted(endpoints_per_node(service, slices)) == expected
+    (forwarded,) = ports_of(service, slices, "n2")
+    assert len(forwarded.targets) == len(expected)
+    assert forwarded.local_targets == (ServiceEndpoint("192.0.2.2", port),)
 
 
 async def test_the_problem_says_what_to_do() -> None:

@@ -192,6 +192,50 @@ async def _listed_gateway(leader: RoutingLeader) -> tuple[Any, set[int]]:
     return call, ports
 
 
+def _ready_nodes(world: World) -> list[str]:
+    (item,) = world.all(SLICES, "kube-system")
+    return [entry.nodeName for entry in item.endpoints if entry.conditions.ready]
+
+
+async def _catch_up(call: Any, ports: set[int]) -> None:
+    update = await call.read()
+    await call.write(GatewayReport(applied_sequence=update.sequence, listening_ports=ports))
+
+
+@pytest.mark.parametrize("left", ["before the change", "during the change", "with the old leader"])
+async def test_a_gateway_that_misses_a_change_is_not_ready_until_it_has_caught_up(
+    leader: RoutingLeader, left: str
+) -> None:
+    world = leader.world
+    await add_gateway_node(world, "n2", "192.0.2.2")
+    first, ports = await _listed_gateway(leader)
+    second = await leader.connect("gateway n2")
+    await _catch_up(second, ports)
+    await _until(lambda: _ready_nodes(world) == ["n1", "n2"])
+    if left == "before the change":
+        await second.done_writing()
+        await _until(lambda: not leader.term.gateways["n2"].connected)
+    elif left == "with the old leader":
+        await leader.stop()
+        leader.tasks.append(asyncio.create_task(leader.routing.lead(1, leader.recorder)))
+        leader.term = leader.routing.term
+        await _until(lambda: STANDBY_KEY in leader.term.items)
+        leader.term.mark_synced()
+        first = await leader.connect()
+        await _catch_up(first, ports)
+        await leader.term.wait_applied()
+    assert _ready_nodes(world) == ["n1", "n2"]
+
+    leader.term.put("source", [route("a", "web")])
+    if left == "during the change":
+        await second.done_writing()
+    await _until(lambda: _ready_nodes(world) == ["n1"])
+
+    second = await leader.connect("gateway n2", listening_ports=ports)
+    await _catch_up(second, ports)
+    await _until(lambda: _ready_nodes(world) == ["n1", "n2"])
+
+
 async def test_a_node_that_returns_gets_requests_once_its_gateway_has_caught_up(
     leader: RoutingLeader,
 ) -> None:

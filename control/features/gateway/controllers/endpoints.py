@@ -7,6 +7,9 @@ with a current table. If no Ready node listens on a port, the connected gateways
 are listed. Without those, as when all programs restart, the listed nodes stay until they are lost.
 A connected gateway also stays while only its node agent restarts.
 
+A gateway that has missed a change may send requests to pods that are gone. While another one is up
+to date, it is listed as terminating, so it gets only the outside traffic that reaches its own node.
+
 The controller needs the gateways' reports, so `control.features.gateway` runs it.
 
 Pure module: no I/O, clock or randomness.
@@ -69,6 +72,11 @@ PENDING, NOT_CONNECTED = STARTING_REASONS = ("Pending", "GatewayNotConnected")
 """The reasons of that condition through which every new Service passes."""
 EVENT_INTERVAL_S = 60.0
 """The time between two Events about the problems of one node's gateway."""
+CATCH_UP_S = 2.0
+"""How long a gateway stays ready after it has missed a change.
+
+Moving a load balancer's address ends its connections, which a quick reconnection should not do.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,6 +129,7 @@ class GatewayEndpointsController:
         self._states = states
         self._inventory = GatewayInventory()
         self._next_event_at: dict[str, float] = {}  # by node
+        self._catch_up_by: dict[str, float] = {}  # by node, for gateways that missed a change
         self.event_handlers: Mapping[str, EventHandler] = {
             "nodes": self._node_changed,
             "services": self._service_changed,
@@ -150,6 +159,17 @@ class GatewayEndpointsController:
             and any(port.nodePort in changed for port in entry.message.spec.ports)
         ]
 
+    def missed_change(self, node: str, now: float) -> list[ReconcileKey]:
+        """Record that a gateway cannot be sent a change, and return the keys to reconcile."""
+        if node in self._catch_up_by:
+            return []
+        self._catch_up_by[node] = now + CATCH_UP_S
+        return list(self._inventory.services)
+
+    def caught_up(self, node: str) -> list[ReconcileKey]:
+        """Record that a gateway has applied a complete table, and return the keys to reconcile."""
+        return [] if self._catch_up_by.pop(node, None) is None else list(self._inventory.services)
+
     def reconcile(self, view: ClusterView, key: ReconcileKey, now: float) -> Decision:
         """Write a Service's slices and its condition, or record the problem of a node's gateway."""
         if key.resource == "nodes":
@@ -162,16 +182,28 @@ class GatewayEndpointsController:
         if entry is not None:
             service, problem = entry.message, None
             if is_gateway_service(view, service):
-                desired = self._desired_slices(service, existing)
+                desired = self._desired_slices(service, existing, now)
                 has_tcp = any(port.protocol == "TCP" for port in service.spec.ports)
                 if has_tcp and not any(item.endpoints for item in desired):
                     problem = self._problem()
             actions += _write_condition(entry, problem, now)
         may_create = accepts_new_objects(view, key.namespace)
         actions += slice_writes(desired, existing, _identity, may_create=may_create)
-        return Decision(actions[:WRITES_MAX], now if len(actions) > WRITES_MAX else None)
+        if len(actions) > WRITES_MAX:
+            return Decision(actions[:WRITES_MAX], now)
+        deadlines = (at for at in self._catch_up_by.values() if at > now)
+        return Decision(actions, min(deadlines, default=None))
+
+    def _terminating_nodes(self, nodes: Iterable[str], now: float) -> set[str]:
+        """Return the gateways that are too far behind, if any of `nodes` can take their traffic."""
+        current = (name for name in nodes if name not in self._catch_up_by)
+        if not any(self._states.get(name, _UNKNOWN).connected for name in current):
+            return set()
+        return {name for name, at in self._catch_up_by.items() if at <= now}
 
     def _node_changed(self, _view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
+        if update.new is None:
+            self._catch_up_by.pop(update.entry.key.name, None)
         return list(self._inventory.services) if self._inventory.update_node(update) else ()
 
     def _service_changed(self, _view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
@@ -179,7 +211,7 @@ class GatewayEndpointsController:
         return () if key is None else (key,)
 
     def _desired_slices(
-        self, service: core.Service, existing: Sequence[CacheEntry]
+        self, service: core.Service, existing: Sequence[CacheEntry], now: float
     ) -> list[discovery.EndpointSlice]:
         """Return the slices that have endpoints."""
         listed = {
@@ -199,7 +231,8 @@ class GatewayEndpointsController:
                     if ip_families.family_of(address) == family
                 }
                 if addresses:
-                    desired.append(_slice(service, port, family, addresses))
+                    terminating = self._terminating_nodes(addresses, now)
+                    desired.append(_slice(service, port, family, addresses, terminating))
         return desired
 
     def _serving_nodes(
@@ -276,7 +309,11 @@ def _slice_changed(_view: ClusterView, update: CacheUpdate) -> Iterable[Reconcil
 
 
 def _slice(
-    service: core.Service, port: core.ServicePort, family: str, addresses: Mapping[str, str]
+    service: core.Service,
+    port: core.ServicePort,
+    family: str,
+    addresses: Mapping[str, str],
+    terminating: Container[str],
 ) -> discovery.EndpointSlice:
     """Return the slice of one port and family. `addresses` is by node."""
     message = discovery.EndpointSlice(addressType=family)
@@ -290,7 +327,8 @@ def _slice(
     message.ports.add(name=port.name, protocol="TCP", port=port.nodePort)
     for node, address in addresses.items():
         conditions = message.endpoints.add(addresses=[address], nodeName=node).conditions
-        conditions.ready, conditions.serving, conditions.terminating = True, True, False
+        conditions.serving, conditions.terminating = True, node in terminating
+        conditions.ready = not conditions.terminating
     return message
 
 
