@@ -54,6 +54,8 @@ class InjectedFault:
     """When undoing the fault began."""
     back_s: float = float("inf")
     """When the affected machines had recovered."""
+    cut_s: float = float("inf")
+    """When a partition was in place on all machines, which takes a login to each of them."""
 
 
 class ObjectChange(NamedTuple):

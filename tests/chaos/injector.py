@@ -66,6 +66,8 @@ class FaultInjector:
         self._report(injected)
         try:
             await self._begin(planned, number)
+            if planned.fault.kind == Kind.CUT:
+                injected.cut_s = self._now()
             await asyncio.sleep(planned.hold_s)
         finally:
             injected.undone_s = self._now()

@@ -101,6 +101,13 @@ def test_which_failed_requests_a_fault_excuses(
     assert bool(services.check(evidence, sample.SERVICE).violations) != is_excused
 
 
+@pytest.mark.parametrize(("at_s", "is_excused"), [(18, True), (20, False)])
+def test_the_time_limit_starts_when_a_partition_is_in_place(at_s: float, is_excused: bool) -> None:
+    request = Request(at_s, 1.0, "node-2", ProbeType.SERVICE, False, "timed out")
+    evidence = run_with(request, InjectedFault(cut(Shape.ALONE, "node-1"), 10, 25, 26, cut_s=14))
+    assert bool(services.check(evidence, sample.SERVICE).violations) != is_excused
+
+
 def test_a_gateway_may_use_only_ready_pods() -> None:
     evidence = run_with(Request(20, 0.1, "node-2", ProbeType.GATEWAY, True, "web-2"))
     (violation,) = services.check(evidence, sample.SERVICE).violations

@@ -117,7 +117,7 @@ def seconds_since_fault(evidence: Evidence, request: Request) -> float:
         at_s
         for injected in evidence.injected
         if injected.fault.unit not in harmless_units
-        for at_s in (injected.began_s, injected.undone_s, injected.back_s)
+        for at_s in (injected.began_s, injected.cut_s, injected.undone_s, injected.back_s)
         if at_s <= request.over_s
     )
     return max(0.0, request.at_s - max(moments, default=float("-inf")))

@@ -101,11 +101,11 @@ def _violations_section(result: CheckResult) -> str:
 
 
 def shortened(violations: Sequence[Violation]) -> list[Violation]:
-    """Return the first few violations and a count of the rest, which are usually repeats."""
+    """Return the first few violations and the last one. The rest are usually repeats."""
     visible = list(violations[:SHOWN_MAX])
     if len(violations) > SHOWN_MAX:
-        omitted = len(violations) - SHOWN_MAX
-        visible.append(Violation(violations[-1].at_s, f"the last of {omitted:,} more violations"))
+        last = violations[-1]
+        visible.append(Violation(last.at_s, f"the last of {len(violations):,}: {last.sentence}"))
     return visible
 
 
