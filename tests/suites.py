@@ -304,6 +304,7 @@ SUITES = (
             "tests/integration/gateway/haproxy/test_threads.py",
             "tests/integration/gateway/test_certificates.py",
             "tests/integration/gateway/test_ingress.py",
+            "tests/integration/gateway/test_missed_changes.py",
             "tests/integration/gateway/test_program.py",
             "tests/integration/gateway/test_scaling.py",
             "tests/integration/gateway/test_tcp_routes.py",
