@@ -143,6 +143,25 @@ async def test_a_gateway_that_stays_behind_gets_only_the_traffic_that_no_other_c
     assert forwarded.local_targets == (ServiceEndpoint("192.0.2.2", port),)
 
 
+async def test_a_gateway_stays_terminating_under_a_new_leader_until_it_has_caught_up() -> None:
+    async def terminating() -> list[str]:
+        await world.settle(agents=False)
+        (item,) = world.all(SLICES, "kube-system")
+        return [entry.nodeName for entry in item.endpoints if entry.conditions.terminating]
+
+    world = await _cluster()
+    current = _listening((await _expose(world, _ingress(80))).node_ports[80])
+    controller = GatewayEndpointsController({"n1": current, "n2": current})
+    controller.missed_change("n2", world.now - CATCH_UP_S)
+    world.start(controller)
+    assert await terminating() == ["n2"]
+    for states in ({}, {"n1": current}, {"n1": current, "n2": replace(current, is_stale=True)}):
+        _lead(world, **states)
+        assert await terminating() == ["n2"]
+    _lead(world, n1=current, n2=current)
+    assert await terminating() == []
+
+
 async def test_the_problem_says_what_to_do() -> None:
     world = await World().boot()
     _lead(world)

@@ -194,12 +194,24 @@ class GatewayEndpointsController:
         deadlines = (at for at in self._catch_up_by.values() if at > now)
         return Decision(actions, min(deadlines, default=None))
 
-    def _terminating_nodes(self, nodes: Iterable[str], now: float) -> set[str]:
-        """Return the gateways that are too far behind, if any of `nodes` can take their traffic."""
-        current = (name for name in nodes if name not in self._catch_up_by)
-        if not any(self._states.get(name, _UNKNOWN).connected for name in current):
-            return set()
-        return {name for name, at in self._catch_up_by.items() if at <= now}
+    def _terminating_nodes(
+        self, nodes: Iterable[str], existing: Sequence[CacheEntry], now: float
+    ) -> set[str]:
+        """Return the gateways that are too far behind, if any of `nodes` can take their traffic.
+
+        Only the existing slices tell a new leader which gateways were behind before its term.
+        """
+        states = {name: self._states.get(name, _UNKNOWN) for name in nodes}
+        synced = {name for name, state in states.items() if state.connected and not state.is_stale}
+        behind = {
+            endpoint.nodeName
+            for entry in existing
+            for endpoint in entry.message.endpoints
+            if endpoint.conditions.terminating and endpoint.nodeName not in synced
+        }
+        if synced - self._catch_up_by.keys():
+            behind |= {name for name, at in self._catch_up_by.items() if at <= now}
+        return behind if states.keys() - behind else set()
 
     def _node_changed(self, _view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
         if update.new is None:
@@ -231,7 +243,7 @@ class GatewayEndpointsController:
                     if ip_families.family_of(address) == family
                 }
                 if addresses:
-                    terminating = self._terminating_nodes(addresses, now)
+                    terminating = self._terminating_nodes(addresses, existing, now)
                     desired.append(_slice(service, port, family, addresses, terminating))
         return desired
 
