@@ -10,6 +10,8 @@ Controllers that the host lacks are skipped.
 from __future__ import annotations
 
 import contextlib
+import os
+import re
 import shutil
 import subprocess
 import time
@@ -28,6 +30,9 @@ DROP_INS = Path("/run/systemd/system.control")
 """Where `systemctl set-property --runtime` stores settings, in a directory UNIT.d for each unit."""
 _REMOVE_TRIES = 10
 _REMOVE_RETRY_S = 0.02
+_RUNTIME_ID = re.compile("[0-9a-f]{64}")
+_V1_CONTROLLERS = ("pids", "memory")
+"""The v1 hierarchies that are searched for processes. A container is in both, if they exist."""
 
 
 class ContainerCgroup(NamedTuple):
@@ -121,6 +126,30 @@ class CgroupManager:
                     if part.is_dir() and (runtime_id := self.runtime.id_of_cgroup(part.name))
                 )
         return cgroups
+
+    def processes(self, uid: str) -> dict[str, set[int]]:
+        """Return the PIDs in a pod's cgroup, by the ID of their container or sandbox.
+
+        Both drivers' paths are read, because the runtime may have restarted with the other one.
+        Empty cgroups and the runtime's own processes are left out. This reads only from kernel
+        memory, so you can call it on the event loop.
+        """
+        paths = {f"{root}/pod{uid}": False for root in self._roots}
+        paths[slices.cgroup_path(self._slice(uid))] = True
+        by_id: dict[str, set[int]] = {}
+        for controller in _V1_CONTROLLERS if self.version == 1 else ("",):
+            for path, systemd in paths.items():
+                group = self.mount / controller / path
+                for name in next((names for _, names, _ in os.walk(group)), []):
+                    match = _RUNTIME_ID.search(name)
+                    if (
+                        match
+                        and name == self.runtime.cgroup_name(match[0], systemd=systemd)
+                        and match[0] not in by_id
+                        and (pids := _pids_below(group / name))
+                    ):
+                        by_id[match[0]] = pids
+        return by_id
 
     def remove_container_cgroups(
         self, parts: Iterable[ContainerCgroup], older_s: float = CLEANING_S
@@ -243,6 +272,15 @@ class CgroupManager:
                     tasks.end_waiting_inits(item, older_s)
             all_removed = all_removed and not group.exists()
         return all_removed
+
+
+def _pids_below(group: Path) -> set[int]:
+    """Return the processes in a cgroup and its descendants, unless none has run its program yet."""
+    pids: set[int] = set()
+    for directory, _, _ in os.walk(group):
+        with contextlib.suppress(OSError):  # It is being removed, or is a threaded cgroup.
+            pids.update(map(int, Path(directory, "cgroup.procs").read_bytes().split()))
+    return set() if all(map(tasks.is_waiting_init, pids)) else pids
 
 
 def _systemctl(*arguments: str) -> None:

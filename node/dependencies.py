@@ -98,6 +98,8 @@ class NodeDependencies:
     log_retention: ArchiveBudget = field(default_factory=lambda: ArchiveBudget(0, 0))
     """The budget of the log archive. By default nothing is archived."""
     stored_images: StoredImageSource | None = field(default=None, init=False)
+    starting_sandboxes: set[str] = field(default_factory=set, init=False)
+    """The UIDs of the pods whose new sandbox may have a process before the runtime lists it."""
     log_archive: LogArchive = field(init=False)
     drivers: CsiPublisher = field(init=False)
     """Mounts and unmounts volumes through the node's CSI drivers."""

@@ -28,6 +28,7 @@ from holdfast.api.rpc.v1.sessions_pb2 import PolicyCheck, PolicyCheckResult, Ref
 from holdfast.api.rpc.v1.usage_pb2 import Followed, NodeUsage
 from holdfast.node import admission, checkpoints, directories, host
 from holdfast.node.agent import allocatable, reclaim, shutdown
+from holdfast.node.agent._orphans import OrphanReaper
 from holdfast.node.agent.cni import CniConfigurator, PodNetwork
 from holdfast.node.agent.executor import InstructionExecutor
 from holdfast.node.agent.housekeeping import NodeHousekeeper
@@ -216,7 +217,9 @@ class NodeAgent:
 
     def _event_delivery(self, deps: NodeDependencies, timers: TimerHeap) -> EventDelivery:
         guard = CompletionGuard(self.pods.machines, self.pods.deliver, host.is_shutting_down)
-        return TerminationMessages(deps, timers, self.pods.machines, guard.deliver).deliver
+        messages = TerminationMessages(deps, timers, self.pods.machines, guard.deliver)
+        self._reaper = OrphanReaper(deps, self.pods.machines, messages.deliver)
+        return self._reaper.deliver
 
     def _fencing_manager(self, deps: NodeDependencies) -> FencingManager:
         return FencingManager(
@@ -288,6 +291,7 @@ class NodeAgent:
             self._timers.stop()
             await self._parts.on_stop.aclose()
             await self.executor.stop()
+            await self._reaper.stop()
             await self.writer.stop()
 
     async def serve(
@@ -429,6 +433,7 @@ class NodeAgent:
         machine.require_policies({container.sandbox_id for container in containers})
         if self._stopping and not machine.busy():
             machine.suspend()
+        self._reaper.adopt(machine)
         if not sandboxes:
             self._records.exporter.pod_starts.begin(machine.uid, now)
             features, dns = self._features, self._deps.node_context.dns

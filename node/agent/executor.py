@@ -22,7 +22,7 @@ from holdfast.api.errors import ApiError
 from holdfast.api.http.client import Connector
 from holdfast.api.objects.pods.bandwidth import requested_limits as requested_bandwidth
 from holdfast.api.side_work import log_failure
-from holdfast.node.agent import cni, containers, resize, sandboxes
+from holdfast.node.agent import _orphans, cni, containers, resize, sandboxes
 from holdfast.node.agent.dependency_gate import DependencyGate
 from holdfast.node.agent.encryption_gate import EncryptionGate
 from holdfast.node.agent.policy_gate import PolicyGate
@@ -249,12 +249,17 @@ class InstructionExecutor:
         return await self.images.ensure(machine.pod, instruction.container, report, previous_image)
 
     async def _start(self, machine: PodMachine, instruction: instructions.StartContainer) -> Event:
+        def report(message: str) -> None:
+            event = instructions.RecordPodEvent("Warning", _orphans.ORPHANED, message)
+            self._writer.record(machine, event)
+
         try:
+            await _orphans.stop_before_start(self._deps, machine, report)
             reason = await self._check_fencing(machine.pod, instruction.sandbox_id)
             if machine.pod.metadata.generation > 1:  # The pod may have been resized.
                 async with self._cgroup_lock(machine):
                     await resize.resize_pod_cgroup(self._deps, machine)
-        except (ApiError, OSError) as error:
+        except (ApiError, ContainerRuntimeError, OSError) as error:
             reason = str(error)
         if reason:
             name, attempt = instruction.container.name, instruction.attempt

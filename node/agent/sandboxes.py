@@ -9,10 +9,12 @@ import structlog
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.node import userns
+from holdfast.node.agent import _orphans
 from holdfast.node.dependencies import ContainerOwner, NodeDependencies
 from holdfast.node.directories import PRIVATE_MODE
 from holdfast.node.images import image_volumes
 from holdfast.node.logs.archive import describe_pod
+from holdfast.node.machine.transitions import FORCED_GRACE_S
 from holdfast.node.specs import builder, limits
 from holdfast.node.specs.environment import ContainerConfigError
 from holdfast.node.volumes import mountpoints
@@ -37,7 +39,11 @@ async def run(deps: NodeDependencies, pod: core.Pod, attempt: int) -> Sandbox:
     if attempt:
         await _remove_earlier(deps, uid)
     await asyncio.to_thread(_prepare, deps, pod)
-    sandbox_id = await deps.runtime.run_sandbox(spec)
+    deps.starting_sandboxes.add(uid)
+    try:
+        sandbox_id = await deps.runtime.run_sandbox(spec)
+    finally:
+        deps.starting_sandboxes.discard(uid)
     deps.owners.add(sandbox_id, ContainerOwner(uid, ""))
     return await deps.runtime.sandbox_status(sandbox_id)
 
@@ -82,6 +88,7 @@ async def clean(deps: NodeDependencies, uid: str) -> None:
     for sandbox in await deps.runtime.list_sandboxes():
         if sandbox.uid == uid:
             await remove(deps, sandbox.id)
+    await _orphans.stop(deps, uid, lambda: FORCED_GRACE_S)
     deps.owners.forget_pod(uid)
     await deps.drivers.release(uid)
     await image_volumes.release(deps.runtime, uid, deps.node_context.pod_directory(uid))

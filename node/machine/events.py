@@ -79,6 +79,17 @@ class SandboxExited(NamedTuple):
     id: str
 
 
+class OrphansFound(NamedTuple):
+    """The pod has processes that the runtime has lost. The fields are for its status."""
+
+    reason: str
+    message: str
+
+
+class OrphansExited(NamedTuple):
+    """The pod has no more processes that the runtime has lost."""
+
+
 class DependenciesPending(NamedTuple):
     """RunSandbox waits for dependencies or WireGuard. `message` says which, or is "" at the end."""
 
@@ -289,6 +300,8 @@ Event: TypeAlias = (
     | SandboxStarted
     | SandboxFailed
     | SandboxExited
+    | OrphansFound
+    | OrphansExited
     | DependenciesPending
     | PoliciesPending
     | PoliciesApplied

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from holdfast.node.machine import sync
-from holdfast.node.machine.events import Event
+from holdfast.node.machine.events import Event, OrphansFound
 from holdfast.node.machine.instructions import Instruction
 from holdfast.node.machine.state import PodState, PolicyWait
 from holdfast.node.machine.transitions import TRANSITIONS
@@ -35,6 +35,10 @@ class PodMachine(PodState):
     def suspend(self) -> None:
         """Keep the pod from starting, because the node is being stopped."""
         self.suspend_grace_s = self.spec_grace_s()
+
+    def hold_for_orphans(self) -> None:
+        """Keep the pod from starting anything, finishing or going away until OrphansExited."""
+        self.orphans = OrphansFound("", "")
 
     def assume_volumes_ready(self) -> None:
         """Skip mounting the pod's volumes. Simulated (hollow) nodes have no real volumes."""

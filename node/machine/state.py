@@ -24,6 +24,7 @@ from holdfast.node.machine.backoff import (
     RetryBackoff,
 )
 from holdfast.node.machine.containers import ContainerRecord, ContainerStage
+from holdfast.node.machine.events import OrphansFound
 from holdfast.node.specs.mounts import has_account_files
 from holdfast.runtime import traits
 
@@ -142,6 +143,8 @@ class PodState:
     - `failure`: set once the pod must fail and its containers are being stopped.
     - `mount_error`: why the last attempt to mount the volumes failed, until one succeeds.
     - `dependency_wait`: what the pod waits for after its node's start, or "".
+    - `orphans`: set while the pod may have processes that the runtime has lost. Its fields are
+      empty until that is certain.
     - `policy_wait`: None if the pod is on the host network or on a simulated node.
     - `grace_s`: the grace period, set once the pod is terminating.
     - `concluded`: the pod has finished, or had finished before its deletion began.
@@ -174,6 +177,7 @@ class PodState:
         "mount_error",
         "mount_retry",
         "mounting",
+        "orphans",
         "pending_resize",
         "pod",
         "policy_wait",
@@ -239,6 +243,7 @@ class PodState:
         self.mounting = False
         self.mount_error = self.dependency_wait = ""
         self.policy_wait: PolicyWait | None = None
+        self.orphans: OrphansFound | None = None
         self.deleting = False
         self.drain = DrainState.NONE
         self.removed = False
@@ -372,6 +377,8 @@ class PodState:
 
     def busy(self) -> bool:
         """Return whether the pod has a process or may be about to get one."""
+        if self.orphans is not None:
+            return True
         return any(record.busy for record in (*self.containers, *self.inits, *self.ephemerals))
 
     def spec_grace_s(self) -> int:

@@ -63,6 +63,8 @@ def fill(
             status.podIPs.add(ip=ip)
     if state.failure is not None and status.phase in FINISHED:
         status.reason, status.message = state.failure.reason, state.failure.message
+    elif state.orphans is not None and state.orphans.reason and status.phase not in FINISHED:
+        status.reason, status.message = state.orphans
     pod_resize.fill_pod_status(state, status)
     _add_conditions(state, status, int(now))
     message, runtime = state.wait_message, state.runtime_name
@@ -97,7 +99,7 @@ def is_starting(state: PodState) -> bool:
 
     Such a status is not worth a separate write if the pod is about to run.
     """
-    if state.lifecycle is not PodLifecycle.LIVE or state.wait_message:
+    if state.lifecycle is not PodLifecycle.LIVE or state.wait_message or state.orphans is not None:
         return False
     return all(
         not _is_running(record) and not record.wait_reason and record.ended is None
@@ -118,7 +120,8 @@ def phase(state: PodState) -> str:
     if any(map(_is_failed_init, state.inits)):
         return (
             "Pending"
-            if state.lifecycle is PodLifecycle.ENDING and not state.concluded
+            if (state.lifecycle is PodLifecycle.ENDING or state.orphans is not None)
+            and not state.concluded
             else "Failed"
         )
     if not all(map(_has_run, state.containers)):

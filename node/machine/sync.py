@@ -95,12 +95,20 @@ def _is_drained(state: PodState, out: Out) -> bool:
 
 def _prepare(state: PodState, now: float, out: Out) -> None:
     """Request the pod's volumes and its sandbox, if they are missing and not in backoff."""
-    if not state.volumes_ready and not state.mounting and now >= state.mount_retry.at:
+    if _needs_mount(state) and now >= state.mount_retry.at:
         state.mounting = True
         out.append(instructions.MountVolumes())
-    if state.sandbox_state is SandboxState.NONE and now >= state.sandbox_retry.at:
+    if _needs_sandbox(state) and now >= state.sandbox_retry.at:
         state.sandbox_state = SandboxState.STARTING
         out.append(instructions.RunSandbox(state.sandbox_attempt))
+
+
+def _needs_mount(state: PodState) -> bool:
+    return not state.volumes_ready and not state.mounting and state.orphans is None
+
+
+def _needs_sandbox(state: PodState) -> bool:
+    return state.sandbox_state is SandboxState.NONE and state.orphans is None
 
 
 def _run_containers(state: PodState, now: float, out: Out) -> None:
@@ -136,7 +144,7 @@ def _maybe_start(state: PodState, record: ContainerRecord, out: Out) -> None:
     """
     if state.sandbox_state is not SandboxState.READY or not state.volumes_ready:
         return
-    if not _policies_applied(state, out):
+    if state.orphans is not None or not _policies_applied(state, out):
         return
     for earlier in () if record.init or record.target is not None else state.containers:
         if earlier is record:
@@ -287,7 +295,7 @@ def _stop_sandbox(state: PodState, now: float, out: Out) -> None:
 
 def _needs_stop(state: PodState) -> bool:
     """Return whether StopSandbox is due. Without a sandbox, it only releases the volumes."""
-    if state.sandbox_stopped:
+    if state.sandbox_stopped or state.orphans is not None:
         return False
     if state.sandbox_id:
         return True
@@ -310,9 +318,9 @@ def next_deadline(state: PodState) -> float:
         paused = state.suspend_grace_s is not None or state.restarting_all
         if state.failure is None and state.sandbox_state is not SandboxState.DEAD and not paused:
             times.append(state.expires_at())
-            if not state.volumes_ready and not state.mounting:
+            if _needs_mount(state):
                 times.append(state.mount_retry.at)
-            if state.sandbox_state is SandboxState.NONE:
+            if _needs_sandbox(state):
                 times.append(state.sandbox_retry.at)
             times.append(pod_resize.next_deadline(state))
             for record in state.active_containers():

@@ -159,6 +159,16 @@ def _sandbox_exited(state: PodState, event: events.SandboxExited, _now: float, o
         out.append(RecordPodEvent("Normal", "SandboxChanged", message))
 
 
+def _orphans_found(state: PodState, event: events.OrphansFound, _now: float, out: Out) -> None:
+    if state.orphans != event:
+        state.orphans, state.dirty = event, True
+        out.append(RecordPodEvent("Warning", event.reason, event.message))
+
+
+def _orphans_exited(state: PodState, _event: events.OrphansExited, _now: float, _out: Out) -> None:
+    state.orphans, state.dirty = None, True
+
+
 def _dependencies_pending(
     state: PodState, event: events.DependenciesPending, _now: float, _out: Out
 ) -> None:
@@ -465,6 +475,8 @@ TRANSITIONS: dict[type, Callable[[PodState, Any, float, Out], None]] = {
     events.SandboxStarted: _sandbox_started,
     events.SandboxFailed: _sandbox_failed,
     events.SandboxExited: _sandbox_exited,
+    events.OrphansFound: _orphans_found,
+    events.OrphansExited: _orphans_exited,
     events.DependenciesPending: _dependencies_pending,
     events.PoliciesPending: _policies_pending,
     events.PoliciesApplied: _policies_applied,

@@ -86,6 +86,14 @@ def _remove_bundle(path: Path) -> None:
         shutil.rmtree(hidden)
 
 
+def is_waiting_init(pid: int) -> bool:
+    """Return whether a process is a `runc init`, which has not executed the container's program."""
+    try:
+        return Path(f"/proc/{pid}/comm").read_bytes().startswith(_INIT_NAME)
+    except OSError:  # It has exited.
+        return False
+
+
 def end_waiting_inits(group: Path, older_s: float) -> None:
     """Kill the `runc init` processes in the cgroup `group`, where nothing should start any more.
 
@@ -100,6 +108,6 @@ def end_waiting_inits(group: Path, older_s: float) -> None:
     with contextlib.suppress(OSError):  # The cgroup is being removed.
         for pid in map(int, (group / "cgroup.procs").read_text().split()):
             with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # It has exited.
-                is_init = Path(f"/proc/{pid}/comm").read_bytes().startswith(_INIT_NAME)
+                is_init = is_waiting_init(pid)
                 if is_init and shims.ticks_to_unix(shims.started(pid)) <= started_before:
                     os.kill(pid, signal.SIGKILL)

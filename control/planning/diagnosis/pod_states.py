@@ -58,6 +58,8 @@ def is_stuck(context: DiagnosisContext, entry: CacheEntry, *, may_crash: bool = 
     pod: core.Pod = entry.message
     if not pod.spec.nodeName:
         return _is_unschedulable(context, entry)
+    if pod.status.reason == "UnkillableProcesses":
+        return True
     statuses = (*pod.status.initContainerStatuses, *pod.status.containerStatuses)
     may_crash = may_crash or pod.spec.restartPolicy == "Never"
     if not may_crash and any(_is_crash_looping(context, pod, status) for status in statuses):
@@ -77,7 +79,7 @@ def is_suspect(pod: core.Pod, now: float) -> bool:
             for container in status.containerStatuses:
                 if container.restartCount and _has_just_crashed(container, now):
                     return True
-            return pod.metadata.HasField("deletionTimestamp")
+            return bool(status.reason) or pod.metadata.HasField("deletionTimestamp")
     return status.phase != "Succeeded"
 
 
@@ -91,6 +93,8 @@ def failing_since(context: DiagnosisContext, entry: CacheEntry) -> float | None:
         # A controller replaces its failed pods, or fails itself. Evictions may repeat unnoticed.
         is_evicted = pod.status.reason == "Evicted" and not context.has_lasted(since, START_S)
         return since if pod.status.phase == "Failed" and (is_evicted or not entry.owner) else None
+    if pod.status.reason in ("OrphanedProcesses", "UnkillableProcesses"):
+        return since
     if deleted_at := pod.metadata.deletionTimestamp.seconds:
         return deleted_at if context.has_lasted(deleted_at, START_S) else None
     if pod.spec.schedulingGates:

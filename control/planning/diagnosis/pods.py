@@ -68,6 +68,12 @@ PULL_HINTS = (
     ),
 )
 """Words in an image pull error, and the hint for them. The first match wins."""
+_ORPHAN_HINTS = {
+    "OrphanedProcesses": "wait: the pod continues when these processes have ended",
+    "UnkillableProcesses": "find out on the node what blocks these processes, such as a hung disk "
+    "or mount, or reboot the node; do not force the pod's deletion",
+}
+"""The hint for each status reason of a pod that waits for processes which the runtime has lost."""
 UNSCHEDULED = "Unscheduled"
 """The reason for a pod that waits for the scheduler to find a node."""
 COMPARED_MAX = 200
@@ -200,6 +206,11 @@ def on_node(context: DiagnosisContext, entry: CacheEntry) -> Diagnosis:
     warnings = event_history.by_reason(item for item in events if not item.involvedObject.fieldPath)
     diagnosis = Diagnosis(pod_problems.describe(pod, node, warnings, events, context.now))
     reachable = node is not None and readiness.node_ready(node)
+    if reachable and not readiness.pod_finished(pod) and pod.status.reason in _ORPHAN_HINTS:
+        diagnosis = Diagnosis()  # The exits in its status have not really happened.
+        diagnosis.note(pod.status.reason, f"on {pod.spec.nodeName}, {pod.status.message}")
+        diagnosis.suggest(_ORPHAN_HINTS[pod.status.reason])
+        return diagnosis
     if node is not None:
         name = node.metadata.name
         if (

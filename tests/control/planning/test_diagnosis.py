@@ -104,6 +104,19 @@ BACKING_OFF = {"state": {"waiting": {"reason": "CrashLoopBackOff"}}, "restartCou
 
 
 @pytest.mark.parametrize(
+    ("reason", "hint"), [("OrphanedProcesses", "wait"), ("UnkillableProcesses", "reboot the node")]
+)
+async def test_processes_that_the_runtime_lost_are_named(reason: str, hint: str) -> None:
+    world = await cluster(node_manifest("n1"))
+    await world.create("pods", pod("p", nodeName="n1"))
+    status = {"phase": "Running", "reason": reason, "message": "PID 7 still runs"}
+    await set_status(world, "pods", "p", status)
+    text = await why(world, "pods", "p")
+    assert text.splitlines()[0] == "pod/p: on n1, PID 7 still runs"
+    assert hint in text
+
+
+@pytest.mark.parametrize(
     "state",
     [
         UP,

@@ -6,13 +6,16 @@ Each scenario is an integration test that takes a one-node cluster with real con
 
 from __future__ import annotations
 
+import asyncio
 import os
 import signal
+import subprocess
+import sys
 from collections.abc import Callable
 from pathlib import Path
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.runtime import containerd
+from holdfast.runtime import containerd, shims
 from holdfast.runtime.cri import CriRuntime
 from tests.integration.node.harness import (
     IMAGE,
@@ -179,4 +182,77 @@ async def away(world: ScenarioCluster) -> None:
     await world.wait_deleted("stays")
 
 
-SCENARIOS = (crashes, adoption, mistakes, away)
+async def lost_state(world: ScenarioCluster, *, restart_agent: bool = False) -> None:
+    """If containerd loses its state, pods restart, fail or go away only after their processes."""
+    shared = world.directory / "shared"
+    shared.mkdir()
+    script = (
+        "exec >>/v/$(hostname) 2>/dev/null; "
+        "trap 'echo term; until [ -e /v/exit ]; do sleep 0.2; done; echo end; exit' TERM; "
+        "echo start; while :; do sleep 1 & wait; done"
+    )
+    main = container(script=script, volumeMounts=[{"name": "v", "mountPath": "/v"}])
+    volume = {"name": "v", "hostPath": {"path": str(shared)}}
+    spec = {"volumes": [volume], "terminationGracePeriodSeconds": 200}
+    names = ("again", "once", "deleted")
+    for name in names:
+        (shared / name).touch()
+    await world.create(pod("again", main, shareProcessNamespace=True, **spec))
+    await world.create(pod("once", main, restartPolicy="Never", **spec))
+    await world.create(pod("deleted", main, **spec))
+
+    def lines(name: str) -> list[str]:
+        return (shared / name).read_text().split()
+
+    for name in names:
+        await world.wait_for_pod(name, lambda p: ready(p) and lines(p.metadata.name), "ready")
+    if restart_agent:
+        world.processes["agent"].kill()
+        world.processes["agent"].wait()
+    directory = world.directory / "containerd"
+    wipe = ["find", str(directory / "state"), "-xdev", "!", "-type", "d", "-delete"]
+    await asyncio.to_thread(subprocess.run, wipe, capture_output=True)  # Mount points stay.
+    os.kill(world.containerd_pid(), signal.SIGKILL)
+    await world.client.delete("pods", "deleted", "default")
+    world.spawn("containerd", *containerd.command(directory / "config.toml"))
+    if restart_agent:
+        world.start_agent()
+
+    for name in names:
+        await world.wait_for_pod(name, lambda p: lines(p.metadata.name)[1:], "signalled")
+        assert lines(name) == ["start", "term"], lines(name)
+        await world.wait_for_event(name, "SIGTERM", reason="OrphanedProcesses")
+        held = await world.wait_for_pod(name, lambda p: p.status.reason, "waiting")
+        assert (held.status.phase, held.status.reason) == ("Running", "OrphanedProcesses"), held
+    config = str(world.directory / "admin.kubeconfig")
+    why = [sys.executable, "-m", "holdfast.cli.main", "why", "-A", "--kubeconfig", config]
+    result = await asyncio.to_thread(subprocess.run, why, capture_output=True, text=True)
+    assert all(text in result.stdout for text in (*names, "has lost processes")), result
+    (shared / "exit").touch()
+    await world.wait_deleted("deleted")
+    await world.wait_for_pod("once", lambda p: p.status.phase == "Failed", "failed")
+    again = await world.wait_for_pod("again", lambda p: ready(p) and lines("again")[3:], "ready")
+    assert not again.status.reason
+    assert lines("again") == ["start", "term", "end", "start"]
+    assert lines("once") == lines("deleted") == ["start", "term", "end"]
+
+    for name in ("again", "once"):
+        await world.client.delete("pods", name, "default")
+        await world.wait_deleted(name)
+    runtime = CriRuntime(world.socket)
+
+    async def has_no_shims() -> bool:
+        """Sweep as the agent's next relist would, and return whether the lost shims are gone."""
+        await runtime.remove_orphans(world.node_directory)
+        return not shims.list_shims(world.socket)
+
+    await until(has_no_shims, "the shims to exit")
+    await runtime.close()
+
+
+async def lost_state_and_agent(world: ScenarioCluster) -> None:
+    """The same holds if the agent restarts together with containerd."""
+    await lost_state(world, restart_agent=True)
+
+
+SCENARIOS = (crashes, adoption, mistakes, away, lost_state, lost_state_and_agent)

@@ -15,7 +15,17 @@ from tests.machines.light.containers import container_host
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 
-DISRUPTIVE = ("adoption", "away", "going", "leashed", "leaving", "network_repair", "statics")
+DISRUPTIVE = (
+    "adoption",
+    "away",
+    "going",
+    "leashed",
+    "leaving",
+    "lost_state",
+    "lost_state_and_agent",
+    "network_repair",
+    "statics",
+)
 """The scenarios that stop the agent or containerd, or that damage the network.
 
 - "adoption": a restarted agent adopts its containers.
@@ -23,6 +33,8 @@ DISRUPTIVE = ("adoption", "away", "going", "leashed", "leaving", "network_repair
 - "going": the host shuts down.
 - "leashed": the agent is killed, and a fenced pod stops when the lease expires.
 - "leaving": the agent runs with `--cleanup`.
+- "lost_state": containerd restarts without its state directory.
+- "lost_state_and_agent": the agent restarts too.
 - "network_repair": packet rules and the bridge are removed.
 - "statics": static pods start without a control node.
 """

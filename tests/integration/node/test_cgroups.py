@@ -6,11 +6,15 @@ import contextlib
 import secrets
 import subprocess
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from holdfast.node.agent import _orphans
 from holdfast.node.cgroups import CgroupManager, ContainerCgroup
+from tests.node.agent.harness import AgentHarness
+from tests.node.agent.test_agent import pod, running
 
 pytestmark = pytest.mark.integration
 
@@ -37,7 +41,7 @@ def idle_process(
     """Run a process with the given name in the container's cgroup."""
     group = hierarchy(cgroups) / cgroups.path(*container_cgroup)
     group.mkdir(parents=True)
-    script = 'printf %s "$0" >/proc/self/comm; echo; read -r never'
+    script = 'trap "" TERM; printf %s "$0" >/proc/self/comm; echo; read -r never'
     pipe = subprocess.PIPE
     with subprocess.Popen(["sh", "-c", script, name], stdin=pipe, stdout=pipe) as process:
         assert process.stdout is not None
@@ -57,6 +61,23 @@ def test_stuck_runc_init_is_killed_once_it_is_old_enough(cgroups: CgroupManager)
         cgroups.remove_container_cgroups([interrupted, app], older_s=0)
         assert cgroups.container_cgroups() == {app}
         assert (init.wait(5), server.poll()) == (-9, None)
+
+
+async def test_only_processes_that_the_runtime_has_lost_are_killed(
+    cgroups: CgroupManager, tmp_path: Path
+) -> None:
+    async with AgentHarness(tmp_path) as stage:
+        stage.pods.upsert(pod())
+        await stage.until(running(stage), "running")
+        (container,) = stage.hollow.containers.values()
+        with (
+            idle_process(cgroups, ContainerCgroup("uid-1", container.id), "server") as known,
+            idle_process(cgroups, ContainerCgroup("uid-1", container.sandbox_id), "pause") as pause,
+            idle_process(cgroups, ContainerCgroup("uid-1", "a" * 64), INIT) as init,
+            idle_process(cgroups, ContainerCgroup("uid-1", "b" * 64), "server") as lost,
+        ):
+            await _orphans.stop(replace(stage.tools, cgroups=cgroups), "uid-1", lambda: 0)
+            assert (lost.wait(5), known.poll(), pause.poll(), init.poll()) == (-9, None, None, None)
 
 
 def test_stuck_runc_init_is_killed_with_its_pod(cgroups: CgroupManager) -> None:

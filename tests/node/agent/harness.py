@@ -12,6 +12,7 @@ from pathlib import Path
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
+from holdfast.node.agent._orphans import OrphanReaper
 from holdfast.node.agent.executor import InstructionExecutor
 from holdfast.node.agent.pleg import Pleg
 from holdfast.node.agent.policy_gate import PolicyGate
@@ -90,6 +91,8 @@ class AgentHarness:
         deliver = TerminationMessages(
             self.tools, self.timers, self.pods.machines, self.pods.deliver
         ).deliver
+        self.reaper = OrphanReaper(self.tools, self.pods.machines, deliver, kill_s=0.2)
+        deliver = self.reaper.deliver
         self.pleg = Pleg(
             self.tools,
             self.pods.machines,
@@ -128,6 +131,7 @@ class AgentHarness:
         with contextlib.suppress(asyncio.CancelledError):
             await self._task
         await self.executor.stop()
+        await self.reaper.stop()
         await self.writer.stop()
         self.timers.stop()
 
