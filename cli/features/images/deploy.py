@@ -11,18 +11,18 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holdfast.api import codec, escapes, names
-from holdfast.api.bulk import lookups
+from holdfast.api.bulk import lookups, pending_references
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.gateway import exposure, gateway
 from holdfast.api.rollout import history
 from holdfast.api.rpc.v1.log_search_pb2 import LogSearchRequest
 from holdfast.cli import session, waits
-from holdfast.cli.apply import waiting
-from holdfast.cli.apply.runner import ApplyOptions, run_apply
+from holdfast.cli.apply import waiting, writes
+from holdfast.cli.apply.options import ApplyOptions
 from holdfast.cli.commands.apply import MANAGER
 from holdfast.cli.failures import ErrorCollector
 from holdfast.cli.features.gateway import exposed_hosts
-from holdfast.cli.features.images import builders
+from holdfast.cli.features.images import _redeploy, builders
 from holdfast.cli.features.images import site as sites
 from holdfast.cli.features.images.archives import open_archive
 from holdfast.cli.features.images.push import ImagePusher
@@ -82,15 +82,23 @@ def command(target: ClusterTarget, folder: Path | None, **opts: Any) -> None:
     dockerfile = None if site.image else _dockerfile(folder or Path())
 
     async def work(client: Client) -> None:
-        wanted = await _with_cluster_settings(client, site)
+        wanted, existing = await _with_cluster_settings(client, site)
         if dockerfile:
-            wanted = await _build(client, wanted, dockerfile, opts)
+            built = await _build(client, wanted, dockerfile, opts)
+            # Somebody may have edited the objects during the build.
+            wanted, existing = await _with_cluster_settings(
+                client, replace(site, image=built.image, architecture=built.architecture)
+            )
+            wanted = replace(wanted, port=wanted.port or built.port)
         objects = _manifests(_require_port(wanted))
+        for index, item in enumerate(objects):
+            if (current := existing.get(item.key)) is not None:
+                objects[index], existing[item.key] = _redeploy.rebase(wanted, item, current)
+        _warn_of_kept_settings(objects, existing)
         if opts["dry_run"] == "client" and not opts["output"].table:
             write_results.show([(item.kind, item.message) for item in objects], opts["output"])
             return
-        options = ApplyOptions(dry_run=opts["dry_run"], output=opts["output"])
-        await run_apply(client, objects, options, failures)
+        await _write(client, objects, existing, opts, failures)
         if opts["dry_run"] == "none" and not failures.count:
             await _await_site(client, objects, opts, failures)
 
@@ -132,7 +140,7 @@ def _manifests(site: Site) -> list[ObjectManifest]:
     return [ObjectManifest(*codec.decode_object(tree), tree, "") for tree in sites.manifests(site)]
 
 
-async def _with_cluster_settings(client: Client, site: Site) -> Site:
+async def _with_cluster_settings(client: Client, site: Site) -> tuple[Site, lookups.ObjectsByKey]:
     keys = [item.key for item in _manifests(replace(site, variables={}))]
     existing = await lookups.get_existing(client, keys)
     for key, found in existing.items():
@@ -148,7 +156,39 @@ async def _with_cluster_settings(client: Client, site: Site) -> Site:
     site = sites.with_previous(site, deployment, ingress)
     if not site.host:
         raise click.UsageError("the first deploy needs --host, such as --host shop.example.com")
-    return site
+    return site, existing
+
+
+def _warn_of_kept_settings(objects: list[ObjectManifest], existing: lookups.ObjectsByKey) -> None:
+    *_, deployment, _, ingress = objects
+    if not deployment.message.spec.replicas:
+        click.echo("warning: the site is scaled to 0 pods: give --replicas to start it", err=True)
+    old = existing.get(ingress.key)
+    if old is not None and 1 < len(old.spec.rules) < len(ingress.message.spec.rules):
+        edit = f"holdfast edit ingress {ingress.name} -n {ingress.namespace}"
+        click.echo(f"warning: the site keeps its other hosts. To remove one: {edit}", err=True)
+
+
+async def _write(
+    client: Client,
+    objects: list[ObjectManifest],
+    existing: lookups.ObjectsByKey,
+    opts: dict[str, Any],
+    failures: ErrorCollector,
+) -> None:
+    """Apply the manifests. `run_apply` would read the objects again, and revert a newer edit."""
+    options, written = ApplyOptions(dry_run=opts["dry_run"], output=opts["output"]), []
+    pending_references.correct_warnings(client, objects)
+    for chunk in writes.batches(objects):
+        for result in await writes.apply_batch(client, chunk, existing, options):
+            if isinstance(result, ApiError):
+                failures.record(result)
+                continue
+            written.append((result.kind, result.after))
+            if options.prints_lines:
+                line = (result.kind, result.key.name, result.verb, options.dry_run)
+                click.echo(write_results.format_line(*line))
+    write_results.show(written, opts["output"])
 
 
 def _require_port(site: Site) -> Site:
@@ -197,7 +237,7 @@ async def _await_site(
     click.echo(await exposed_hosts.directions(client, ingress.namespace, ingress.name), err=True)
     if await is_ready(ingress) and opts["output"].table:
         spec = ingress.message.spec
-        click.echo(f"{'https' if spec.tls else 'http'}://{spec.rules[0].host}/")
+        click.echo(f"{'https' if spec.tls else 'http'}://{opts['host'] or spec.rules[0].host}/")
 
 
 async def _log_of_rolled_back_release(client: Client, deployment: ObjectManifest) -> list[str]:

@@ -55,15 +55,18 @@ def with_previous(site: Site, deployment: Deployment | None, ingress: Ingress | 
     """Return a site whose omitted settings are those that it runs with."""
     previous: Tree = {}
     if deployment is not None:
-        container = deployment.spec.template.spec.containers[0]
+        # A patch puts a sidecar or another port first.
+        containers = deployment.spec.template.spec.containers
+        container = next((item for item in containers if item.name == site.name), containers[0])
+        ports = [port for port in container.ports if port.name == "http"] or list(container.ports)
         previous["replicas"] = deployment.spec.replicas or None
-        previous["port"] = next((port.containerPort for port in container.ports), None)
+        previous["port"] = next((port.containerPort for port in ports), None)
         previous["health_path"] = container.readinessProbe.handler.httpGet.path
     if ingress is not None:
         # A class that the server has filled in stays out of the manifest, which is then unchanged.
         is_applied = '"ingressClassName"' in ingress.metadata.annotations.get(LAST_APPLIED, "")
         site = replace(site, ingress_class=ingress.spec.ingressClassName if is_applied else "")
-        previous["host"] = next((rule.host for rule in ingress.spec.rules), None)
+        previous["host"] = next((rule.host for rule in ingress.spec.rules if rule.host), None)
         previous["issuer"] = ingress.metadata.annotations.get(gateway.ISSUER_ANNOTATION, NO_ISSUER)
     return replace(
         site, **{key: value for key, value in previous.items() if getattr(site, key) is None}
