@@ -12,6 +12,7 @@ from pathlib import Path
 
 from holdfast.storaged import commands
 from holdfast.storaged.commands import EngineError, ignoring
+from holdfast.storaged.csi import _io_probe
 
 _XFS_DIRTY_LOG = 2
 _E2FSCK_CORRECTED = (1, 2, 3)
@@ -31,8 +32,8 @@ class FileSystemDamageError(EngineError):
 
 
 async def read_first_block(device: Path) -> None:
-    """Raise EngineError if the device itself fails, as after fencing."""
-    await _run("dd", f"if={device}", "of=/dev/null", "iflag=direct", "bs=4096", "count=1")
+    """Raise EngineError unless the read works. Its code is EX_IOERR if the device itself fails."""
+    await _run(*_io_probe.ARGV, "device", device)
 
 
 async def check(device: Path, scratch: Path) -> None:

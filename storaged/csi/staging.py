@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import json
+import os
 import shutil
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
@@ -24,7 +25,7 @@ from holdfast.storaged.ceph.user import REJECTED, CephUser
 from holdfast.storaged.clients.fuse import FuseClient
 from holdfast.storaged.clients.kernel import KernelClient
 from holdfast.storaged.commands import EngineError, ignoring
-from holdfast.storaged.csi import fencing, file_systems, fsck, handles
+from holdfast.storaged.csi import _io_probe, fencing, file_systems, fsck, handles
 from holdfast.storaged.csi.images import BLANK, SUSPECT, USED
 
 if TYPE_CHECKING:
@@ -110,14 +111,20 @@ class StagedVolume:
         """Return whether I/O fails, as after fencing. This waits while the pool is unavailable."""
         if self._aborted.exists():
             return True
-        try:
-            if device := self._client.device():
-                await fsck.read_first_block(device)
-            if not self.record.is_raw:
-                await commands.run("stat", "--cached=never", self.path, timeout_s=None)
-        except EngineError as error:
-            return error.code > 0  # Otherwise a signal has ended the probe.
+        if (device := self._client.device()) and await self._has_io_error("device", device):
+            return True
+        if not self.record.is_raw and await self._has_io_error("mount", self.path):
+            return True
         return bool(device and not self.record.is_raw and file_systems.has_errors(device))
+
+    async def _has_io_error(self, kind: str, path: Path) -> bool:
+        try:
+            await commands.run(*_io_probe.ARGV, kind, path, timeout_s=None)
+        except EngineError as error:
+            if error.code == os.EX_IOERR:
+                return True
+            log.warning("cannot probe a volume", volume=self.record.volume_id, why=str(error))
+        return False
 
     async def abort(self) -> None:
         """Fail all I/O for good. The pods keep their mounts, so that they count as broken."""
