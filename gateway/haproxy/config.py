@@ -249,8 +249,24 @@ _TIMEOUTS = """\
     balance roundrobin
 """
 
-_TO_FILTER = """\
+_IDEMPOTENT = "method GET HEAD OPTIONS PUT DELETE"
+_AT_MOST_ONCE = """\
+    acl at_most_once var(txn.forwarded_at_ms) -m found
+    acl has_response res.ver -m found
+    tcp-response inspect-delay 24d
+.if version_before(3.0)
+    tcp-response content lua.await_event if at_most_once
+.endif
+    tcp-response content lua.reply_unanswered if at_most_once !has_response"""
+"""The rules that call unanswered.lua before HAProxy itself notices that a response is missing.
+
+They wait until a response arrives, valid or not, or the connection ends. Only the router's stage
+sets the variable, because the stages with filters cannot call main.lua.
+"""
+
+_TO_FILTER = f"""\
     mode http
+{_AT_MOST_ONCE}
     http-reuse never
     http-request set-header x-holdfast-route %[var(txn.route)]
     http-request set-header x-holdfast-server %[var(txn.server)]
@@ -291,7 +307,11 @@ defaults {HTTP}
 {_TIMEOUTS}\
     http-reuse safe
     retry-on conn-failure empty-response
-    http-request disable-l7-retry unless {{{{ method GET HEAD OPTIONS PUT DELETE }}}}
+    acl idempotent {_IDEMPOTENT}
+    http-request disable-l7-retry unless idempotent
+    # Nobody retries these, so they avoid idle connections, which the pod may be closing.
+    http-request set-var(txn.connection_key) uuid unless idempotent
+    http-request add-header connection close if !idempotent !{{{{ req.fhdr(upgrade) -m found }}}}
     http-request set-timeout server {_TIMEOUT} if {{{{ {_TIMEOUT} -m len 1: }}}}
 
 defaults {TCP}
@@ -634,6 +654,7 @@ frontend http{port} from http_frontend
     http-request track-sc0 {_TARGET} table in_flight
     http-request set-pathq %[var(txn.new_target)] if {{ var(txn.new_target) -m found }}
     http-request set-header host %[var(txn.new_host)] if {{ var(txn.new_host) -m found }}
+    http-request set-var(txn.forwarded_at_ms) date(0,ms) unless {{ {_IDEMPOTENT} }}
     http-response set-var-fmt(txn.stream) %TR+%Tw+%Tc+%Tr if stream
     http-response lua.respond if {{ var(txn.respond) -m found }}
     http-after-response set-header strict-transport-security %[var(txn.hsts)] if hsts !has_hsts
@@ -664,5 +685,6 @@ def _pool(sizes: Mapping[str, int], servers: Iterable[PoolServer]) -> str:
             lines.append(f"backend {kind}{number} from {kind}")
             if kind == HTTP:
                 lines.append("    use-server %[var(txn.server)] if { var(txn.server) -m found }")
+                lines.append(_AT_MOST_ONCE)
             lines += by_slot.get(f"{kind}{number}", ())
     return "\n".join(lines) + "\n"

@@ -30,6 +30,9 @@ _GROWTH_MAX = 1024
 _SPARE_SLOTS_MAX = 48
 
 _SERVER_OPTIONS = {
+    # Without TLS the name is not sent, but only requests with the same name share connections.
+    # HAProxy 2.6 lacks `pool-conn-name`, which is meant for that.
+    BackendReference.HTTP1: " sni var(txn.connection_key)",
     BackendReference.H2C: " proto h2",
     BackendReference.HTTPS: " ssl verify none alpn http/1.1",
     BackendReference.H2_TLS: " ssl verify none alpn h2",

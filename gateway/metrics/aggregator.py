@@ -313,5 +313,7 @@ def classify(
         return RequestEnding.FAILED if is_truncated else RequestEnding.ANSWERED
     if termination == b"SC":
         return RequestEnding.NOT_CONNECTED
+    if termination == b"LH":  # The gateway has responded because the pod did not.
+        return RequestEnding.FAILED
     is_own = termination[:1] in (b"L", b"R", b"I") or termination[1:] in (b"R", b"Q", b"C")
     return RequestEnding.UNREACHED if is_own else RequestEnding.FAILED

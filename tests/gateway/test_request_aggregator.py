@@ -136,6 +136,13 @@ def test_a_failed_connection_counts_as_refused_only_if_the_network_reaches_the_p
         )
 
 
+def test_a_response_in_place_of_a_silent_pod_counts_against_that_pod() -> None:
+    subject, _ = parts()
+    subject.add([b"web/a1 502:LH:- 3 rest"], 1)
+    (series,) = subject.take_report([], {}).series
+    assert (series.failed, series.unreached) == (1, 0)
+
+
 def test_leaving_a_long_poll_is_no_failure() -> None:
     subject, _ = parts()
     subject.add(

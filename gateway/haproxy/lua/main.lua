@@ -8,6 +8,7 @@ local der = require("der")
 local proxies = require("proxies")
 local requests = require("requests")
 local tls = require("tls")
+local unanswered = require("unanswered")
 
 admin.load("table.data")
 
@@ -15,6 +16,8 @@ core.register_cli({ "holdfast" }, "holdfast: used by the gateway's agent", admin
 core.register_converters("route", requests.route)
 core.register_action("serve", { "http-req" }, requests.serve)
 core.register_action("respond", { "http-res" }, requests.respond)
+core.register_action("reply_unanswered", { "tcp-res" }, unanswered.reply)
+core.register_action("await_event", { "tcp-res" }, unanswered.await_event)
 core.register_action("identify_client", { "http-req" }, proxies.identify)
 core.register_converters("may_send_proxy_header", proxies.may_send_header)
 core.register_fetches("count_intermediates", der.count_intermediates)
