@@ -19,7 +19,7 @@ import psutil
 from bench.results import emit
 from holdfast.cli.cluster.settings import LocalClusterSettings
 from tests.machines.light.clusters import Cluster, cluster
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 RUNS = 3
 TOTAL_BYTES = int(os.environ.get("HOLDFAST_BENCH_LOGS_MB", "1000")) * 10**6

@@ -21,8 +21,8 @@ from typing import Any
 
 from bench.results import emit
 from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
-from tests.machines.light.waiting import until
 from tests.machines.namespaces import ROOT
+from tests.waiting import POLL_S, until
 
 RUNS = 3
 REQUEST_LOOP = """
@@ -74,7 +74,11 @@ def container_killed(local_cluster: Cluster) -> float:
     for pid in local_cluster.processes_of(uid, b"httpd"):
         os.kill(pid, signal.SIGKILL)
     started = time.monotonic()
-    until(lambda: containers(local_cluster)[name] not in ("", before), "a new container")
+    until(
+        lambda: containers(local_cluster)[name] not in ("", before),
+        "a new container",
+        poll_s=POLL_S,
+    )
     local_cluster.holdfast("wait", "--for=condition=Ready", f"pod/{name}", "--timeout=60s")
     return time.monotonic() - started
 
@@ -108,9 +112,11 @@ def agent_killed(local_cluster: Cluster) -> float:
     (pid,) = local_cluster.pids("holdfast.node")
     os.kill(pid, signal.SIGKILL)
     started = time.monotonic()
-    until(lambda: local_cluster.pids("holdfast.node") not in ([], [pid]), "a new agent")
+    until(
+        lambda: local_cluster.pids("holdfast.node") not in ([], [pid]), "a new agent", poll_s=POLL_S
+    )
     local_cluster.holdfast("wait", "--for=condition=Ready", "node/node-1", "--timeout=60s")
-    until(lambda: containers(local_cluster) == before, "the same containers")
+    until(lambda: containers(local_cluster) == before, "the same containers", poll_s=POLL_S)
     return time.monotonic() - started
 
 

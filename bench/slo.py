@@ -39,7 +39,7 @@ from holdfast.api.features.gateway.gateway import INGRESS_SERVICE, SETTINGS_NAME
 from holdfast.control.features.objectives.ledger import BURN_WINDOWS_S
 from holdfast.runtime.images.archive import ImageConfig, LayerEntry, build
 from tests.machines.light.clusters import Cluster, cluster, node_address
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 IMAGE = "localhost/holdfast-slo-bench:1"
 PERCENT, LATENCY_MS = 99, 500

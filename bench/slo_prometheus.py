@@ -21,7 +21,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from bench.slo_load import SentRequest
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 
 def find_prometheus() -> Path | None:

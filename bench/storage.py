@@ -25,7 +25,7 @@ from holdfast.api.objects.storage import replicated
 from tests.machines.light import public_images
 from tests.machines.light.clusters import HOLDFAST, Cluster
 from tests.machines.light.storage_pools import POLL_S, WAIT_S, cluster_with_pool
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 ROUNDS, LOCAL_ROUNDS = 9, 2
 RUN_S = 2

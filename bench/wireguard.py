@@ -15,11 +15,11 @@ from bench.results import emit
 from tests.integration.networks import workloads
 from tests.machines.bridges import Bridge
 from tests.machines.light.programs import Program
-from tests.machines.light.waiting import until
 from tests.machines.namespaces import Namespace, command
 from tests.machines.networks import nat, topologies, wireguard
 from tests.machines.networks.clusters import cluster_on
 from tests.machines.networks.internet import MachineNetwork
+from tests.waiting import until
 
 RUNS = 8
 RUN_S = 4

@@ -11,8 +11,6 @@ import select
 import socket
 import socketserver
 import threading
-import time
-from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler
 from typing import Any, NamedTuple, Self
 from urllib.parse import urlsplit
@@ -31,14 +29,6 @@ class ReceivedAlert(NamedTuple):
     text: str
     fields: dict[str, Any]
     """A webhook's JSON body, or a mail's headers."""
-
-
-def wait_for(holds: Callable[[], object], timeout_s: float = 90.0) -> None:
-    """Return once a condition holds."""
-    deadline = time.monotonic() + timeout_s
-    while not holds():
-        assert time.monotonic() < deadline, f"it did not happen within {timeout_s} s"
-        time.sleep(0.5)
 
 
 class _Sink(socketserver.ThreadingTCPServer):

@@ -6,7 +6,7 @@ import json
 import shlex
 
 from tests.cli.harness import Cluster
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 WAIT_S = 90
 

@@ -12,8 +12,7 @@ import signal
 import socket
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -22,11 +21,10 @@ import yaml
 from click.testing import CliRunner
 
 from holdfast.cli.main import cli
+from tests.waiting import eventually, until
 
 START_TIMEOUT_S = 40.0
 STOP_TIMEOUT_S = 10.0
-POLL_S = 0.02
-"""The polling interval. It leaves CPU time to the cluster's processes."""
 NODES = ("node-0", "node-1")
 
 
@@ -89,8 +87,9 @@ class Cluster:
 
     def eventually(self, part: str, *arguments: str) -> str:
         """Repeat a command until its standard output contains `part`, and return the output."""
-        _until(lambda: part in self.run(*arguments), part)
-        return self.run(*arguments)
+        return eventually(
+            partial(self.run, *arguments), lambda out: part in out, part, START_TIMEOUT_S
+        )
 
     def process(self, *arguments: str) -> subprocess.Popen[str]:
         """Start a `holdfast` command as a child process."""
@@ -123,12 +122,12 @@ def cluster(
         flags = ["--data-dir", str(directory / "control"), "--port", str(instance.port)]
         flags += ["--kubeconfig", str(instance.kubeconfig), *control]
         start("control", *flags)
-        _until(instance.kubeconfig.exists, "the control node serves")
+        until(instance.kubeconfig.exists, "the control node serves")
         token.write_text(instance.run("token", "create"))
         flags = ["--hollow", str(len(NODES)), "--name", "node", "--hollow-speed", "20"]
         flags += ["--dir", str(nodes), "--join-file", str(token)]
         start("node", *flags, "--server", f"127.0.0.1:{instance.port + 1}")
-        _until(
+        until(
             lambda: instance.run("get", "nodes").count(" Ready ") == len(NODES), "nodes are Ready"
         )
         yield instance
@@ -155,13 +154,6 @@ def _stop(child: subprocess.Popen[bytes]) -> None:
     except subprocess.TimeoutExpired:
         child.kill()
         child.wait()
-
-
-def _until(predicate: Callable[[], bool], description: str) -> None:
-    deadline = time.monotonic() + START_TIMEOUT_S
-    while not predicate():
-        assert time.monotonic() < deadline, f"not within {START_TIMEOUT_S} s: {description}"
-        time.sleep(POLL_S)
 
 
 def _free_port() -> int:

@@ -12,7 +12,7 @@ from prometheus_client.samples import Sample
 
 from tests.cli.harness import Cluster
 from tests.clients.test_http import Http
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 BINDINGS = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings"
 

@@ -19,9 +19,9 @@ from pathlib import Path
 
 from tests.machines import images, inventories
 from tests.machines.inventories import Member
-from tests.machines.light.waiting import until
 from tests.machines.namespaces import Namespace
 from tests.machines.sets import MEMBERS_MAX, Machines
+from tests.waiting import until
 
 SUITE = "trixie"
 NAME = "emulated-1"

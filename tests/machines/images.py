@@ -14,11 +14,12 @@ from collections.abc import Sequence
 from pathlib import Path
 
 CACHE = Path("/var/cache/holdfast/machines")
-IMAGES_MAX = 8
+IMAGES_MAX = 12
 BUILD_S = 2400.0
 _RECIPE = Path(__file__).with_name("image.sh")
 _EMULATED_RECIPE = Path(__file__).with_name("emulated.sh")
 _PREPARED_RECIPE = Path(__file__).with_name("prepared.sh")
+_INSTALLED_RECIPE = Path(__file__).with_name("installed.sh")
 _PACKAGES = Path(__file__).parents[2] / "bin/packages"
 STORAGE_PACKAGES = (
     *("ceph-mon", "ceph-osd", "ceph-mgr", "ceph-mds", "ceph-fuse"),
@@ -43,6 +44,16 @@ def prepared_image(suite: str, storage: bool = False) -> Path:
     repository = packages.dependencies(base, STORAGE_PACKAGES if storage else ())
     inputs = (_RECIPE, repository / "Packages")
     return _cached_image(suite, _PREPARED_RECIPE, *inputs, arguments=(base, repository))
+
+
+def installed_image(suite: str, storage: bool = False) -> Path:
+    """Like `prepared_image`, with the package of this checkout, which no machine has started."""
+    from tests.machines import packages
+
+    base, package = prepared_image(suite, storage), packages.build()
+    base.touch()  # It must not be deleted to make room for its copy.
+    inputs = (_RECIPE, _PREPARED_RECIPE, base / "var/lib/dpkg/status", package)
+    return _cached_image(suite, _INSTALLED_RECIPE, *inputs, arguments=(base, package))
 
 
 def emulated_image(suite: str) -> Path:
@@ -93,10 +104,14 @@ def _mirror(suite: str) -> str:
 
 
 def _make_room() -> None:
-    """Delete the oldest images that are not in use, so that one more fits within IMAGES_MAX."""
+    """Delete the oldest images that are not in use, so that one more fits within IMAGES_MAX.
+
+    Installed images go first, because every change of the source makes another, in seconds.
+    """
     mounts = Path("/proc/self/mounts").read_text()
     images = [path for path in CACHE.iterdir() if path.is_dir()]
     images.sort(key=lambda path: path.stat().st_mtime, reverse=True)
+    images.sort(key=lambda path: (path / "usr/lib/holdfast").exists())
     for path in images[IMAGES_MAX - 1 :]:
         if f"lowerdir={path}" not in mounts:
             shutil.rmtree(path)

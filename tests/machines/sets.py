@@ -25,7 +25,7 @@ from tests.machines import disks, images, inventories, loop_devices
 from tests.machines.boots import Boot
 from tests.machines.inventories import Member
 from tests.machines.lans import Lan
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 MEMBERS_MAX = 100
 COMMAND_S = 120.0
@@ -57,6 +57,16 @@ class MachineSystem(NamedTuple):
     """Whether the dependencies of Holdfast's package are installed."""
     storage: bool = False
     """Whether they have loop devices for replicated volumes and, if they are `prepared`, Ceph."""
+    installed: bool = False
+    """Whether they are prepared and also have the package, for tests that only need it to exist."""
+
+    def image(self) -> Path:
+        """Return the root file system that the machines share, building it if necessary."""
+        if self.installed:
+            return images.installed_image(self.suite, self.storage)
+        if self.prepared:
+            return images.prepared_image(self.suite, self.storage)
+        return images.image(self.suite)
 
 
 _BARE = MachineSystem()
@@ -373,8 +383,7 @@ def up(
     directory.mkdir(parents=True, exist_ok=True)
     if any(directory.iterdir()):
         raise RuntimeError(f"{directory} is not empty: `down` removes machines, `add` boots more")
-    suite, prepared, storage = system
-    image = images.prepared_image(suite, storage) if prepared else images.image(suite)
+    image, storage = system.image(), system.storage
     content = {"image": str(image), "members": [], "networks": networks, "storage": storage}
     inventories.replace(directory / "set.json", json.dumps(content))
     machines = Machines(directory)
@@ -399,6 +408,7 @@ def booted(
     suite: str = "bookworm",
     prepared: bool = False,
     storage: bool = False,
+    installed: bool = False,
 ) -> Iterator[Machines]:
     """Boot a temporary set for a test, and check that it leaves nothing behind.
 
@@ -406,7 +416,7 @@ def booted(
     """
     from tests.machines import claims, leftovers  # imported late, so that power-off starts quickly
 
-    system = MachineSystem(suite, prepared, storage)
+    system = MachineSystem(suite, prepared, storage, installed)
     with claims.claim() as directory:
         machines = up(directory / "set", control, nodes, same, networks, system)
         try:

@@ -21,8 +21,8 @@ from holdfast.netproxy.iptables.backend import IptablesFilter
 from holdfast.netproxy.iptables.fake import FakeIptables
 from holdfast.netproxy.routes import kernel, neighbours, sysctls, tunnel
 from holdfast.netproxy.routes.desired import KernelRoute
+from tests.async_waiting import until
 from tests.netproxy.builders import endpoints, service
-from tests.netproxy.waiting import until
 
 
 class SlowFilter(IptablesFilter):

@@ -27,6 +27,7 @@ from holdfast.control.main import ControlNode
 from holdfast.node import main
 from holdfast.node.config import NodeConfig
 from holdfast.runtime.hollow import HollowTimings
+from tests.async_waiting import until
 
 NODES = 3
 PODS = 6
@@ -44,15 +45,6 @@ def free_port():
                 continue
             return port
     raise AssertionError("found no free ports for a control node")
-
-
-async def until(check, description, wait_s=45.0):
-    loop = asyncio.get_running_loop()
-    deadline = loop.time() + wait_s
-    while not (result := await check()):
-        assert loop.time() < deadline, f"waited {wait_s} s for {description}"
-        await asyncio.sleep(0.02)
-    return result
 
 
 @pytest.fixture

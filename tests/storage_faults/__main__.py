@@ -49,11 +49,11 @@ def main(
 ) -> None:
     with contextlib.ExitStack() as stack:
         if kept is None:
-            machines = stack.enter_context(sets.booted(3, same=True, prepared=True, storage=True))
+            machines = stack.enter_context(sets.booted(3, same=True, installed=True, storage=True))
         elif (kept / "set.json").exists():
             machines = sets.Machines(kept)
         else:
-            system = sets.MachineSystem(prepared=True, storage=True)
+            system = sets.MachineSystem(installed=True, storage=True)
             machines = sets.up(kept, 3, colocated=True, system=system)
         lab = StorageLab(machines, None if default_toleration else TOLERATION_S)
         steps = list(enumerate(names or faults.plan(seed, count), 1))[first - 1 :]

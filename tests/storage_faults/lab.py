@@ -19,12 +19,11 @@ from holdfast.api.features.storagepool import pools
 from holdfast.api.objects import taints
 from holdfast.cli.session import LOCAL_KUBECONFIG
 from tests.integration.lifecycle.clusters import FIRST, WAIT_S, InstalledCluster
-from tests.machines import packages
 from tests.machines.light import public_images
-from tests.machines.light.waiting import until
 from tests.machines.sets import Machines
 from tests.storage_faults import ledger
 from tests.storage_faults.writers import RowWriters
+from tests.waiting import until
 
 DISK_SIZE = "2Gi"
 POD = "db-0"
@@ -47,7 +46,6 @@ class StorageLab(InstalledCluster):
         self.machines.resume(*self.names)
         self.machines.power_on(*(name for name in self.names if not self.machines.on(name)))
         for name, step in (
-            ("installed", lambda: packages.install(self.machines, self.names)),
             ("created", self.create),
             ("has-image", self._import_image),
             ("has-pool", lambda: self.holdfast("storage", "enable", "--size", DISK_SIZE)),

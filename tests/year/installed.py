@@ -54,8 +54,7 @@ class InstalledLab(Cluster):
 @contextlib.contextmanager
 def booted_lab(image: Path) -> Iterator[InstalledLab]:
     """Yield machines that have the package, but no cluster yet."""
-    with sets.booted(1, 2, same=True, prepared=True) as machines:
-        packages.install(machines, [FIRST, NODE, SPARE])
+    with sets.booted(1, 2, same=True, installed=True) as machines:
         yield InstalledLab(machines, image)
 
 

@@ -18,7 +18,7 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from tests.machines.light.clusters import HOLDFAST, haproxy_pids
-from tests.machines.light.waiting import until
+from tests.waiting import until
 from tests.year import checkers, pool_operations
 from tests.year.teams import APPLY_SITE, COMMAND_S, TIMEOUT, NamespaceUser, RecoveryPoint, YearTeam
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
 
@@ -218,12 +218,3 @@ async def timeout_without_stalls(limit_s: float) -> AsyncIterator[None]:
             yield
         finally:
             expiry.cancel()
-
-
-async def until(predicate: Callable[[], bool], turns: int = 2000) -> None:
-    """Poll every millisecond until `predicate()` returns true, and fail after `turns` attempts."""
-    for _ in range(turns):
-        if predicate():
-            return
-        await asyncio.sleep(0.001)
-    raise AssertionError("timed out waiting for the condition")

@@ -18,7 +18,8 @@ from holdfast.api.transport.clientcall import ClientCall
 from holdfast.api.transport.http2.connection import Http2Connection
 from holdfast.api.transport.link import Http2Link
 from holdfast.api.transport.servercall import ServerCall
-from tests.api.transport.servers import connected_pair, until
+from tests.api.transport.servers import connected_pair
+from tests.async_waiting import until
 
 # The parameter `makes` names the gRPC implementations to connect, as "CLIENT-SERVER". "ours" is
 # Holdfast's own transport.
@@ -384,6 +385,6 @@ async def test_closed_connection_leaves_no_reference_cycles() -> None:
     try:
         for _ in range(3):
             await connect_call_and_close()
-        await until(lambda: alive() <= before, turns=50)
+        await until(lambda: alive() <= before, most_s=1)
     finally:
         gc.enable()

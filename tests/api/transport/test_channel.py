@@ -21,7 +21,8 @@ from holdfast.api.transport.channel import GrpcChannel
 from holdfast.api.transport.http2 import frames
 from holdfast.api.transport.http2.connection import Http2Connection
 from holdfast.api.transport.server import GrpcServer, GrpcServerLimits
-from tests.api.transport.servers import Handlers, connect, holdfast_server, until
+from tests.api.transport.servers import Handlers, connect, holdfast_server
+from tests.async_waiting import until
 
 
 @pytest.fixture

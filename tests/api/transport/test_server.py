@@ -31,7 +31,8 @@ from holdfast.api.transport.messages import frame_message
 from holdfast.api.transport.server import GrpcServer, GrpcServerLimits
 from holdfast.control.rpc.server import GrpcListener, serve
 from tests.api.transport.http2.peers import CLIENT_PREFACE, headers
-from tests.api.transport.servers import OPTIONS, holdfast_server, until
+from tests.api.transport.servers import OPTIONS, holdfast_server
+from tests.async_waiting import until
 
 
 def request_headers(path: bytes, *extra: tuple[bytes, bytes]) -> bytes:

@@ -17,7 +17,7 @@ from holdfast.api.features.machines.machines import NODE
 from holdfast.cli.main import cli
 from tests.cli.advice import cure
 from tests.cli.harness import Cluster, cluster
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 ROOT = Path(__file__).parents[3]
 VALUE = "VALUE"

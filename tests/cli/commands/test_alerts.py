@@ -9,9 +9,10 @@ from pathlib import Path
 import pytest
 
 from holdfast.api.features.alerts import alerts
-from tests.alert_sinks import TOKEN, WebhookSink, wait_for
+from tests.alert_sinks import TOKEN, WebhookSink
 from tests.cli.advice import follow_advice
 from tests.cli.harness import Cluster, cluster
+from tests.waiting import until
 
 POLICY = {
     "apiVersion": "audit.k8s.io/v1",
@@ -67,11 +68,11 @@ def test_administrators_hear_of_everything_and_a_team_of_its_own(admin: Cluster)
         silence = shop.run("alerts", "silence", "alertreceiver/a", "--as=dev").split('"')[1]
         declare_receiver(shop, "a")
         declare_receiver(blog, "b")
-        wait_for(lambda: {"a", "b"} <= {n.fields["name"] for n in everything.with_status("firing")})
+        until(lambda: {"a", "b"} <= {n.fields["name"] for n in everything.with_status("firing")})
         shop.eventually("Pending,Silenced", "alerts", "list", "--as=dev")
         assert not own.received and silence in shop.run("alerts", "silences", "--as=dev")
         shop.run("alerts", "unsilence", silence, "--as=dev")
-        wait_for(lambda: own.received)
+        until(lambda: own.received)
         (alert,) = own.received
         assert alert.title == "[prod] AlertReceiver shop/a: URLMissing"
         assert "holdfast alerts test a -n shop" in alert.text and alert.text.endswith("&ns=shop")
@@ -81,7 +82,7 @@ def test_administrators_hear_of_everything_and_a_team_of_its_own(admin: Cluster)
         assert TOKEN not in shop.run("alerts", "receivers", "--as=dev")
         admin.run("alerts", "remove", "webhook")
     assert "alert-receiver" not in admin.run("get", "secrets", "-n", "kube-system")
-    wait_for(lambda: not admin.run("get", "clusteralerts"))
+    until(lambda: not admin.run("get", "clusteralerts"))
     admin.run("delete", "alertreceivers", "--all", "-A")
 
 
@@ -114,7 +115,7 @@ def test_a_heartbeat_is_replaced_only_by_one_that_works(admin: Cluster, tmp_path
     with WebhookSink() as sink, WebhookSink() as broken:
         (tmp_path / "url").write_text(sink.url, encoding="utf-16")
         admin.run("alerts", "heartbeat", f"--from-file={tmp_path}/url", "--no-test")
-        wait_for(lambda: sink.requests)
+        until(lambda: sink.requests)
         broken.code = 404
         assert admin.refused("alerts", "heartbeat", broken.url).endswith("the status 404")
         admin.run("alerts", "heartbeat", sink.url, "--every=5m")

@@ -11,7 +11,7 @@ import pytest
 import yaml
 
 from tests.cli.harness import Cluster, cluster
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(180)
 

@@ -14,7 +14,7 @@ import pytest
 from tests.cli import objects
 from tests.cli.commands.test_namespace_users import BINDING
 from tests.cli.harness import Cluster, cluster
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(180)
 

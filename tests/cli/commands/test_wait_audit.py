@@ -12,7 +12,7 @@ from holdfast.api import kubeconfig
 from holdfast.api.client import Client
 from holdfast.api.rpc.v1 import resources_pb2 as wire
 from tests.cli.harness import cluster
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 POLICY = """apiVersion: audit.k8s.io/v1
 kind: Policy

@@ -13,9 +13,9 @@ import yaml
 
 from holdfast.cli.cluster import network
 from holdfast.cli.cluster.settings import LocalClusterSettings
+from tests import waiting
 from tests.clients.addons import builds
 from tests.clients.conformance import registry
-from tests.machines.light import waiting
 from tests.machines.light.clusters import HOLDFAST, Cluster, cluster, node_address
 from tests.machines.namespaces import Namespace
 

@@ -22,8 +22,8 @@ from tests.api.crd.definition import read, tree_of
 from tests.control.controllers import test_disruption as budgets
 from tests.control.controllers.hpa.test_controller import (
     RESOURCE,
-    Cluster,
     RecordingHpaController,
+    ScaledDeployment,
     autoscaler,
 )
 from tests.control.controllers.test_crd import OPEN
@@ -39,11 +39,11 @@ SCALE = {
 
 async def cluster_with_widget(
     kind: str = "Widget", selector: str = "app=web", **spec: Any
-) -> Cluster:
+) -> ScaledDeployment:
     """Return a cluster with a custom resource of size 3 and its three pods."""
     world = await World().boot()
     await world.node()
-    cluster = Cluster(world)
+    cluster = ScaledDeployment(world)
     world.start(CrdController(), DisruptionController(), RecordingHpaController(cluster))
     definition = tree_of(OPEN, subresources={"scale": SCALE})
     definition["spec"] |= {"names": {"plural": "widgets", "kind": kind}, **spec}
@@ -65,7 +65,7 @@ async def cluster_with_widget(
     return cluster
 
 
-async def autoscale(cluster: Cluster) -> int:
+async def autoscale(cluster: ScaledDeployment) -> int:
     """Put twice the target load on the pods, and return the size that the HPA sets."""
     cluster.milli = 160  # Each pod's CPU usage in millicores.
     target = {"apiVersion": "example.com/v1", "kind": "Widget", "name": "web"}

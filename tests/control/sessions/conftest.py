@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import random
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -186,10 +186,3 @@ async def stream_error(call: Any) -> ApiError:
     except grpc.aio.AioRpcError as error:
         return errors.from_rpc_error(error)
     raise AssertionError(f"the stream ended without an error: {await call.code()}")
-
-
-async def until(condition: Callable[[], bool], seconds: float = 5.0) -> None:
-    """Wait until `condition` returns true, or raise TimeoutError after `seconds`."""
-    async with asyncio.timeout(seconds):
-        while not condition():  # noqa: ASYNC110  # The cache has no event to wait on.
-            await asyncio.sleep(0.01)

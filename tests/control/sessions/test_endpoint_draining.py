@@ -31,7 +31,7 @@ def entry(revision: int, name: str, *pod_states: str) -> CacheEntry:
     return CacheEntry(Key(SLICES, "default", name), revision, 1, message, b"")
 
 
-class World:
+class TrackedSlices:
     """A drain tracker and the EndpointSlices that it has been given."""
 
     def __init__(self) -> None:
@@ -63,7 +63,7 @@ class World:
 
 
 def test_pod_that_is_not_a_ready_endpoint_does_not_wait() -> None:
-    world = World()
+    world = TrackedSlices()
     world.applied("n1", 5)
     world.put_slice(6, "web", "a", "b?")
     assert world.wait_for("c") == ["ask c"]
@@ -71,7 +71,7 @@ def test_pod_that_is_not_a_ready_endpoint_does_not_wait() -> None:
 
 
 def test_drain_completes_when_every_machine_has_applied_the_slice() -> None:
-    world = World()
+    world = TrackedSlices()
     for node in ("n1", "n2", "n3"):
         world.applied(node, 5)
     world.put_slice(6, "web", "a", "b")
@@ -86,7 +86,7 @@ def test_drain_completes_when_every_machine_has_applied_the_slice() -> None:
 
 
 def test_pod_of_two_services_is_drained_from_both() -> None:
-    world = World()
+    world = TrackedSlices()
     world.applied("n1", 5)
     world.put_slice(6, "web", "a")
     world.put_slice(7, "all", "a")
@@ -98,7 +98,7 @@ def test_pod_of_two_services_is_drained_from_both() -> None:
 
 
 def test_pods_are_drained_by_their_own_revisions() -> None:
-    world = World()
+    world = TrackedSlices()
     for node in ("n1", "n2"):
         world.applied(node, 5)
     world.put_slice(6, "web", "a", "b")
@@ -111,7 +111,7 @@ def test_pods_are_drained_by_their_own_revisions() -> None:
 
 
 def test_deleted_slice_completes_the_drain() -> None:
-    world = World()
+    world = TrackedSlices()
     world.applied("n1", 5)
     world.put_slice(6, "web", "a")
     assert world.wait_for("a") == []
@@ -120,14 +120,14 @@ def test_deleted_slice_completes_the_drain() -> None:
 
 
 def test_slice_update_is_enough_when_no_proxy_reports() -> None:
-    world = World()
+    world = TrackedSlices()
     world.put_slice(6, "web", "a")
     assert world.wait_for("a") == []
     assert world.put_slice(7, "web", "a-") == ["ask a"]
 
 
 def test_machine_that_disconnects_is_not_waited_for() -> None:
-    world = World()
+    world = TrackedSlices()
     world.applied("n1", 5)
     world.applied("n2", 5)
     world.put_slice(6, "web", "a-")
@@ -137,7 +137,7 @@ def test_machine_that_disconnects_is_not_waited_for() -> None:
 
 
 def test_unresponsive_machine_is_waited_for_once() -> None:
-    world = World()
+    world = TrackedSlices()
     world.applied("n1", 5)
     world.applied("n2", 5)
     world.put_slice(6, "web", "a-", "b")

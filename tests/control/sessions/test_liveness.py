@@ -33,7 +33,7 @@ from holdfast.node.fencing import protocol
 HEARTBEAT_S = INTERVAL_S_MIN
 
 
-class Cluster:
+class MonitoredNodes:
     """Nodes that send heartbeats unless they are in `dead`. The monitor runs every 0.1 s.
 
     `lost` lists the nodes that the monitor declared lost, and `back` those that it saw recover.
@@ -65,7 +65,7 @@ class Cluster:
 
 
 def test_a_node_that_closed_its_session_is_absent_and_lost_only_much_later() -> None:
-    cluster = Cluster(20)
+    cluster = MonitoredNodes(20)
     cluster.run(5)
     cluster.dead = {"n3"}
     cluster.monitor.closed("n3")
@@ -77,7 +77,7 @@ def test_a_node_that_closed_its_session_is_absent_and_lost_only_much_later() -> 
 
 
 def test_a_node_whose_machine_goes_down_is_lost_at_once() -> None:
-    cluster = Cluster(4)
+    cluster = MonitoredNodes(4)
     cluster.run(5)
     cluster.dead = {"n1", "n2", "n3"}  # Enough to suspend evaluation if they were only silent.
     for name in cluster.dead:
@@ -90,7 +90,7 @@ def test_a_node_whose_machine_goes_down_is_lost_at_once() -> None:
 
 
 def test_an_agent_that_reconnects_is_present_again() -> None:
-    cluster = Cluster(20)
+    cluster = MonitoredNodes(20)
     cluster.run(5)
     cluster.dead = {"n3"}
     cluster.monitor.closed("n3")
@@ -105,14 +105,14 @@ def test_an_agent_that_reconnects_is_present_again() -> None:
 
 
 def test_node_that_sends_heartbeats_is_never_lost() -> None:
-    cluster = Cluster(20)
+    cluster = MonitoredNodes(20)
     cluster.run(60)
     assert not cluster.lost
     assert len(cluster.monitor._deadlines) <= 20
 
 
 def test_a_silent_node_is_lost_after_two_seconds_once() -> None:
-    cluster = Cluster(20)
+    cluster = MonitoredNodes(20)
     cluster.run(5)
     cluster.dead = {"n3"}
     cluster.run(1.4)
@@ -125,7 +125,7 @@ def test_a_silent_node_is_lost_after_two_seconds_once() -> None:
 
 
 def test_lost_node_that_sends_a_heartbeat_is_present_again() -> None:
-    cluster = Cluster(5)
+    cluster = MonitoredNodes(5)
     cluster.run(5)
     cluster.dead = {"n3"}
     cluster.run(5)
@@ -140,7 +140,7 @@ def test_lost_node_that_sends_a_heartbeat_is_present_again() -> None:
 
 @pytest.mark.parametrize(("nodes", "dead"), [(2, 1), (3, 2), (10, 3), (100, 30)])
 def test_few_silent_nodes_are_marked_lost(nodes: int, dead: int) -> None:
-    cluster = Cluster(nodes)
+    cluster = MonitoredNodes(nodes)
     cluster.run(5)
     cluster.dead = set(cluster.names[:dead])
     cluster.run(3)
@@ -149,7 +149,7 @@ def test_few_silent_nodes_are_marked_lost(nodes: int, dead: int) -> None:
 
 @pytest.mark.parametrize(("nodes", "dead"), [(10, 4), (100, 31), (5, 4)])
 def test_many_silent_nodes_suspend_evaluation_for_a_while(nodes: int, dead: int) -> None:
-    cluster = Cluster(nodes)
+    cluster = MonitoredNodes(nodes)
     cluster.run(5)
     cluster.dead = set(cluster.names[:dead])
     cluster.run(SUSPENDED_S_MAX)
@@ -162,7 +162,7 @@ def test_many_silent_nodes_suspend_evaluation_for_a_while(nodes: int, dead: int)
 
 @pytest.mark.parametrize("nodes", [1, 2, 3])
 def test_nodes_are_suspected_but_not_lost_while_all_are_silent(nodes: int) -> None:
-    cluster = Cluster(nodes)
+    cluster = MonitoredNodes(nodes)
     cluster.run(5)
     cluster.dead = set(cluster.names)
     cluster.run(2.5)
@@ -178,7 +178,7 @@ def test_nodes_are_suspected_but_not_lost_while_all_are_silent(nodes: int) -> No
 
 @pytest.mark.parametrize("nodes", [3, 60])
 def test_new_leader_without_heartbeats_suspects_every_node(nodes: int) -> None:
-    cluster = Cluster(nodes)
+    cluster = MonitoredNodes(nodes)
     cluster.dead = set(cluster.names)
     for name in cluster.names:
         cluster.monitor.expect(name, 0.0)
@@ -188,7 +188,7 @@ def test_new_leader_without_heartbeats_suspects_every_node(nodes: int) -> None:
 
 
 def test_a_suspension_does_not_protect_a_node_that_its_peers_cannot_reach() -> None:
-    cluster = Cluster(10)
+    cluster = MonitoredNodes(10)
     cluster.run(5)
     cluster.dead = set(cluster.names[:6])
     cluster.run(3)
@@ -199,7 +199,7 @@ def test_a_suspension_does_not_protect_a_node_that_its_peers_cannot_reach() -> N
 
 
 def test_the_grace_period_can_be_changed() -> None:
-    cluster = Cluster(2)
+    cluster = MonitoredNodes(2)
     cluster.monitor = LivenessMonitor(silent_s=40)
     cluster.run(5)
     cluster.dead = {"n1"}
@@ -210,7 +210,7 @@ def test_the_grace_period_can_be_changed() -> None:
 
 
 def test_suspension_limit_resets_when_the_link_recovers() -> None:
-    cluster = Cluster(10)
+    cluster = MonitoredNodes(10)
     cluster.run(5)
     for _ in range(3):
         cluster.dead = set(cluster.names[:6])
@@ -222,7 +222,7 @@ def test_suspension_limit_resets_when_the_link_recovers() -> None:
 
 
 def test_pause_of_the_leader_does_not_count_as_missed_heartbeats() -> None:
-    cluster = Cluster(2)
+    cluster = MonitoredNodes(2)
     cluster.run(5)
     cluster.now += 30
     assert cluster.monitor.evaluate(cluster.now) == LivenessChanges((), (), False)
@@ -235,7 +235,7 @@ def test_pause_of_the_leader_does_not_count_as_missed_heartbeats() -> None:
 
 
 def test_node_without_a_session_gets_a_grace_period() -> None:
-    cluster = Cluster(1)
+    cluster = MonitoredNodes(1)
     cluster.monitor.expect("late", 0.0)
     cluster.run(GRACE_S - 0.2)
     assert not cluster.lost
@@ -251,7 +251,7 @@ def test_grace_period_grows_with_the_nodes_that_reconnect(nodes: int, grace_s: f
 
 
 def test_a_deleted_node_is_forgotten() -> None:
-    cluster = Cluster(2)
+    cluster = MonitoredNodes(2)
     cluster.run(5)
     cluster.names.remove("n1")
     cluster.monitor.forget("n1")
@@ -305,7 +305,7 @@ def test_heap_matches_a_linear_scan_with_fewer_than_three_silent_nodes(
 
 
 def test_a_lost_node_expires_only_after_its_lease_must_have_ended() -> None:
-    cluster = Cluster(1)
+    cluster = MonitoredNodes(1)
     monitor = cluster.monitor
     monitor.record_heartbeat("n0", HEARTBEAT_S, 0.0)
     now = lost_at = 0.0

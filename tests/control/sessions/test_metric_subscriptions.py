@@ -22,7 +22,8 @@ from holdfast.control.sessions.metric_subscriptions import (
     MetricSubscriptions,
 )
 from holdfast.control.sessions.pod_metrics import USAGE_S, NodeMetricsCache, PodMetricsSample
-from tests.control.sessions.conftest import Control, hello, until
+from tests.async_waiting import until
+from tests.control.sessions.conftest import Control, hello
 
 WEB = MetricInterest("default", "app=web", (CustomMetric("jobs", "state=waiting"),), usage=True)
 QUEUE = MetricInterest("default", "", (CustomMetric("jobs"),))

@@ -26,17 +26,13 @@ from holdfast.node.agent import policy_gate
 from holdfast.node.machine import events
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.uplink.session import SessionHooks, SessionIdentity, UplinkSession
-from tests.control.sessions import conftest
+from tests.async_waiting import until
 from tests.control.sessions.conftest import ADMIN, stream_error
 from tests.features.networkpolicy.model import pod, policy
 
 TIMEOUT_S = 60.0
 FROM_ALL = [{"from": [{"podSelector": {}}]}]
 """Ingress rules that allow every pod in the policy's namespace."""
-
-
-async def until(condition):
-    await conftest.until(condition, TIMEOUT_S)
 
 
 async def cancel(task):

@@ -23,7 +23,8 @@ from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.sessions import reachability
 from holdfast.node.uplink import peers
-from tests.control.sessions.conftest import ADMIN, Control, hello, until
+from tests.async_waiting import until
+from tests.control.sessions.conftest import ADMIN, Control, hello
 
 
 async def _serve_on_n1(control: Control, port: int, host_network: bool = False) -> None:
@@ -80,12 +81,12 @@ async def test_a_lost_node_counts_as_reached_while_its_endpoints_answer(control:
         try:
             call = silent_agent.Open()
             await call.write(hello("n1"))
-            await until(lambda: taints.is_dead(control.node("n1")), 20)
+            await until(lambda: taints.is_dead(control.node("n1")), most_s=20)
             assert unreachable.is_reached_by_peers(control.node("n1"))
             server.close()
-            await until(lambda: unreachable.is_down(control.node("n1")), 20)
+            await until(lambda: unreachable.is_down(control.node("n1")), most_s=20)
             await silent_agent.Open().write(hello("n1"))
-            await until(lambda: not control.node("n1").spec.taints, 20)
+            await until(lambda: not control.node("n1").spec.taints, most_s=20)
         finally:
             peer.cancel()
             await asyncio.gather(peer, return_exceptions=True)

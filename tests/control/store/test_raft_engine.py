@@ -24,6 +24,7 @@ from holdfast.control.store import retries
 from holdfast.control.store.commands import ABSENT
 from holdfast.control.store.engine import FatalStoreError, StoreError, UnknownOutcomeError
 from holdfast.control.store.raft_engine import RaftEngine
+from tests.async_waiting import until
 from tests.control.store.conformance import (
     PODS,
     Conformance,
@@ -40,7 +41,6 @@ from tests.control.store.directories import (
     read_tables,
     reopen,
 )
-from tests.netproxy.waiting import until
 
 
 @pytest.fixture

@@ -21,7 +21,7 @@ from holdfast.cli.cluster import control_plane
 from holdfast.control.config import ControlConfig
 from holdfast.control.main import ControlNode
 from holdfast.node.features.gateway.credentials import GatewayCredentialsKeeper
-from tests.netproxy.waiting import until
+from tests.async_waiting import until
 from tests.node.test_fleet import free_port
 
 

@@ -12,7 +12,12 @@ from holdfast.control.controllers.hpa import HpaController
 from holdfast.control.controllers.replicaset import ReplicaSetController
 from holdfast.control.features.gateway.backends import ZeroScaledWorkloads
 from holdfast.control.sessions.metric_subscriptions import CustomMetric
-from tests.control.controllers.hpa.test_controller import KEY, RESOURCE, Cluster, autoscaler
+from tests.control.controllers.hpa.test_controller import (
+    KEY,
+    RESOURCE,
+    ScaledDeployment,
+    autoscaler,
+)
 from tests.control.controllers.world import deployment
 from tests.features.gateway.objects import add_service, route
 from tests.features.gateway.traffic import PlayedGateway, TrafficLeader, series, traffic_leader
@@ -34,7 +39,7 @@ def rate(metric_type: str = "Object", described: Any = DEPLOYMENT, **labels: str
     return {"type": metric_type, metric_type.lower(): source}
 
 
-class RoutedCluster(Cluster):
+class RoutedCluster(ScaledDeployment):
     """A cluster in which a route leads to the Deployment "web"."""
 
     def __init__(self, leader: TrafficLeader) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import random
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any
@@ -32,8 +32,8 @@ from holdfast.control.rpc.interceptors import context_authenticator
 from holdfast.control.rpc.server import GrpcListener, serve
 from holdfast.control.sessions import node_updates
 from holdfast.control.sessions.liveness import NodeLiveness
+from tests.async_waiting import until
 from tests.control.controllers.world import World
-from tests.control.sessions.conftest import until
 from tests.features.gateway.objects import (
     SLICES,
     add_gateway_node,
@@ -116,10 +116,6 @@ async def leader(tmp_path: Path) -> AsyncIterator[RoutingLeader]:
         yield leader
 
 
-async def _until(condition: Callable[[], bool]) -> None:
-    await until(condition, 30)
-
-
 async def _error(call: Any) -> str:
     with pytest.raises(grpc.aio.AioRpcError) as raised:
         await call.read()
@@ -133,7 +129,7 @@ async def test_the_first_update_has_the_routes_of_all_existing_objects(
     for name in ("poison", *map(str, range(200))):
         await world.create("configmaps", {"metadata": {"name": name, "namespace": "default"}})
     call = await leader.connect()
-    await _until(lambda: "n1" in leader.term.gateways)
+    await until(lambda: "n1" in leader.term.gateways)
     controllers: Any = [RoutePerConfigMap()]
     runner = ControllerRunner(world.cache, world.registry, controllers, time.time, leader.recorder)
     leader.tasks.append(asyncio.create_task(runner.run(routing=leader.term)))
@@ -165,9 +161,9 @@ async def test_draining_and_waiters_see_a_change_only_once_it_is_applied(
     assert leader.applied["n1"] >= revision
 
     await add_slice(world, "unused", endpoint("198.51.100.2", ready=False))
-    await _until(lambda: leader.applied["n1"] == world.cache.revision)
+    await until(lambda: leader.applied["n1"] == world.cache.revision)
     await call.done_writing()
-    await _until(lambda: leader.applied["n1"] == 0)
+    await until(lambda: leader.applied["n1"] == 0)
 
 
 async def _listed_gateway(leader: RoutingLeader) -> tuple[Any, set[int]]:
@@ -188,7 +184,7 @@ async def _listed_gateway(leader: RoutingLeader) -> tuple[Any, set[int]]:
     # Until now it serves the table that it had saved, whose pods may be long gone.
     assert not leader.term.gateways["n1"].listens_on(*ports, is_listed=False)
     await call.write(GatewayReport(applied_sequence=update.sequence, listening_ports=ports))
-    await _until(lambda: bool(world.all(SLICES, "kube-system")))
+    await until(lambda: bool(world.all(SLICES, "kube-system")))
     return call, ports
 
 
@@ -211,15 +207,15 @@ async def test_a_gateway_that_misses_a_change_is_not_ready_until_it_has_caught_u
     first, ports = await _listed_gateway(leader)
     second = await leader.connect("gateway n2")
     await _catch_up(second, ports)
-    await _until(lambda: _ready_nodes(world) == ["n1", "n2"])
+    await until(lambda: _ready_nodes(world) == ["n1", "n2"])
     if left == "before the change":
         await second.done_writing()
-        await _until(lambda: not leader.term.gateways["n2"].connected)
+        await until(lambda: not leader.term.gateways["n2"].connected)
     elif left == "with the old leader":
         await leader.stop()
         leader.tasks.append(asyncio.create_task(leader.routing.lead(1, leader.recorder)))
         leader.term = leader.routing.term
-        await _until(lambda: STANDBY_KEY in leader.term.items)
+        await until(lambda: STANDBY_KEY in leader.term.items)
         leader.term.mark_synced()
         first = await leader.connect()
         await _catch_up(first, ports)
@@ -229,11 +225,11 @@ async def test_a_gateway_that_misses_a_change_is_not_ready_until_it_has_caught_u
     leader.term.put("source", [route("a", "web")])
     if left == "during the change":
         await second.done_writing()
-    await _until(lambda: _ready_nodes(world) == ["n1"])
+    await until(lambda: _ready_nodes(world) == ["n1"])
 
     second = await leader.connect("gateway n2", listening_ports=ports)
     await _catch_up(second, ports)
-    await _until(lambda: _ready_nodes(world) == ["n1", "n2"])
+    await until(lambda: _ready_nodes(world) == ["n1", "n2"])
 
 
 async def test_a_node_that_returns_gets_requests_once_its_gateway_has_caught_up(
@@ -252,7 +248,7 @@ async def test_a_node_that_returns_gets_requests_once_its_gateway_has_caught_up(
     assert not leader.term.gateways["n1"].listens_on(*ports, is_listed=False)
     update = await call.read()
     await call.write(GatewayReport(applied_sequence=update.sequence, listening_ports=ports))
-    await _until(lambda: leader.term.gateways["n1"].listens_on(*ports, is_listed=False))
+    await until(lambda: leader.term.gateways["n1"].listens_on(*ports, is_listed=False))
 
 
 async def test_a_gateway_must_catch_up_even_if_its_node_loses_the_taint_before_it_is_ready(
@@ -274,7 +270,7 @@ async def test_a_gateway_must_catch_up_even_if_its_node_loses_the_taint_before_i
     assert not leader.term.gateways["n1"].listens_on(*ports, is_listed=False)
     update = await call.read()
     await call.write(GatewayReport(applied_sequence=update.sequence, listening_ports=ports))
-    await _until(lambda: leader.term.gateways["n1"].listens_on(*ports, is_listed=False))
+    await until(lambda: leader.term.gateways["n1"].listens_on(*ports, is_listed=False))
 
 
 async def test_reports_decide_the_endpoints_and_survive_an_agents_restart(
@@ -289,7 +285,7 @@ async def test_reports_decide_the_endpoints_and_survive_an_agents_restart(
     # After a reboot, the node has left the slices, and the HAProxy that was reported is gone.
     assert not restarted.listens_on(port, is_listed=False)
     await second.write(GatewayReport(problem="HAProxy\nhas exited"))
-    await _until(lambda: not world.all(SLICES, "kube-system") and leader.recorder.waiting > 0)
+    await until(lambda: not world.all(SLICES, "kube-system") and leader.recorder.waiting > 0)
     assert leader.term.gateways["n1"].problem == "HAProxy has exited"
 
 
@@ -318,7 +314,7 @@ async def test_the_stream_ends_with_the_label(leader: RoutingLeader) -> None:
 
 async def test_streams_and_waiters_end_with_the_term(leader: RoutingLeader) -> None:
     call = await leader.connect()
-    await _until(lambda: "n1" in leader.term.gateways)
+    await until(lambda: "n1" in leader.term.gateways)
     waiter = asyncio.create_task(leader.term.wait_applied())
     await leader.stop()
     assert "the term is over" in await _error(call)
@@ -340,7 +336,7 @@ async def test_gateways_are_on_standby_while_any_service_has_the_label(
     leader.tasks.append(asyncio.create_task(leader.routing.lead(1, leader.recorder)))
     term = leader.routing.term
     assert term is not None
-    await _until(lambda: STANDBY_KEY in term.items)
+    await until(lambda: STANDBY_KEY in term.items)
     await world.delete("services", "web")
     assert STANDBY_KEY in term.items
     await world.change("services", "next", lambda copy: copy.metadata.labels.clear())

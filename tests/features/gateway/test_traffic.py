@@ -21,7 +21,7 @@ from holdfast.control.features.gateway.traffic.series import (
 from holdfast.control.features.gateway.traffic.service import AccessLogReader
 from holdfast.control.loop_lag import LoopLag
 from holdfast.control.metrics import ControlCollector
-from tests.control.sessions.conftest import until
+from tests.async_waiting import until
 from tests.features.gateway.objects import add_gateway_node
 from tests.features.gateway.traffic import PlayedGateway, series, traffic_leader
 
@@ -95,7 +95,7 @@ async def test_prometheus_gets_counters_and_a_histogram() -> None:
         ):
             assert registry.get_sample_value(f"holdfast_gateway_{name}", sample_labels) == value
         gateway.close()
-        await until(lambda: not leader.monitor.held_services("default"), 50)
+        await until(lambda: not leader.monitor.held_services("default"), most_s=50)
 
 
 async def test_only_the_gateway_of_a_gateway_node_may_report() -> None:

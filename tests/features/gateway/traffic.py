@@ -17,8 +17,8 @@ from holdfast.control.features.gateway.traffic.monitor import TrafficMonitor
 from holdfast.control.recorder import EventRecorder
 from holdfast.control.registry import IdGenerator
 from holdfast.control.sessions.request_metrics import FinishedRequests
+from tests.async_waiting import until
 from tests.control.controllers.world import World
-from tests.control.sessions.conftest import until
 from tests.features.gateway.objects import add_gateway_node
 
 
@@ -91,7 +91,7 @@ class TrafficLeader:
     async def connect(self, node: str = "n1") -> PlayedGateway:
         gateway = PlayedGateway()
         self.tasks.append(asyncio.create_task(self.monitor.serve(for_gateway(node), gateway)))
-        await until(lambda: gateway.is_open, 50)
+        await until(lambda: gateway.is_open, most_s=50)
         return gateway
 
 

@@ -22,7 +22,8 @@ from holdfast.control.main import ControlNode
 from holdfast.node import main
 from holdfast.node.config import NodeConfig
 from holdfast.runtime.hollow import HollowTimings
-from tests.node.test_fleet import free_port, until
+from tests.async_waiting import until
+from tests.node.test_fleet import free_port
 
 
 def new_config(directory: Path, **settings: Any) -> ControlConfig:

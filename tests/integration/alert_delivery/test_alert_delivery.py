@@ -16,10 +16,11 @@ from pathlib import Path
 import pytest
 
 from holdfast.control.features.alerts.courier import TAKEOVER_S
-from tests.alert_sinks import MailSink, WebhookSink, wait_for
+from tests.alert_sinks import MailSink, WebhookSink
 from tests.cli.commands.test_alerts import declare_receiver
 from tests.cli.harness import Cluster, _free_port
 from tests.integration.store.etcd_servers import EtcdServers
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(800)]
 
@@ -44,7 +45,7 @@ class ControlProcesses:
             self.children[name] = subprocess.Popen(
                 [*argv, f"--kubeconfig={cluster.kubeconfig}"], stdout=log, stderr=log
             )
-        wait_for(cluster.kubeconfig.exists)
+        until(cluster.kubeconfig.exists)
         return cluster
 
     def kill(self, *names: str) -> None:
@@ -100,7 +101,7 @@ def during_delivery(admin: Cluster, hook: WebhookSink, name: str) -> Iterator[st
     """Yield the leader's name while the webhook has a new alert, but has not answered."""
     hook.answers.clear()
     declare_receiver(admin, name)
-    wait_for(lambda: about(hook, name))
+    until(lambda: about(hook, name))
     yield leader_of(admin)
     hook.answers.set()
 
@@ -109,7 +110,7 @@ def test_changes_of_the_leader(processes: ControlProcesses, store: list[str]) ->
     admin = processes.start("a", *store)
     for name in NAMES[1:]:
         admin = processes.start(name, *store, "--join", admin.run("member", "add").split()[-1])
-    wait_for(lambda: admin.attempt("member", "list").out.count(" voter ") == 2)
+    until(lambda: admin.attempt("member", "list").out.count(" voter ") == 2)
     with WebhookSink() as hook, WebhookSink() as heartbeat:
         set_up(admin, hook)
         admin.run("alerts", "silence", "--reason=ControlNodeDown")
@@ -123,18 +124,18 @@ def test_changes_of_the_leader(processes: ControlProcesses, store: list[str]) ->
         processes.start(leader, *store)
         with during_delivery(admin, hook, "killed") as leader:
             processes.kill(leader)
-        wait_for(lambda: len(about(hook, "killed")) == 2, 90 + TAKEOVER_S)
+        until(lambda: len(about(hook, "killed")) == 2, most_s=90 + TAKEOVER_S)
         assert not hook.with_status("resolved")
         admin.run("delete", "alertreceivers", "--all")
-        wait_for(lambda: len(hook.with_status("resolved")) >= 3)
+        until(lambda: len(hook.with_status("resolved")) >= 3)
         assert about(hook, "transferred") == about(hook, "stopped") == ["firing", "resolved"]
         first, repeated, _ = (item for item in hook.received if "killed: " in item.title)
         assert first.id == repeated.id
         admin.run("alerts", "heartbeat", heartbeat.url, "--every=2s", "--no-test")
-        wait_for(lambda: heartbeat.requests)
+        until(lambda: heartbeat.requests)
         if not store:
             processes.kill(*set(NAMES) - {leader_of(admin)})
-            wait_for(lambda: stays_silent(heartbeat))
+            until(lambda: stays_silent(heartbeat))
 
 
 def test_failing_receivers_and_a_restored_copy(processes: ControlProcesses) -> None:
@@ -144,12 +145,12 @@ def test_failing_receivers_and_a_restored_copy(processes: ControlProcesses) -> N
         admin.run("alerts", "heartbeat", heartbeat.url, "--every=2s")
         hook.code = 500
         declare_receiver(admin, "broken")
-        wait_for(lambda: hook.requests and stays_silent(heartbeat))
+        until(lambda: hook.requests and stays_silent(heartbeat))
         set_up(admin, mail)
-        wait_for(lambda: about(mail, "webhook") and not stays_silent(heartbeat))
+        until(lambda: about(mail, "webhook") and not stays_silent(heartbeat))
         hook.code = 200
         admin.run("alerts", "test", "webhook")
-        wait_for(lambda: about(hook, "broken") and about(mail, "webhook") == ["firing", "resolved"])
+        until(lambda: about(hook, "broken") and about(mail, "webhook") == ["firing", "resolved"])
         assert about(hook, "broken") == about(mail, "broken") == ["firing"]
 
         file = str(processes.directory / "backup")
@@ -165,7 +166,7 @@ def test_failing_receivers_and_a_restored_copy(processes: ControlProcesses) -> N
         checked = copy.attempt("check").out
         assert stays_silent(heartbeat) and len(hook.requests) == sent
         copy.run("alerts", "resume")
-        wait_for(lambda: len(about(hook, "broken")) == 2 and not stays_silent(heartbeat))
+        until(lambda: len(about(hook, "broken")) == 2 and not stays_silent(heartbeat))
     assert "it is paused" in checked
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     with opener.open(f"http://127.0.0.1:{metrics_port}/metrics") as response:

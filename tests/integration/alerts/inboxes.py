@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from tests.alert_sinks import MailSink, ReceivedAlert, WebhookSink
 from tests.machines.light.clusters import Cluster
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 FIRING, RESOLVED = "firing", "resolved"
 WAIT_S = 360

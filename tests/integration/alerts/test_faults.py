@@ -23,7 +23,7 @@ from tests.integration.observability.failures import LOST_NODE
 from tests.machines.light.clusters import Cluster
 from tests.machines.light.disks import small_disk
 from tests.machines.light.federations import federated_pair
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1500)]
 

@@ -28,7 +28,7 @@ from tests.integration.observability.failures import (
     shell,
 )
 from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 LENGTH_S = 60 * float(os.environ.get("HOLDFAST_QUIET_MINUTES", "60"))
 PAUSE_S = 10

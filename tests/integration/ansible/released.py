@@ -11,9 +11,10 @@ from tests.integration.ansible.playbooks import run_playbook
 from tests.machines.sets import Machines
 from tests.released import commits
 
-FIRST, *WITH_PLAYBOOKS = commits.RELEASES
-"""The first release has no playbooks, so it gets those of the last one that could install it."""
 _INSTALLS_FIRST = "5717ef38"
+"""The last release whose playbooks do not install the Debian package."""
+FIRST, *WITH_PLAYBOOKS = commits.RELEASES[: commits.RELEASES.index(_INSTALLS_FIRST) + 1]
+"""The first release has no playbooks, so it gets those of the last one that could install it."""
 
 
 def bundle(commit: str) -> Path:

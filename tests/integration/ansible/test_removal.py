@@ -12,7 +12,7 @@ from tests.integration.ansible.playbooks import play, run_playbook
 from tests.integration.lifecycle.clusters import FIRST, WAIT_S, InstalledCluster
 from tests.integration.lifecycle.test_install import traces
 from tests.machines import sets
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(2400)]
 

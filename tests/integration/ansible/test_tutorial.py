@@ -18,7 +18,7 @@ from tests.integration.data_protection.storage_servers import s3_server
 from tests.integration.guides.transcripts import PROGRAMS, ReaderShell, blocks, imitate_clone, steps
 from tests.machines import images, packages, sets
 from tests.machines.light import public_images
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 

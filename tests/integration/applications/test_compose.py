@@ -22,7 +22,7 @@ from tests.features.compose import corpus
 from tests.machines.light import public_images
 from tests.machines.light.clusters import HOLDFAST, Cluster, cluster, node_address
 from tests.machines.light.public_images import RECIPES, Recipe
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from tests.machines.light.clusters import cluster
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

@@ -8,7 +8,7 @@ import pytest
 
 from tests.machines.light import public_images
 from tests.machines.light.clusters import HOLDFAST, cluster
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

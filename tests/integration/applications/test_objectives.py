@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.machines.light.clusters import cluster
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

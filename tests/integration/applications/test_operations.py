@@ -15,7 +15,7 @@ import pytest
 
 from tests.integration.cluster.test_control_nodes import leader, pid_of
 from tests.machines.light.clusters import Cluster, cluster, node_address
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

@@ -15,7 +15,7 @@ import pytest
 
 from holdfast.api.objects import rollouts
 from tests.machines.light.clusters import HOLDFAST, Cluster, cluster, node_address
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

@@ -22,8 +22,8 @@ from holdfast.api.errors import ApiError, Reason
 from tests.machines.claims import claim
 from tests.machines.light.clusters import HOLDFAST, Cluster
 from tests.machines.light.disks import small_disk
-from tests.machines.light.waiting import until
 from tests.machines.namespaces import Namespace
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
 

@@ -23,7 +23,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 
 from holdfast.api.tls import keys
 from tests.integration.store.etcd_servers import free_ports
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 ZONE = "example.test"
 TSIG_SECRET = base64.b64encode(bytes(range(32))).decode()

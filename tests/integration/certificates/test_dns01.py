@@ -15,13 +15,13 @@ from holdfast.control.features.gateway.certificates import orders
 from holdfast.control.features.gateway.certificates.dns01 import lookups, records
 from holdfast.control.features.gateway.certificates.dns01.protocol import ZoneChange
 from holdfast.control.features.gateway.certificates.fulfillment import ACCOUNT_KEY, ACCOUNT_PREFIX
+from tests.async_waiting import until
 from tests.features.gateway.certificates.cluster import ACME, CertificateWorld, certificate_world
 from tests.features.gateway.controllers.gateway_api.cluster import terminating
 from tests.features.gateway.controllers.ingress.cluster import ingress, secret
 from tests.integration.certificates import servers
 from tests.integration.certificates.servers import ZONE, AcmeServer, NameServer
 from tests.integration.store.etcd_servers import free_ports
-from tests.netproxy.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
@@ -75,7 +75,7 @@ class DnsLab:
 
         async with self.world.leading(reason):
             events = self.world.recorded
-            await until(has_ended, WAIT_S)
+            await until(has_ended, most_s=WAIT_S)
             assert [event.info.reason for event in events].count(reason) == count, events
         return events[-1].info.message
 
@@ -183,7 +183,7 @@ async def test_a_later_leader_deletes_the_records_of_an_interrupted_order(lab: D
     await lab.configure(settleSeconds=600)
     await lab.world.request(ACME, SHOP)
     async with lab.world.leading("CertificateOrdered"):
-        await until(lambda: bool(lab.names.records(RECORD)), WAIT_S)
+        await until(lambda: bool(lab.names.records(RECORD)), most_s=WAIT_S)
     await lab.set_options(tsig_key="revoked")
     await lab.world.lead_until("RecordNotDeleted")
     assert lab.names.records(RECORD)

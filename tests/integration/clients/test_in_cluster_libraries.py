@@ -9,15 +9,14 @@ from __future__ import annotations
 
 import json
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from tests.clients import kubectl
-from tests.machines.light.clusters import Cluster, cluster
-from tests.machines.light.waiting import until
+from tests.machines.light.clusters import Cluster
 from tests.machines.namespaces import ROOT
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 PROGRAMS = ROOT / "tests/clients/programs"
@@ -60,13 +59,11 @@ def _pod() -> str:
 
 
 @pytest.fixture(scope="module")
-def local_cluster() -> Iterator[Cluster]:
-    with cluster() as lab:
-        lab.holdfast("up", "--detach")
-        lab.holdfast("apply", "-f", "-", stdin=BINDING)
-        lab.holdfast("apply", "-f", "-", stdin=_pod())
-        lab.holdfast("wait", "pod/inside", "--for=condition=Ready", "--timeout=90s")
-        yield lab
+def local_cluster(one_node: Cluster) -> Cluster:
+    one_node.holdfast("apply", "-f", "-", stdin=BINDING)
+    one_node.holdfast("apply", "-f", "-", stdin=_pod())
+    one_node.holdfast("wait", "pod/inside", "--for=condition=Ready", "--timeout=90s")
+    return one_node
 
 
 @pytest.mark.parametrize("library", ["kr8s", "kubernetes", "kubernetes_asyncio", "lightkube"])

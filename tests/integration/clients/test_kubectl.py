@@ -18,7 +18,7 @@ import pytest
 
 from tests.clients import kubectl
 from tests.machines.light.clusters import Cluster, cluster
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 HERE = Path(__file__).parent
 MANIFESTS = HERE / "manifests"

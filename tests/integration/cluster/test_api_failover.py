@@ -22,8 +22,8 @@ from tests.machines.bridges import Bridge
 from tests.machines.claims import claim
 from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
 from tests.machines.light.programs import Program
-from tests.machines.light.waiting import until
 from tests.machines.namespaces import Namespace
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
 

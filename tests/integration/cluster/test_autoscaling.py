@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import pytest
 
-from tests.machines.light.clusters import Cluster, cluster
+from tests.machines.light.clusters import Cluster
 from tests.machines.light.examples import run_example
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
 
@@ -121,14 +121,12 @@ def check_queue_scaling(cluster: Cluster) -> None:
         until(lambda wanted=workers: replicas(cluster, "worker") == wanted, f"{workers} workers")
 
 
-def test_pods_scale_with_load_and_queue_length() -> None:
-    with cluster() as lab:
-        lab.holdfast("up", "--detach")
-        check_cpu_scaling(lab)
-        check_queue_scaling(lab)
-        output = run_example(lab, "autoscaling.yaml")
-        assert "shop" in output["holdfast get hpa shop"]
-        until(
-            lambda: "All metrics below target" in lab.holdfast("describe", "hpa", "shop"),
-            "the Event of the scale-down",
-        )
+def test_pods_scale_with_load_and_queue_length(one_node: Cluster) -> None:
+    check_cpu_scaling(one_node)
+    check_queue_scaling(one_node)
+    output = run_example(one_node, "autoscaling.yaml")
+    assert "shop" in output["holdfast get hpa shop"]
+    until(
+        lambda: "All metrics below target" in one_node.holdfast("describe", "hpa", "shop"),
+        "the Event of the scale-down",
+    )

@@ -15,7 +15,7 @@ import pytest
 
 from tests.machines.light import examples
 from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 DATA_PATH = "/var/lib/postgresql"

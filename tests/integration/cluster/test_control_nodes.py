@@ -24,7 +24,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
 from tests.control.dashboard.browser import PageSocket, browser_at
 from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
-from tests.machines.light.waiting import UNTIL_S, until
+from tests.waiting import UNTIL_S, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

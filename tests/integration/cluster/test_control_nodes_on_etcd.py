@@ -31,7 +31,7 @@ from tests.integration.cluster.test_control_nodes import (
 from tests.integration.store.etcd_servers import EtcdServers
 from tests.machines.light.clusters import Cluster, cluster
 from tests.machines.light.programs import Program
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 

@@ -17,7 +17,7 @@ import pytest
 
 from holdfast.cli.cluster import settings
 from tests.machines.light.clusters import cluster
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 

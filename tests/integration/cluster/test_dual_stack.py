@@ -8,7 +8,7 @@ from functools import partial
 import pytest
 
 from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

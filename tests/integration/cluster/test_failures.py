@@ -16,8 +16,8 @@ import pytest
 
 from tests.machines.light.clusters import HOLDFAST, Cluster, cluster, haproxy_pids, node_address
 from tests.machines.light.services import wait_for_backends
-from tests.machines.light.waiting import until
 from tests.machines.namespaces import ROOT
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
 

@@ -20,7 +20,7 @@ from holdfast.runtime.images import archive
 from tests.busybox import static_busybox
 from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
 from tests.machines.light.programs import Program
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
 

@@ -9,7 +9,7 @@ import sys
 
 import pytest
 
-from tests.machines.light.clusters import cluster
+from tests.machines.light.clusters import Cluster
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
 POD = """
@@ -42,25 +42,23 @@ print(opener.open(request, timeout=60).status)
 """
 
 
-def test_pod_reaches_the_api_with_its_in_cluster_configuration() -> None:
+def test_pod_reaches_the_api_with_its_in_cluster_configuration(one_node: Cluster) -> None:
     """No test image contains a client, so the host's Python runs in the pod's network namespace."""
-    with cluster() as lab:
-        lab.holdfast("up", "--detach")
-        lab.holdfast("apply", "-f", "-", stdin=POD)
-        lab.holdfast("wait", "pod/inside", "--for=condition=Ready", "--timeout=60s")
+    one_node.holdfast("apply", "-f", "-", stdin=POD)
+    one_node.holdfast("wait", "pod/inside", "--for=condition=Ready", "--timeout=60s")
 
-        def exec_in_pod(script: str) -> str:
-            return lab.holdfast("exec", "inside", "--", "sh", "-c", script).strip()
+    def exec_in_pod(script: str) -> str:
+        return one_node.holdfast("exec", "inside", "--", "sh", "-c", script).strip()
 
-        token_dir = "/var/run/secrets/kubernetes.io/serviceaccount"
-        client_arguments = [
-            exec_in_pod("echo $KUBERNETES_SERVICE_HOST"),
-            exec_in_pod("echo $KUBERNETES_SERVICE_PORT"),
-            exec_in_pod(f"cat {token_dir}/token"),
-            exec_in_pod(f"cat {token_dir}/ca.crt"),
-        ]
-        uid = lab.holdfast("get", "pod", "inside", "-o", "jsonpath={.metadata.uid}")
-        pid = lab.processes_of(uid, b"sleep")[0]
-        network = f"--net=/proc/{pid}/ns/net"
-        status = lab.run("nsenter", network, sys.executable, "-c", CLIENT, *client_arguments)
-        assert status.strip() == "200"
+    token_dir = "/var/run/secrets/kubernetes.io/serviceaccount"
+    client_arguments = [
+        exec_in_pod("echo $KUBERNETES_SERVICE_HOST"),
+        exec_in_pod("echo $KUBERNETES_SERVICE_PORT"),
+        exec_in_pod(f"cat {token_dir}/token"),
+        exec_in_pod(f"cat {token_dir}/ca.crt"),
+    ]
+    uid = one_node.holdfast("get", "pod", "inside", "-o", "jsonpath={.metadata.uid}")
+    pid = one_node.processes_of(uid, b"sleep")[0]
+    network = f"--net=/proc/{pid}/ns/net"
+    status = one_node.run("nsenter", network, sys.executable, "-c", CLIENT, *client_arguments)
+    assert status.strip() == "200"

@@ -14,7 +14,6 @@ import shlex
 import shutil
 import signal
 import subprocess
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from socket import gethostname
@@ -27,6 +26,7 @@ from tests.machines.bridges import Bridge
 from tests.machines.claims import claim
 from tests.machines.leftovers import remove_cgroups
 from tests.machines.namespaces import ROOT, Namespace
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
 
@@ -102,11 +102,7 @@ class Machine:
 
         Use it only to wait for something that `holdfast wait` cannot watch, such as a file.
         """
-        deadline = time.monotonic() + DEADLINE_S
-        while not (output := self.run(f"{line} || true")):
-            assert time.monotonic() < deadline, line
-            time.sleep(0.1)
-        return output
+        return until(lambda: self.run(f"{line} || true"), line, DEADLINE_S)
 
     def stop(self) -> None:
         for process in reversed(self._started):

@@ -18,7 +18,7 @@ import pytest
 
 from holdfast.control.features.networkpolicy.proxies import LIMIT_S
 from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

@@ -15,9 +15,9 @@ from pathlib import Path
 import pytest
 
 from holdfast.runtime.images.archive import ImageConfig, LayerEntry, build
-from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
-from tests.machines.light.waiting import until
+from tests.machines.light.clusters import HOLDFAST, Cluster
 from tests.machines.namespaces import ROOT
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
 BASH = "localhost/bash:1"
@@ -69,17 +69,15 @@ spec:
 
 
 @pytest.fixture(scope="module")
-def local_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """Yield a cluster whose pod `one` has a busybox container and a bash container."""
-    with cluster() as test_cluster:
-        test_cluster.holdfast("up", "--detach")
-        archive = tmp_path_factory.mktemp("images") / "bash.tar"
-        archive.write_bytes(bash_image())
-        socket = next(test_cluster.data_dir.glob("nodes/*/containerd/containerd.sock"))
-        test_cluster.run("ctr", "-a", str(socket), "-n", "k8s.io", "images", "import", str(archive))
-        test_cluster.holdfast("apply", "-f", "-", stdin=POD)
-        test_cluster.holdfast("wait", "pod/one", "--for=condition=Ready", "--timeout=90s")
-        yield test_cluster
+def local_cluster(one_node: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Cluster:
+    """Return a cluster whose pod `one` has a busybox container and a bash container."""
+    archive = tmp_path_factory.mktemp("images") / "bash.tar"
+    archive.write_bytes(bash_image())
+    socket = next(one_node.data_dir.glob("nodes/*/containerd/containerd.sock"))
+    one_node.run("ctr", "-a", str(socket), "-n", "k8s.io", "images", "import", str(archive))
+    one_node.holdfast("apply", "-f", "-", stdin=POD)
+    one_node.holdfast("wait", "pod/one", "--for=condition=Ready", "--timeout=90s")
+    return one_node
 
 
 def bash_image() -> bytes:

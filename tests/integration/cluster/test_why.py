@@ -5,11 +5,10 @@
 
 from __future__ import annotations
 
-import time
-
 import pytest
 
-from tests.machines.light.clusters import Cluster, cluster
+from tests.machines.light.clusters import Cluster
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 
@@ -58,20 +57,18 @@ def why(cluster: Cluster, pod: str, *parts: str, flags: tuple[str, ...] = ()) ->
 
     The parts come from the pod's status, its log and its Events, which arrive separately.
     """
-    deadline = time.monotonic() + TIMEOUT_S
-    while True:
-        output = cluster.holdfast("why", f"pod/{pod}", *flags)
-        if all(part in output for part in parts):
-            return output
-        assert time.monotonic() < deadline, output
+    return eventually(
+        lambda: cluster.holdfast("why", f"pod/{pod}", *flags),
+        lambda output: all(part in output for part in parts),
+        f"`why` says {parts}",
+        TIMEOUT_S,
+    )
 
 
-def test_why_names_the_cause() -> None:
-    with cluster() as lab:
-        lab.holdfast("up", "--detach")
-        lab.holdfast("apply", "-f", "-", stdin=OBJECTS)
-        why(lab, "crash", "| fatal: DATABASE_URL is not set", "container c ended with exit code 3")
-        hidden = why(lab, "crash", "you may not read it", flags=("--as=no-logs",))
-        assert "DATABASE_URL" not in hidden
-        why(lab, "pull", "cannot be pulled", "connection refused")
-        why(lab, "live", "restarted", "the liveness probe (TCP port 81) of container c failed: ")
+def test_why_names_the_cause(one_node: Cluster) -> None:
+    one_node.holdfast("apply", "-f", "-", stdin=OBJECTS)
+    why(one_node, "crash", "| fatal: DATABASE_URL is not set", "container c ended with exit code 3")
+    hidden = why(one_node, "crash", "you may not read it", flags=("--as=no-logs",))
+    assert "DATABASE_URL" not in hidden
+    why(one_node, "pull", "cannot be pulled", "connection refused")
+    why(one_node, "live", "restarted", "the liveness probe (TCP port 81) of container c failed: ")

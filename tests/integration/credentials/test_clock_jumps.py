@@ -22,7 +22,7 @@ from holdfast.api.tls import certificates, token_lifetimes
 from holdfast.cli.features.machines.layout import NODE_DIR
 from tests.integration.lifecycle.clusters import FIRST, WAIT_S, InstalledCluster
 from tests.machines import packages, sets
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
 

@@ -24,6 +24,7 @@ from holdfast.api.transport import tls_contexts
 from holdfast.control.access.ca import open_ca
 from holdfast.control.features.federation import federation_tokens
 from holdfast.control.registry import AddressRanges
+from tests.async_waiting import until as eventually
 from tests.features.rotation.clusters import (
     admin,
     join_target,
@@ -36,9 +37,8 @@ from tests.integration.store.etcd_servers import EtcdServers
 from tests.integration.versions import builds
 from tests.integration.versions.builds import CURRENT
 from tests.integration.versions.cluster import cluster
-from tests.machines.light.waiting import until
 from tests.node.test_fleet import free_port
-from tests.node.test_fleet import until as eventually
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 SECRET = Secret(metadata={"name": "kept", "namespace": "default"}, data={"a": b"b"})

@@ -9,7 +9,7 @@ import pytest
 
 from holdfast.api import machine_identity
 from tests.machines.light.clusters import cluster, node_address
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
 

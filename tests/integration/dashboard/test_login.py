@@ -16,7 +16,7 @@ from tests import issuer as issuers
 from tests.cli import harness
 from tests.machines.light.browsers import BrowserTab
 from tests.machines.light.clusters import HOLDFAST, Cluster
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

@@ -14,7 +14,7 @@ from tests.alert_sinks import WebhookSink
 from tests.cli import harness
 from tests.integration.dashboard.tabs import confirm, in_thread, row, tab_of, tap, threaded
 from tests.machines.light.browsers import browser_tab, chromium
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

@@ -6,7 +6,8 @@ import asyncio
 import contextlib
 import random
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -26,6 +27,7 @@ from holdfast.control.sessions.volume_tasks import VolumeTaskCaller
 from holdfast.node.cgroups import CgroupManager
 from holdfast.node.volumedata.context import VolumeContext
 from holdfast.node.volumedata.executor import VolumeTaskExecutor
+from tests import async_waiting
 from tests.control.controllers.world import ADMIN, World
 from tests.features.backups.backup_objects import REPOSITORY, write
 from tests.features.backups.test_backup_contents import add_claim
@@ -133,10 +135,7 @@ class BackupSite:
         return sorted(Path(self.access.url).glob("data/*/*"), key=lambda path: path.stat().st_size)
 
 
-async def eventually(condition: Callable[[], object]) -> None:
-    async with asyncio.timeout(WAIT_S):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.02)
+eventually = partial(async_waiting.until, most_s=WAIT_S)
 
 
 @contextlib.asynccontextmanager

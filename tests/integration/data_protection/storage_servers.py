@@ -13,7 +13,7 @@ from minio.credentials import AssumeRoleProvider
 
 from tests.clients import conda
 from tests.integration.store.etcd_servers import free_ports
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 S3_CREDENTIALS = {"AWS_ACCESS_KEY_ID": b"tester", "AWS_SECRET_ACCESS_KEY": b"s3-secret-of-the-test"}
 START_S = 120

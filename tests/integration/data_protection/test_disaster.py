@@ -20,7 +20,7 @@ from tests.integration.data_protection.storage_servers import S3_CREDENTIALS, s3
 from tests.machines import sets
 from tests.machines.light import public_images
 from tests.machines.light.clusters import HOLDFAST, cluster, node_address
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 

@@ -20,7 +20,7 @@ import psutil
 import pytest
 
 from tests.machines.light.clusters import HOLDFAST, Cluster, cluster, node_address
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 

@@ -13,7 +13,7 @@ from holdfast.api.objects.storage import size_limits
 from tests.machines.light import journals
 from tests.machines.light.clusters import HOLDFAST, Cluster, cluster, node_address
 from tests.machines.light.journals import CLAIM, WAIT_S
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

@@ -8,7 +8,7 @@ import pytest
 
 from tests.integration.data_protection.test_restore import APPLICATION, IMAGE, WAIT_S, get, run
 from tests.machines.light.clusters import HOLDFAST, cluster
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 

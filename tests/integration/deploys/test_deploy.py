@@ -11,7 +11,7 @@ import pytest
 
 from tests.machines.light.clusters import HOLDFAST, cluster
 from tests.machines.light.layered_images import write_image
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1500)]
 

@@ -13,7 +13,7 @@ from tests.integration.lifecycle.clusters import FIRST, WAIT_S, InstalledCluster
 from tests.machines import packages, sets
 from tests.machines.light.clusters import HOLDFAST
 from tests.machines.light.layered_images import write_image
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(2400)]
 

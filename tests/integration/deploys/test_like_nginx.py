@@ -15,8 +15,9 @@ from aiohttp import web
 
 from holdfast.api.features.gateway.routing.keys import SETTINGS_KEY
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem
+from tests.async_waiting import until
 from tests.integration.gateway.haproxy.conftest import site  # noqa: F401
-from tests.integration.gateway.haproxy.harness import backend, connect, free_port, route, to, until
+from tests.integration.gateway.haproxy.harness import backend, connect, free_port, route, to
 
 pytestmark = [pytest.mark.integration, pytest.mark.asyncio(loop_scope="module")]
 

@@ -13,7 +13,7 @@ import subprocess
 import pytest
 
 from tests.machines.light.clusters import HOLDFAST, cluster
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

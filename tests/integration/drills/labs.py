@@ -77,19 +77,18 @@ class DrillLabs:
     def _create(self, layout: ClusterLayout) -> Machines:
         size = layout.control, layout.workers
         if not self._kept:
-            booted = sets.booted(*size, same=True, prepared=True, storage=layout.storage)
+            booted = sets.booted(*size, same=True, installed=True, storage=layout.storage)
             return self._cleanup.enter_context(booted)
         if (directory := Path(self._kept, layout.name)).exists():
             if (machines := Machines(directory)).is_saved:
                 return machines
             machines.down()
-        system = sets.MachineSystem(prepared=True, storage=layout.storage)
+        system = sets.MachineSystem(installed=True, storage=layout.storage)
         return sets.up(directory, *size, colocated=True, system=system)
 
 
 def _install(machines: Machines, layout: ClusterLayout) -> None:
     cluster = InstalledCluster(machines)
-    packages.install(machines, cluster.names)
     if not layout.storage:
         packages.offer(machines, "ufw")
         for name in cluster.names:

@@ -20,7 +20,7 @@ from tests.cli.federated import federated_clusters
 from tests.cli.harness import Cluster, cluster
 from tests.integration.credentials.test_clock_jumps import ENVIRONMENT
 from tests.integration.data_protection.test_backup_commands import CLAIM, addition
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

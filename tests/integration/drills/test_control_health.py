@@ -7,7 +7,7 @@ import pytest
 from tests.alert_sinks import WebhookSink
 from tests.integration.drills.drill import Drill, DrillOutcome
 from tests.integration.lifecycle.clusters import FIRST
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
 

@@ -12,7 +12,7 @@ from holdfast.api.objects.host_ports import HOST_PORTS_ANNOTATION
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from tests.integration.drills.drill import REPORT_S, Drill, DrillOutcome, ProblemReport, say
 from tests.integration.lifecycle.clusters import FIRST
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
 

@@ -14,7 +14,7 @@ import pytest
 
 from tests.integration.drills.drill import Drill, DrillOutcome
 from tests.integration.lifecycle.clusters import FIRST, WAIT_S
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(2400)]
 

@@ -13,9 +13,9 @@ from typing import Any
 
 import pytest
 
+from tests import waiting
 from tests.integration.drivers import add_ons, binaries
 from tests.integration.drivers.scenarios import pod_with_claim
-from tests.machines.light import waiting
 from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
 
 pytestmark = [

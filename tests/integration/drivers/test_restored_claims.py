@@ -13,7 +13,7 @@ import pytest
 from tests.integration.drivers import add_ons
 from tests.integration.drivers.scenarios import pod_with_claim
 from tests.machines.light.clusters import HOLDFAST, cluster
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 

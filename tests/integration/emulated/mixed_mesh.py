@@ -16,8 +16,8 @@ from holdfast.api.objects.node_network import EncryptionStage
 from holdfast.netproxy.wireguard import device
 from tests.integration.netproxy.mesh_lab import NODE_PORT, SERVICE, MeshLab
 from tests.machines.bridges import Bridge
-from tests.machines.light.waiting import until
 from tests.machines.namespaces import Namespace
+from tests.waiting import until
 
 OFF, PREPARING, SENDING, ENFORCED = EncryptionStage
 

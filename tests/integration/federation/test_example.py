@@ -6,8 +6,8 @@ import pytest
 
 from tests.machines.claims import claim
 from tests.machines.light.clusters import HOLDFAST, Cluster, assert_no_network
-from tests.machines.light.waiting import until
 from tests.machines.namespaces import Namespace
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
 

@@ -14,7 +14,7 @@ from holdfast.netproxy.cluster_state import ENDPOINT_SLICES
 from holdfast.netproxy.forwarding import source_cluster
 from tests.machines.light.clusters import HOLDFAST
 from tests.machines.light.federations import MemberHost, federated_pair
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
 

@@ -21,7 +21,7 @@ from holdfast.control.features.federation.federation_tokens import MemberTokenSo
 from holdfast.control.features.federation.links import endpoint_of
 from tests.cli.federated import federated_clusters, range_flags
 from tests.cli.harness import Cluster, cluster
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

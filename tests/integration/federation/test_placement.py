@@ -23,7 +23,7 @@ from tests.cli.federated import FederatedClusters, federated_clusters
 from tests.cli.harness import Cluster
 from tests.clients.test_http import Http
 from tests.clients.test_metrics import scrape, total
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

@@ -9,7 +9,7 @@ import pytest
 
 from tests.machines.light.clusters import HOLDFAST
 from tests.machines.light.federations import ClusterPair, MemberHost, federated_pair
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
 

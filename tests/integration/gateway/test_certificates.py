@@ -28,7 +28,7 @@ from tests.features.gateway.controllers.ingress.cluster import Tree, ingress, se
 from tests.integration.certificates.servers import PEBBLE_ENVIRONMENT, configure_pebble
 from tests.machines.light import traffic
 from tests.machines.light.clusters import Cluster, cluster, node_address
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

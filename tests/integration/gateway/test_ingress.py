@@ -30,8 +30,8 @@ from tests.features.gateway.controllers.ingress.cluster import (
 )
 from tests.machines.light import traffic
 from tests.machines.light.clusters import Cluster, cluster, node_address
-from tests.machines.light.waiting import until
 from tests.machines.namespaces import ROOT
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

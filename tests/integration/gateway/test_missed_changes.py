@@ -13,8 +13,8 @@ from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from tests.features.gateway.controllers.ingress.cluster import backend, ingress
 from tests.machines.light import traffic
 from tests.machines.light.clusters import Cluster, cluster
-from tests.machines.light.waiting import until
 from tests.machines.namespaces import ROOT
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

@@ -7,7 +7,7 @@ import json
 import pytest
 
 from tests.machines.light.clusters import Cluster, cluster
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

@@ -21,9 +21,9 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.tls import credentials
 from holdfast.control.access.ca import open_ca
 from holdfast.control.access.listeners import ServerCertificate
+from tests.async_waiting import until
 from tests.gateway.leader import ScriptedLeader, ScriptedStream, frontends, scripted_leader
 from tests.machines.light.clusters import haproxy_pids
-from tests.netproxy.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.machines.light.clusters import Cluster, cluster, node_address
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

@@ -7,7 +7,7 @@ import pytest
 from tests.integration.gateway.test_network_policy import POLICY, WAIT_S
 from tests.machines.light import public_images
 from tests.machines.light.clusters import HOLDFAST, cluster
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

@@ -13,8 +13,8 @@ from tests.integration.lifecycle.clusters import FIRST, InstalledCluster
 from tests.machines import packages, sets
 from tests.machines.light import public_images
 from tests.machines.light.clusters import cluster, node_address
-from tests.machines.light.waiting import until
 from tests.machines.namespaces import ROOT
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
 
@@ -66,9 +66,8 @@ def test_alerts(lab, shell):
 
 def test_an_installed_cluster_is_upgraded_and_gets_replicated_volumes():
     package = packages.variant("next")
-    with sets.booted(1, 2, same=True, prepared=True, storage=True) as machines:
+    with sets.booted(1, 2, same=True, installed=True, storage=True) as machines:
         installed = InstalledCluster(machines)
-        packages.install(machines, installed.names)
         installed.create()
         image = installed.copy(FIRST, public_images.archive("postgres:18"))
         installed.holdfast("image", "import", image)

@@ -21,7 +21,7 @@ from holdfast.api.features.images.oci import digest_of
 from tests.cli import harness
 from tests.machines.light.disks import small_disk
 from tests.machines.light.layered_images import write_image
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 BASE = {"base": random.Random(1).randbytes(3 << 20)}

@@ -27,7 +27,7 @@ from holdfast.api.client import Client, Write, WriteVerb
 from holdfast.api.errors import ApiError
 from tests.integration.large_objects.shapes import CRD, REJECTED_SHAPES, SHAPES, ObjectShape
 from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
 

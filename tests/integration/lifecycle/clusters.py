@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Any
 
 from tests.machines import packages
-from tests.machines.light.waiting import until
 from tests.machines.sets import Machines
+from tests.waiting import until
 
 COMMAND_S = 600.0
 WAIT_S = 300.0

@@ -29,15 +29,14 @@ def cluster() -> Iterator[InstalledCluster]:
     """Yield the machines control-1 to control-3, which run the `applications`."""
     with contextlib.ExitStack() as stack:
         if not (kept := os.environ.get("HOLDFAST_LIFECYCLE_DIR")):
-            machines = stack.enter_context(sets.booted(3, same=True, prepared=True))
+            machines = stack.enter_context(sets.booted(3, same=True, installed=True))
         elif Path(kept, "set.json").exists():
             machines = sets.Machines(Path(kept))
         else:
-            system = sets.MachineSystem(prepared=True)
+            system = sets.MachineSystem(installed=True)
             machines = sets.up(Path(kept), 3, colocated=True, system=system)
         installed = InstalledCluster(machines)
         for name, step in (
-            ("installed", lambda _: packages.install(machines, installed.names)),
             ("created", InstalledCluster.create),
             ("has-database", applications.deploy_database),
             ("has-web", applications.deploy_web),

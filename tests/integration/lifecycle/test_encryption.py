@@ -9,8 +9,8 @@ import pytest
 from holdfast.node.agent.encryption_gate import WAITING
 from tests.integration.lifecycle.clusters import FIRST, WAIT_S, InstalledCluster
 from tests.integration.lifecycle.test_install import traces
-from tests.machines import packages, sets
-from tests.machines.light.waiting import until
+from tests.machines import sets
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
 
@@ -36,9 +36,8 @@ WantedBy=network-online.target
 
 
 def test_encryption_on_installed_machines() -> None:
-    with sets.booted(1, 1, same=True, prepared=True) as machines:
+    with sets.booted(1, 1, same=True, installed=True) as machines:
         pair, lan = InstalledCluster(machines), machines.lan.namespace("lan")
-        packages.install(machines, pair.names)
         lan.run("nft", COUNTERS)
         create(pair)
         netproxy_restarts(pair)

@@ -15,8 +15,8 @@ from tests.integration.lifecycle.applications import (
     under_load,
 )
 from tests.integration.lifecycle.clusters import FIRST, WAIT_S, InstalledCluster
-from tests.machines import packages, sets
-from tests.machines.light.waiting import until
+from tests.machines import sets
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1500)]
 
@@ -81,9 +81,8 @@ def test_everything_returns_after_a_power_cut_in_another_order(cluster: Installe
 
 
 def test_the_only_machine_reboots_and_its_pods_return() -> None:
-    with sets.booted(1, same=True, prepared=True) as machines:
+    with sets.booted(1, same=True, installed=True) as machines:
         cluster = InstalledCluster(machines)
-        packages.install(machines, cluster.names)
         cluster.create()
         deploy_database(cluster, FIRST)
         deploy_web(cluster)

@@ -19,7 +19,7 @@ from holdfast.api import package_files, release
 from tests.integration.lifecycle.applications import ApplicationUsers, under_load
 from tests.integration.lifecycle.clusters import COMMAND_S, FIRST, InstalledCluster
 from tests.machines import packages, sets
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
 
@@ -164,9 +164,8 @@ def test_a_broken_release_goes_back_by_itself(cluster: InstalledCluster, broken:
 def test_a_single_control_node_survives_each_failure_and_finishes(
     newer: Path, broken: Path
 ) -> None:
-    with sets.booted(1, 1, same=True, prepared=True) as machines:
+    with sets.booted(1, 1, same=True, installed=True) as machines:
         cluster = InstalledCluster(machines)
-        packages.install(machines, cluster.names)
         cluster.create()
         wait_for_machines(cluster)
         before, name = releases(cluster), package_files.read(newer).release

@@ -27,9 +27,9 @@ from holdfast.netproxy.wireguard import device
 from holdfast.node.agent.proxy_listener import ProxyListener
 from tests.integration.netproxy import topology
 from tests.machines.light.programs import Program
-from tests.machines.light.waiting import until
 from tests.netproxy.builders import endpoints, node, service
 from tests.netproxy.policy import updates
+from tests.waiting import until
 
 pytestmark = pytest.mark.integration
 

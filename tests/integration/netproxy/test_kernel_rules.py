@@ -34,6 +34,7 @@ from holdfast.netproxy.iptables.kernel import KernelTool
 from holdfast.netproxy.routes import kernel, neighbours, sysctls
 from holdfast.netproxy.routes.desired import KernelRoute
 from holdfast.netproxy.routes.paths import TUNNEL_PORT
+from tests.async_waiting import until
 from tests.integration.netproxy.topology import (
     ANSWER_S,
     CLIENT,
@@ -45,7 +46,6 @@ from tests.integration.netproxy.topology import (
     serve,
 )
 from tests.netproxy.iptables.examples import example_forwarding
-from tests.netproxy.waiting import until
 
 pytestmark = pytest.mark.integration
 

@@ -41,6 +41,7 @@ from holdfast.netproxy.policy.agent import PolicyAgent, remove_policies
 from holdfast.netproxy.policy.enforcer import PolicyEnforcer
 from holdfast.netproxy.policy.ruleset import TABLES
 from holdfast.netproxy.policy.state import PolicyState
+from tests.async_waiting import until
 from tests.integration.netproxy.policy_lab import (
     DNS,
     EXTERNAL,
@@ -55,7 +56,6 @@ from tests.integration.netproxy.policy_lab import (
     pod_addresses,
 )
 from tests.netproxy.policy.updates import egress, group, ingress, pod, update
-from tests.netproxy.waiting import until
 
 pytestmark = pytest.mark.integration
 
@@ -393,7 +393,7 @@ class FakePoliciesService(policies_pb2_grpc.PoliciesServicer):
         for part in parts:
             self.updates.put_nowait(part)
         revision = parts[-1].revision
-        await until(lambda: revision in [r.applied_revision for r in self.reports], WAIT_S)
+        await until(lambda: revision in [r.applied_revision for r in self.reports], most_s=WAIT_S)
 
 
 @asynccontextmanager
@@ -440,9 +440,11 @@ async def follow_a_leader(lab: PolicyLab, directory: Path) -> None:
             ]
 
             lab.node.run("sysctl", "-qw", "net.bridge.bridge-nf-call-iptables=0")
-            await until(lambda: "bridge-nf-call-iptables" in leader.reports[-1].problem, WAIT_S)
+            await until(
+                lambda: "bridge-nf-call-iptables" in leader.reports[-1].problem, most_s=WAIT_S
+            )
             lab.node.run("sysctl", "-qw", "net.bridge.bridge-nf-call-iptables=1")
-            await until(lambda: not leader.reports[-1].problem, WAIT_S)
+            await until(lambda: not leader.reports[-1].problem, most_s=WAIT_S)
 
             leader.updates.put_nowait(None)
             policies = [ingress("default/closed")]
@@ -452,7 +454,7 @@ async def follow_a_leader(lab: PolicyLab, directory: Path) -> None:
 
     lab.node.run("nft", "flush ruleset")
     async with running_agent(directory):
-        await until(is_enforced, WAIT_S)
+        await until(is_enforced, most_s=WAIT_S)
         assert await lab.allowed(probes(A, B) | probes(B, A)) == probes(B, A)
 
 
@@ -471,11 +473,11 @@ async def test_a_failed_admission_is_repaired_without_waiting_for_a_resync(
 
     async def admit_after_a_flush() -> None:
         async with running_agent(tmp_path, resync_s=3600) as agent:
-            await until(is_enforced, WAIT_S)
+            await until(is_enforced, most_s=WAIT_S)
             await agent.admit("example.com", SERVER[:1], 30)
             lab.node.run("nft", "flush ruleset")
             await agent.admit("example.com", SERVER[1:], 30)
-            await until(is_enforced, WAIT_S)
+            await until(is_enforced, most_s=WAIT_S)
             assert await lab.allowed(probes(A, EXTERNAL)) == probes(A, SERVER)
 
     await lab.node.inside(admit_after_a_flush)

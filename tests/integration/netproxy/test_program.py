@@ -18,8 +18,8 @@ from holdfast.netproxy.routes.paths import DEVICE
 from tests.integration.netproxy.topology import NODES as ADDRESSES
 from tests.integration.netproxy.topology import PODS, Topology, ask, create_topology, serve
 from tests.machines.light.programs import Program
-from tests.machines.light.waiting import until
 from tests.netproxy.builders import endpoints, node, service
+from tests.waiting import until
 
 pytestmark = pytest.mark.integration
 

@@ -15,9 +15,9 @@ from holdfast.api.objects.node_network import NAT_ADDRESS, STAGE, WIREGUARD_PORT
 from holdfast.netproxy.config import ProxyMode
 from holdfast.netproxy.wireguard import device, receive_buffers
 from tests.integration.netproxy.mesh_lab import MARKER, NODE_PORT, PORT, SERVICE, MeshLab
-from tests.machines.light.waiting import until
 from tests.machines.namespaces import command
 from tests.machines.networks import internet, nat, topologies
+from tests.waiting import until
 
 pytestmark = pytest.mark.integration
 

@@ -13,7 +13,6 @@ from tests.integration.networks import endpoint
 from tests.integration.networks.workloads import (
     NODE_PORT_BASE,
     apply,
-    eventually,
     pod,
     pod_ip,
     pod_log,
@@ -26,6 +25,7 @@ from tests.machines.light.clusters import Cluster
 from tests.machines.light.programs import Program
 from tests.machines.networks.captures import PacketCapture, capturing
 from tests.machines.networks.clusters import TIMEOUT, NetworkCluster
+from tests.waiting import eventually
 
 MARKED_FLOW = rf"{endpoint.MARKER}:([\w-]+)".encode()
 """Matches a marker. Its group is the name of the flow."""

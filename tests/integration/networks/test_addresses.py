@@ -17,9 +17,9 @@ from holdfast.api.cloud_metadata import DMI_VARIABLE
 from holdfast.api.host_addresses import DETECTION_MARKER
 from holdfast.api.objects.node_network import NAT_ADDRESS
 from tests.machines.light.programs import Program
-from tests.machines.light.waiting import until
 from tests.machines.networks import nat, topologies
 from tests.machines.networks.internet import MachineNetwork, NetworkMachine
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 HOLDFAST = (sys.executable, "-m", "holdfast.cli.main")

@@ -15,9 +15,9 @@ from holdfast.api.tls import credentials
 from tests.features.gateway.controllers.ingress.cluster import backend, ingress, path
 from tests.integration.networks import workloads
 from tests.machines.light.clusters import HOLDFAST
-from tests.machines.light.waiting import until
 from tests.machines.networks import nat, topologies
 from tests.machines.networks.clusters import NetworkCluster
+from tests.waiting import eventually, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 
@@ -46,7 +46,7 @@ def test_pods_at_home_reach_all_pods_and_the_api(cluster: NetworkCluster, pod: s
     workloads.wait_for_answers(cluster, pod, {f"web-{n}.default": f"web-{n}" for n in (1, 2, 3)})
     connect = "import socket; socket.create_connection(('kubernetes', 443), 3)"
     argv = (HOLDFAST, "exec", pod, "--", "python3", "-c", connect)
-    workloads.eventually(lambda: cluster.attempt(*argv), lambda run: not run.returncode, "the API")
+    eventually(lambda: cluster.attempt(*argv), lambda run: not run.returncode, "the API")
 
 
 @pytest.mark.parametrize("number", [2, 3])
@@ -64,7 +64,7 @@ def test_the_api_reaches_pods_and_metrics_at_home(
         (f"{api}/nodes/node-{number}/proxy/metrics/resource", f'pod="web-{number}"'),
     ):
         fetch = partial(cluster.network.visitor.attempt, *curl, url)
-        workloads.eventually(fetch, lambda run, text=text: text in run.stdout, url)
+        eventually(fetch, lambda run, text=text: text in run.stdout, url)
 
 
 def test_pods_reach_the_gateway_at_its_public_address(cluster: NetworkCluster) -> None:

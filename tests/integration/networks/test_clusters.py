@@ -16,7 +16,6 @@ from tests.integration.networks.workloads import (
     POLL_S,
     SECURE_HOST,
     apply,
-    eventually,
     pod_ip,
     serving_cluster,
     wait_for_answers,
@@ -24,9 +23,9 @@ from tests.integration.networks.workloads import (
 )
 from tests.integration.upgrades.database import cluster_ip
 from tests.machines.light import journals
-from tests.machines.light.waiting import until
 from tests.machines.networks import nat, topologies
 from tests.machines.networks.clusters import NetworkCluster
+from tests.waiting import eventually, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

@@ -23,10 +23,10 @@ from tests.integration.networks.workloads import (
     wait_for_output,
 )
 from tests.machines.light.federations import federated_pair
-from tests.machines.light.waiting import until
 from tests.machines.networks.captures import capturing
 from tests.machines.networks.clusters import TIMEOUT, MachineNode, NetworkCluster
 from tests.machines.networks.internet import blocked
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

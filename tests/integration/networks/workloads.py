@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import contextlib
 import json
-import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from holdfast.runtime.images.archive import LayerEntry
 from tests.features.gateway.controllers.ingress.cluster import (
@@ -21,22 +20,20 @@ from tests.features.gateway.controllers.ingress.cluster import (
 from tests.integration.networks import endpoint
 from tests.machines.light import public_images
 from tests.machines.light.clusters import HOLDFAST, Cluster
-from tests.machines.light.waiting import UNTIL_S
 from tests.machines.networks.clusters import TIMEOUT, NetworkCluster, cluster_on
 from tests.machines.networks.topologies import TOPOLOGIES
+from tests.waiting import eventually
 
 IMAGE = "localhost/network-endpoint:1"
 SECURE_HOST = "shop.test"
+POLL_S = 0.5
 NODE_PORT_BASE = 30000
 """The Service web-N has this node port plus N."""
-POLL_S = 0.5
 _SERVER = f"""
 mkdir /www; hostname >/www/index.html; echo started
 httpd -p 0.0.0.0:{endpoint.PORT} -h /www
 exec python3 /endpoint.py serve
 """
-
-T = TypeVar("T")
 
 
 @contextlib.contextmanager
@@ -103,14 +100,6 @@ def pod_log(cluster: Cluster, name: str) -> str:
     """Return the log of a pod's latest container, or "". This needs no control node."""
     logs = cluster.data_dir.glob(f"nodes/*/logs/default_{name}_*/main/*.log")
     return "".join(log.read_text() for log in sorted(logs, key=lambda f: f.stat().st_mtime)[-1:])
-
-
-def eventually(read: Callable[[], T], is_right: Callable[[T], object], description: str) -> None:
-    """Poll until a value is right. Unlike `until`, this shows the last value if it fails."""
-    deadline = time.monotonic() + UNTIL_S
-    while not is_right(value := read()):
-        assert time.monotonic() < deadline, f"not within {UNTIL_S:g} s: {description}\n{value}"
-        time.sleep(POLL_S)
 
 
 def wait_for_answers(cluster: Cluster, client: str, expected: dict[str, str]) -> None:

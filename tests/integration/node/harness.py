@@ -22,6 +22,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import cluster_pb2, cluster_pb2_grpc
 from holdfast.cli.cluster.plan import EVICTION
 from holdfast.node.streams import logformat
+from tests import async_waiting
 
 IMAGE = "localhost/holdfast-demo:1"
 SLEEP = "trap 'exit 0' TERM; while :; do sleep 1 & wait; done"
@@ -215,10 +216,7 @@ async def _exists(path: Path) -> bool:
 async def until(
     check: Callable[[], Awaitable[bool]], description: str, wait_s: float = WAIT_S
 ) -> None:
-    deadline = time.monotonic() + wait_s
-    while not await check():
-        assert time.monotonic() < deadline, f"waited {wait_s} s for {description}"
-        await asyncio.sleep(0.05)
+    await async_waiting.until(check, description, wait_s)
 
 
 def pod(name: str, *containers: dict[str, Any], **spec: Any) -> dict[str, Any]:

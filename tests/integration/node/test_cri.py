@@ -25,8 +25,8 @@ from holdfast.runtime.images.builtin import DEMO, PAUSE
 from holdfast.runtime.interface import ContainerRuntimeError
 from holdfast.runtime.leftovers import tasks
 from holdfast.runtime.shims import Shim
-from tests.machines.light.waiting import until
 from tests.runtime.conformance import Lab, RuntimeConformance
+from tests.waiting import until
 
 pytestmark = pytest.mark.integration
 

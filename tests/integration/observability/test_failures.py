@@ -12,7 +12,7 @@ from tests.integration.observability import failures
 from tests.integration.observability.failures import FAILURES, NAMESPACE, EverydayFailure
 from tests.machines.light.browsers import browser_tab, chromium
 from tests.machines.light.clusters import Cluster, cluster
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

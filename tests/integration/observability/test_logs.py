@@ -13,7 +13,7 @@ import pytest
 
 from holdfast.cli.cluster.settings import LocalClusterSettings
 from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

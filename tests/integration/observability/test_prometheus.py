@@ -32,8 +32,8 @@ import pytest
 import yaml
 
 from tests.machines.light.clusters import Cluster, cluster, node_address
-from tests.machines.light.waiting import until
 from tests.machines.namespaces import ROOT
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

@@ -10,7 +10,7 @@ import pytest
 
 from tests.integration.gateway.test_scaling import APPLICATION, send
 from tests.machines.light.clusters import Cluster, cluster, node_address
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

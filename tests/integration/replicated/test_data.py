@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 
 from holdfast.runtime.images.builtin import DEMO
-from tests.machines.light import waiting
+from tests import waiting
 from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
 from tests.node.volumedata import sample_tree
 

@@ -25,7 +25,7 @@ from tests.integration.node.test_pool_devices import device  # noqa: F401
 from tests.machines.light import storage_pools
 from tests.machines.light.clusters import HOLDFAST
 from tests.machines.light.storage_pools import POLL_S, WAIT_S, status, wait_for_phase
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(2400)]
 

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.machines.light.clusters import Cluster
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 IMAGE = "postgres:18"
 _SERVER = """

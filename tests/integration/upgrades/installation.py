@@ -13,7 +13,7 @@ import psutil
 
 from tests.integration.versions.builds import Build
 from tests.machines.light.clusters import HOLDFAST, Cluster
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 NODES = ("node-1", "node-2")
 CONTROL_NODES = ("control-1", "control-2", "control-3")

@@ -20,8 +20,8 @@ from tests.integration.upgrades.installation import CONTROL_NODES, NODES, Upgrad
 from tests.integration.versions import builds
 from tests.machines.light import public_images, traffic
 from tests.machines.light.clusters import HOLDFAST, cluster, node_address
-from tests.machines.light.waiting import until
 from tests.released import commits
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
 

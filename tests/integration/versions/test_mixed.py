@@ -13,8 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Iterator
 from typing import Any
 
 import pytest
@@ -25,11 +24,11 @@ from holdfast.api.client import Client
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
 from holdfast.cli import members
+from tests.async_waiting import until
 from tests.integration.versions import builds
 from tests.integration.versions.builds import CURRENT, IMPATIENT, NEXT, Build
 from tests.integration.versions.cluster import Cluster, cluster
 
-PATIENCE_S = 60.0
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 
 SETS, DEPLOYMENTS = "replicasets.apps", "deployments.apps"
@@ -51,14 +50,6 @@ def local_cluster() -> Iterator[Cluster]:
 async def client(local_cluster: Cluster) -> AsyncIterator[Client]:
     async with Client.connect(kubeconfig.load((local_cluster.kubeconfig,))) as api:
         yield api
-
-
-async def until(predicate: Callable[[], Awaitable[object]], description: str) -> None:
-    """Poll until the condition holds."""
-    deadline = time.monotonic() + PATIENCE_S
-    while not await predicate():
-        assert time.monotonic() < deadline, f"not within {PATIENCE_S:g} s: {description}"
-        await asyncio.sleep(0.1)
 
 
 def deployment(name: str) -> apps.Deployment:

@@ -26,7 +26,7 @@ from holdfast.api.transport.tls_contexts import load
 from holdfast.control.access.ca import open_ca
 from tests.cli.harness import Cluster
 from tests.integration.store.etcd_servers import free_ports
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 WAIT_S = 240.0
 ADMIN = Identity("holdfast-admin", (ADMINS,))

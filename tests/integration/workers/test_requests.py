@@ -22,7 +22,7 @@ from tests.integration.workers.nodes import (
     named,
     serves,
 )
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

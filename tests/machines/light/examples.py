@@ -9,8 +9,8 @@ import re
 
 from tests.machines.light import public_images
 from tests.machines.light.clusters import Cluster
-from tests.machines.light.waiting import until
 from tests.machines.namespaces import ROOT
+from tests.waiting import until
 
 REQUEST = re.compile(r"^curl | -- wget ")
 """Matches a command line that sends one HTTP request."""

@@ -17,8 +17,8 @@ from holdfast.cli.cluster import network
 from holdfast.cli.cluster.settings import LocalClusterSettings
 from tests.machines.claims import claim
 from tests.machines.light.clusters import HOLDFAST, Cluster
-from tests.machines.light.waiting import until
 from tests.machines.namespaces import Namespace, command
+from tests.waiting import until
 
 UP_S = 600.0
 _UPLINK = "hf-wan"

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.machines.light.clusters import Cluster
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 CLAIM = "data-journal-0"
 WAIT_S = 300.0

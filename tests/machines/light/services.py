@@ -9,8 +9,8 @@ import json
 from collections.abc import Sequence
 
 from tests.machines.light.clusters import Cluster
-from tests.machines.light.waiting import until
 from tests.machines.namespaces import Namespace
+from tests.waiting import until
 
 
 def wait_for_backends(cluster: Cluster, app: str, clients: Sequence[Namespace] = ()) -> str:

@@ -13,7 +13,7 @@ from holdfast.api import storage_files
 from holdfast.api.features.storagepool import pools
 from holdfast.api.objects.storage import replicated
 from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
-from tests.machines.light.waiting import until
+from tests.waiting import until
 
 DISK_SIZE = "2Gi"
 WAIT_S = 600.0

@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from tests.machines.light.programs import Program
-from tests.machines.light.waiting import until
 from tests.machines.namespaces import Namespace, command
+from tests.waiting import until
 
 PORT = 51820
 SOCKETS = Path("/run/wireguard")

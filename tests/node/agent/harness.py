@@ -29,6 +29,7 @@ from holdfast.node.uplink.recorder import NodeEventRecorder
 from holdfast.node.uplink.writer import StatusWriter
 from holdfast.runtime.hollow import INSTANT, HollowMachine, HollowTimings, consecutive_addresses
 from holdfast.runtime.hollow_runtime import HollowRuntime
+from tests import async_waiting
 
 IMAGE = "localhost/demo:1"
 
@@ -144,8 +145,4 @@ class AgentHarness:
 
     async def until(self, check, description: str):
         """Poll `check` for up to 5 s, and return its first truthy result."""
-        deadline = self.timers.now() + 5
-        while not (result := check()):
-            assert self.timers.now() < deadline, f"not {description} after 5 s"
-            await asyncio.sleep(0.005)
-        return result
+        return await async_waiting.until(check, description, 5)

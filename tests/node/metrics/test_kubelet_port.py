@@ -33,7 +33,8 @@ from holdfast.node.metrics import relay
 from holdfast.node.timers import SteadyClock, TimerHeap
 from holdfast.node.uplink.link import StartupMilestones
 from holdfast.runtime.hollow import HollowMachine, HollowTimings, consecutive_addresses
-from tests.node.test_fleet import free_port, pod, ready, until
+from tests.async_waiting import until
+from tests.node.test_fleet import free_port, pod, ready
 
 
 class ScrapedCluster:

@@ -29,6 +29,7 @@ from holdfast.node.timers import SteadyClock, TimerHeap
 from holdfast.node.uplink.link import StartupMilestones, Uplink, UplinkHandlers
 from holdfast.node.uplink.recorder import NodeEventRecorder
 from holdfast.node.uplink.writer import StatusWriter
+from tests.async_waiting import until
 from tests.node.uplink.test_session import FakeSessionsService, write
 
 
@@ -99,12 +100,6 @@ async def running_uplink(address, service):
         running.cancel()
         await asyncio.gather(running, return_exceptions=True)
     await server.stop(0)
-
-
-async def until(holds):
-    async with asyncio.timeout(5):
-        while not holds():  # noqa: ASYNC110 — there is no event for it
-            await asyncio.sleep(0.02)
 
 
 async def test_node_without_a_session_does_not_report_status(tmp_path):

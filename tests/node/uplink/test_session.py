@@ -20,7 +20,7 @@ from holdfast.control.sessions import liveness
 from holdfast.control.sessions.session import ACK_EVERY
 from holdfast.node.uplink import session as module
 from holdfast.node.uplink.session import SessionHooks, SessionIdentity, UplinkSession
-from tests.control.sessions.conftest import until
+from tests.async_waiting import until
 
 INTERVAL_MS = 300
 

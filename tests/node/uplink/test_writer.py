@@ -13,6 +13,7 @@ from holdfast.node.machine.pod import PodMachine
 from holdfast.node.timers import SteadyClock, TimerHeap
 from holdfast.node.uplink.recorder import NodeEventRecorder
 from holdfast.node.uplink.writer import StatusWriter
+from tests import async_waiting
 from tests.control.rpc.server import site
 
 
@@ -37,10 +38,7 @@ class WriterHarness:
         return await self.at.client.get("pods", "web", "default")
 
     async def until(self, check):
-        deadline = asyncio.get_running_loop().time() + 8
-        while not await check():
-            assert asyncio.get_running_loop().time() < deadline
-            await asyncio.sleep(0.02)
+        await async_waiting.until(check, most_s=8)
 
     def run(self):
         """Bring the pod's state machine to Running, and notify the writer."""

@@ -19,7 +19,7 @@ from tests.control.controllers.persistentvolume.storage import claim, volume
 from tests.control.controllers.persistentvolume.storage import mounting as mounts
 
 
-class Cluster(NodeObjectCache):
+class FixedObjectCache(NodeObjectCache):
     """An object cache that serves the given objects by name."""
 
     def __init__(self, *objects: Any) -> None:
@@ -36,12 +36,12 @@ def from_json(kind: Any, tree: dict[str, Any]) -> Any:
     return message
 
 
-def cluster_with_bound_claim(pv: core.PersistentVolume, **annotations: str) -> Cluster:
+def cluster_with_bound_claim(pv: core.PersistentVolume, **annotations: str) -> FixedObjectCache:
     """Return a cluster in which the claim "data" is bound to the volume."""
     data_claim = from_json(core.PersistentVolumeClaim, claim(volumeName=pv.metadata.name))
     data_claim.metadata.uid = pv.spec.claimRef.uid = "u"
     data_claim.metadata.annotations[claims.BIND_COMPLETED] = "yes"
-    return Cluster(data_claim, pv, from_json(core.Node, {"metadata": {"name": "n1"}}))
+    return FixedObjectCache(data_claim, pv, from_json(core.Node, {"metadata": {"name": "n1"}}))
 
 
 def local(path: str = "pvc-u") -> core.PersistentVolume:
@@ -52,7 +52,7 @@ def local(path: str = "pvc-u") -> core.PersistentVolume:
     return pv
 
 
-async def mount(pod: core.Pod, directory: Path, cluster: Cluster) -> None:
+async def mount(pod: core.Pod, directory: Path, cluster: FixedObjectCache) -> None:
     await mounter.mount(pod, directory, mounter.VolumeSources(cluster, {}))
 
 
@@ -129,9 +129,9 @@ async def test_static_volumes_are_used_in_place_and_never_removed(tmp_path: Path
 async def test_mount_errors_give_the_reason(tmp_path: Path) -> None:
     pod = from_json(core.Pod, POD)
     remote_pv = from_json(core.PersistentVolume, volume(node="n2"))
-    unbound = Cluster(from_json(core.PersistentVolumeClaim, claim()))
+    unbound = FixedObjectCache(from_json(core.PersistentVolumeClaim, claim()))
     for cluster, message in (
-        (Cluster(), 'persistentvolumeclaim "data" not found'),
+        (FixedObjectCache(), 'persistentvolumeclaim "data" not found'),
         (unbound, "is not bound to a volume yet"),
         (cluster_with_bound_claim(remote_pv), "cannot be reached from the node n1"),
     ):
@@ -172,7 +172,7 @@ async def test_a_missing_data_directory_is_not_recreated(tmp_path: Path, record:
     assert not path.exists()
     path.mkdir(parents=True)  # An administrator restores the directory.
     await mount(pod, directory, cluster_with_bound_claim(pv))
-    await mounter.remount_missing(pod, directory, mounter.VolumeSources(Cluster(), {}))
+    await mounter.remount_missing(pod, directory, mounter.VolumeSources(FixedObjectCache(), {}))
     shutil.rmtree(path)
     with pytest.raises(VolumeError, match="accept-data-loss=true"):
         await mounter.remount_missing(

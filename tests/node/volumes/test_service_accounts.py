@@ -19,7 +19,7 @@ from holdfast.node.volumes.files import VolumeError, VolumeFile
 T0 = 1_700_000_000
 
 
-class Cluster(NodeObjectCache):
+class TokenIssuingCache(NodeObjectCache):
     """An object cache that issues tokens on a manual clock, or fails with the error `rejection`.
 
     `asked` records the (account, namespace, spec) of each token that it has issued.
@@ -58,7 +58,7 @@ def web() -> core.Pod:
 
 
 async def test_token_is_replaced_after_80_percent_of_its_lifetime(tmp_path: Path) -> None:
-    cluster, pod = Cluster(), web()
+    cluster, pod = TokenIssuingCache(), web()
     first = await cluster.refresh(pod, tmp_path)
     cluster.now += 799
     assert await cluster.refresh(pod, tmp_path) == first
@@ -78,7 +78,7 @@ async def test_token_is_replaced_after_80_percent_of_its_lifetime(tmp_path: Path
 
 
 async def test_long_lived_token_is_replaced_daily(tmp_path: Path) -> None:
-    cluster = Cluster()
+    cluster = TokenIssuingCache()
     first = await cluster.refresh(web(), tmp_path, 1 << 30)
     cluster.now += 24 * 3600
     assert await cluster.refresh(web(), tmp_path, 1 << 30) != first
@@ -88,11 +88,11 @@ async def test_malformed_token_is_replaced(tmp_path: Path) -> None:
     """This includes content that a privileged container wrote to the volume."""
     for text in (b"", b"x", b"a.b.c", b"\xff.\xff", b"e30.e30.e30"):
         atomic_writer.write(tmp_path, {"deep/token": VolumeFile(text, 0o644)}, f"bad{len(text)}")
-        assert (await Cluster().refresh(web(), tmp_path)).count(b".") == 2
+        assert (await TokenIssuingCache().refresh(web(), tmp_path)).count(b".") == 2
 
 
 async def test_error_names_the_missing_service_account(tmp_path: Path) -> None:
-    cluster = Cluster(not_found("serviceaccounts", "till"))
+    cluster = TokenIssuingCache(not_found("serviceaccounts", "till"))
     with pytest.raises(VolumeError, match=r'token : service account "till" not found'):
         await mounter.mount(web(), tmp_path / "pod", mounter.VolumeSources(cluster, {}))
 
@@ -102,7 +102,7 @@ async def test_a_control_node_without_tokens_does_not_keep_pods_from_starting(
 ) -> None:
     # The error with which a control node of Holdfast 0.2.0, which issues no tokens, answers.
     message = 'serviceaccounts have no subresource "token" that can be created'
-    cluster = Cluster(ApiError(Reason.NOT_FOUND, message, "ServiceAccount"))
+    cluster = TokenIssuingCache(ApiError(Reason.NOT_FOUND, message, "ServiceAccount"))
     await mounter.mount(web(), tmp_path / "pod", mounter.VolumeSources(cluster, {}))
     assert not service_accounts.directory(tmp_path / "pod").exists()
 
@@ -110,7 +110,7 @@ async def test_a_control_node_without_tokens_does_not_keep_pods_from_starting(
 async def test_pod_restarts_with_its_old_token_while_the_control_plane_is_down(
     tmp_path: Path,
 ) -> None:
-    cluster, volume = Cluster(), service_accounts.directory(tmp_path)
+    cluster, volume = TokenIssuingCache(), service_accounts.directory(tmp_path)
     expired = await cluster.refresh(web(), volume)
     atomic_writer.write(volume, {service_accounts.TOKEN: VolumeFile(expired, 0o644)}, "old")
     cluster.error = ApiError(Reason.UNAVAILABLE, "cannot reach the control node")
@@ -121,7 +121,7 @@ async def test_pod_restarts_with_its_old_token_while_the_control_plane_is_down(
 
 
 async def test_one_failing_volume_does_not_block_the_others(tmp_path: Path) -> None:
-    cluster, pod = Cluster(), web()
+    cluster, pod = TokenIssuingCache(), web()
     pod.spec.volumes.add(name="gone").volumeSource.configMap.localObjectReference.name = "gone"
     sources = pod.spec.volumes.add(name="own").volumeSource.projected.sources
     projection = sources.add().serviceAccountToken
@@ -148,7 +148,7 @@ def test_declared_token_volume_follows_the_automount_setting(
 
 
 async def test_a_token_of_a_key_that_is_being_retired_is_replaced_early(tmp_path: Path) -> None:
-    cluster, pod = Cluster(), web()
+    cluster, pod = TokenIssuingCache(), web()
     first = await cluster.refresh(pod, tmp_path)
     cluster.now += 1
     cluster.old_token_key = token_lifetimes.unverified_key_id(first.decode())

@@ -15,7 +15,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.node.volumemanager import mounter
 from holdfast.node.volumes import atomic_writer, files, ownership
 from holdfast.node.volumes.files import VolumeError, VolumeFile
-from tests.node.volumemanager.test_pvc import Cluster
+from tests.node.volumemanager.test_pvc import FixedObjectCache
 
 
 def source(*items, optional=False):
@@ -275,7 +275,7 @@ async def test_items_select_keys_and_optional_objects_may_be_missing(tmp_path, k
             source.secretName = name
         source.defaultMode, source.optional = 0o440, True
         source.items.add(key="b", path="deep/b")
-    await mounter.refresh(pod, tmp_path, mounter.VolumeSources(Cluster(message), {}))
+    await mounter.refresh(pod, tmp_path, mounter.VolumeSources(FixedObjectCache(message), {}))
     existing, missing = mounter.paths(pod, tmp_path).values()
     assert [path.name for path in existing.iterdir() if path.name[0] != "."] == ["deep"]
     assert (existing / "deep" / "b").read_text() == "2"

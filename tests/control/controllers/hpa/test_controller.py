@@ -33,7 +33,7 @@ JOBS = {"metric": {"name": "jobs"}, "target": {"type": "AverageValue", "averageV
 """A custom metric named "jobs", with its target."""
 
 
-class Cluster:
+class ScaledDeployment:
     """An in-memory cluster with a Deployment `web`, whose pods request 100m of CPU, and an HPA.
 
     `milli` is each pod's CPU usage in millicores, or None if no metrics are reported. `values`
@@ -79,7 +79,7 @@ class Cluster:
 class RecordingHpaController(HpaController):
     """An HPA controller that records its latest metric subscription."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: ScaledDeployment) -> None:
         super().__init__(cluster.pod_metrics)
         self._cluster = cluster
 
@@ -89,11 +89,11 @@ class RecordingHpaController(HpaController):
         return decision
 
 
-async def cluster(replicas: int = 2, **spec: Any) -> Cluster:
-    """Return a running `Cluster`. `replicas` is the Deployment's, and `spec` is the HPA's."""
+async def cluster(replicas: int = 2, **spec: Any) -> ScaledDeployment:
+    """Start the controllers. `replicas` is the Deployment's, and `spec` is the HPA's."""
     world = await World().boot()
     await world.node()
-    instance = Cluster(world)
+    instance = ScaledDeployment(world)
     world.start(DeploymentController(), ReplicaSetController(), RecordingHpaController(instance))
     manifest = deployment(replicas)
     manifest["spec"]["template"]["spec"]["containers"][0]["resources"] = {

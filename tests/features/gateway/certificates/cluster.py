@@ -28,6 +28,7 @@ from holdfast.control.features.gateway.certificates.status import (
 from holdfast.control.features.gateway.distributor import RoutingTerm
 from holdfast.control.recorder import EventRecorder
 from holdfast.control.registry import IdGenerator, Intent, IntentVerb
+from tests.async_waiting import until
 from tests.features.gateway.controllers.gateway_api.cluster import definition
 from tests.features.gateway.controllers.ingress.cluster import (
     HOST,
@@ -35,7 +36,6 @@ from tests.features.gateway.controllers.ingress.cluster import (
     Tree,
     ingress,
 )
-from tests.netproxy.waiting import until
 
 ACME = {ISSUER_ANNOTATION: "test"}
 
@@ -107,7 +107,8 @@ class CertificateWorld(IngressWorld):
         try:
             yield
             await until(
-                lambda: any(event.info.reason == reason for event in self.recorded), self.wait_s
+                lambda: any(event.info.reason == reason for event in self.recorded),
+                most_s=self.wait_s,
             )
         finally:
             task.cancel()

@@ -31,10 +31,10 @@ from holdfast.control.features.gateway.certificates.status import CertificateSta
 from holdfast.control.features.gateway.health.entrances import check_renewal
 from holdfast.control.planning.diagnosis.result import Diagnosis
 from holdfast.control.registry import Intent, IntentVerb
+from tests.async_waiting import until
 from tests.control.refusing_proxy import AUTHORIZATION, refusing_proxy, set_proxy
 from tests.features.gateway.certificates.cluster import ACME, CertificateWorld, certificate_world
 from tests.features.gateway.controllers.ingress.cluster import HOST, key_pair
-from tests.netproxy.waiting import until
 
 DAY_S = 86400
 
@@ -147,7 +147,7 @@ async def test_a_new_leader_asks_at_once(lab: IssuerLab) -> None:
     lab.suggest(-HOUR_S, 0)
     before = lab.world.get("secrets", "tls")
     async with lab.world.leading("CertificatePending"):
-        await until(lambda: lab.world.get("secrets", "tls") != before, lab.world.wait_s)
+        await until(lambda: lab.world.get("secrets", "tls") != before, most_s=lab.world.wait_s)
         lab.world.now += INTERVAL_S
 
 

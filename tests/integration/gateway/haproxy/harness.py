@@ -11,7 +11,7 @@ import random
 import socket
 import ssl
 from collections import deque
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -38,15 +38,6 @@ def free_port() -> int:
         if port not in _used_ports and not bind_error(socket.AF_INET, port):
             _used_ports.add(port)
             return port
-
-
-async def until(condition: Callable[[], Any]) -> None:
-    async with asyncio.timeout(50):
-        while True:
-            result = condition()
-            if await result if isinstance(result, Awaitable) else result:
-                return
-            await asyncio.sleep(0.02)
 
 
 def reference(service: str, protocol: str = "HTTP1") -> BackendReference:

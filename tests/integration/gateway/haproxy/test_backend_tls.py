@@ -13,6 +13,7 @@ from holdfast.api.features.gateway.routing.keys import backend_key
 from holdfast.api.rpc.v1.gateways_pb2 import BackendTls, RoutingItem, RoutingUpdate
 from holdfast.gateway.haproxy import process
 from holdfast.gateway.haproxy.plane import stop
+from tests.async_waiting import until
 from tests.integration.gateway.haproxy.harness import (
     agent,
     backend,
@@ -21,7 +22,6 @@ from tests.integration.gateway.haproxy.harness import (
     frontend,
     get,
     route,
-    until,
 )
 from tests.integration.gateway.haproxy.pki import Issued
 from tests.integration.gateway.haproxy.shared import Site

@@ -16,6 +16,7 @@ import pytest
 from holdfast.api.features.gateway.routing.keys import backend_key, validation_id
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem
 from holdfast.gateway.haproxy.trust_quota import NAMESPACE_MAX
+from tests.async_waiting import until
 from tests.features.gateway.controllers.ingress import cluster
 from tests.features.gateway.controllers.ingress.cluster import HOST, ingress, path
 from tests.integration.gateway.haproxy.harness import (
@@ -25,7 +26,6 @@ from tests.integration.gateway.haproxy.harness import (
     connect,
     curl,
     route,
-    until,
 )
 from tests.integration.gateway.haproxy.pki import Issued
 from tests.integration.gateway.haproxy.shared import Site

@@ -11,15 +11,8 @@ from h2.events import DataReceived, StreamEnded, StreamReset
 from h2.settings import SettingCodes
 
 from holdfast.gateway.haproxy.directory import send_command
-from tests.integration.gateway.haproxy.harness import (
-    backend,
-    curl,
-    free_port,
-    frontend,
-    route,
-    to,
-    until,
-)
+from tests.async_waiting import until
+from tests.integration.gateway.haproxy.harness import backend, curl, free_port, frontend, route, to
 from tests.integration.gateway.haproxy.test_mirrors import mirror
 
 pytestmark = [pytest.mark.integration, pytest.mark.asyncio(loop_scope="module")]

@@ -16,6 +16,7 @@ import pytest
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem, RoutingUpdate
 from holdfast.gateway.haproxy import process
 from holdfast.gateway.haproxy.plane import stop
+from tests.async_waiting import until
 from tests.integration.gateway.haproxy.harness import (
     agent,
     backend,
@@ -27,7 +28,6 @@ from tests.integration.gateway.haproxy.harness import (
     get,
     route,
     to,
-    until,
 )
 
 pytestmark = pytest.mark.integration

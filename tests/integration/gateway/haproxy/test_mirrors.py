@@ -11,6 +11,7 @@ from typing import Any
 import grpc
 import pytest
 
+from tests.async_waiting import until
 from tests.integration.gateway.haproxy.harness import (
     backend,
     echo_server,
@@ -18,7 +19,6 @@ from tests.integration.gateway.haproxy.harness import (
     reference,
     route,
     to,
-    until,
 )
 from tests.integration.gateway.haproxy.shared import Site
 from tests.integration.gateway.haproxy.test_nginx import lenient_server, send

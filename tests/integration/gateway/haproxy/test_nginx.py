@@ -11,9 +11,10 @@ import psutil
 import pytest
 
 from holdfast.api.features.gateway.routing.keys import backend_key
+from tests.async_waiting import until
 from tests.features.gateway.controllers.ingress import cluster
 from tests.features.gateway.controllers.ingress.cluster import HOST, Tree, ingress, path
-from tests.integration.gateway.haproxy.harness import backend, route, to, until
+from tests.integration.gateway.haproxy.harness import backend, route, to
 from tests.integration.gateway.haproxy.shared import Site
 
 pytestmark = [pytest.mark.integration, pytest.mark.asyncio(loop_scope="module")]

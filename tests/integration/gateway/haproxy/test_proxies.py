@@ -16,6 +16,7 @@ from holdfast.api.features.gateway.routing.keys import SETTINGS_KEY
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem
 from holdfast.gateway.dataplane import LOG_SOCKET
 from holdfast.gateway.haproxy.directory import socket_address
+from tests.async_waiting import until
 from tests.integration.gateway.haproxy.harness import (
     Reply,
     backend,
@@ -26,7 +27,6 @@ from tests.integration.gateway.haproxy.harness import (
     route,
     server_context,
     to,
-    until,
 )
 from tests.integration.gateway.haproxy.shared import Site
 from tests.integration.gateway.haproxy.test_nginx import lenient_server

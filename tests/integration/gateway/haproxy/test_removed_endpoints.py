@@ -9,7 +9,8 @@ import pytest
 
 from holdfast.gateway.haproxy import process
 from holdfast.gateway.haproxy.directory import send_command
-from tests.integration.gateway.haproxy.harness import backend, free_port, route, to, until
+from tests.async_waiting import until
+from tests.integration.gateway.haproxy.harness import backend, free_port, route, to
 from tests.integration.gateway.haproxy.shared import Site
 
 pytestmark = [pytest.mark.integration, pytest.mark.asyncio(loop_scope="module")]

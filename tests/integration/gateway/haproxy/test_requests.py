@@ -19,6 +19,7 @@ from holdfast.api.features.gateway.routing.matching import GatewayRequest, selec
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem
 from holdfast.gateway.dataplane import LOG_SOCKET
 from holdfast.gateway.metrics.receiver import receive_lines
+from tests.async_waiting import until
 from tests.integration.gateway.haproxy.harness import (
     backend,
     connect,
@@ -28,7 +29,6 @@ from tests.integration.gateway.haproxy.harness import (
     reference,
     route,
     to,
-    until,
 )
 from tests.integration.gateway.haproxy.shared import Site
 

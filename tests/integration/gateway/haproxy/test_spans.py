@@ -12,6 +12,7 @@ from holdfast.gateway.dataplane import LOG_SOCKET
 from holdfast.gateway.haproxy.plane import stop
 from holdfast.gateway.metrics.receiver import receive_lines
 from holdfast.gateway.metrics.spans import RequestSpans
+from tests.async_waiting import until
 from tests.integration.gateway.haproxy.harness import (
     agent,
     backend,
@@ -20,7 +21,6 @@ from tests.integration.gateway.haproxy.harness import (
     frontend,
     get,
     route,
-    until,
 )
 
 pytestmark = pytest.mark.integration

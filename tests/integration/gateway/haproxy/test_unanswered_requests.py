@@ -14,6 +14,7 @@ from h2.connection import H2Connection
 from h2.events import RequestReceived
 
 from holdfast.gateway.dataplane import LOG_SOCKET
+from tests.async_waiting import until
 from tests.integration.gateway.haproxy.harness import (
     backend,
     connect,
@@ -21,7 +22,6 @@ from tests.integration.gateway.haproxy.harness import (
     route,
     server_context,
     to,
-    until,
 )
 from tests.integration.gateway.haproxy.test_mirrors import mirror
 
