@@ -3,7 +3,8 @@
 Every worker imports every test module, and pytest rewrites the assertions of each. Odd-numbered
 workers collect in reverse order, so on a fresh clone two workers each compile half of the modules
 and read the rest from the cache. One worker runs a whole file, so that module fixtures are set up
-once. All of tests/cli runs first and on one worker, because its tests share a cluster.
+once. All of tests/cli runs first and on one worker, because its tests share a cluster. The slowest
+files follow (see durations.py), so that the run does not end on a single busy worker.
 
 Tests that belong to a long suite (see suites.py) get the marker `long` here. `bin/test` skips them.
 Integration tests are skipped where this process lacks the privileges that they need.
@@ -12,6 +13,7 @@ Integration tests are skipped where this process lacks the privileges that they 
 from __future__ import annotations
 
 import gc
+import math
 import os
 import signal
 import sys
@@ -27,7 +29,9 @@ from holdfast import _process
 from holdfast._compat import import_hook
 from holdfast.api import concurrency
 from holdfast.cli.cluster import privileges
-from tests.suites import suites_of
+from tests import durations
+from tests.sampling import sample
+from tests.suites import ROOT, suites_of
 
 # Test the code as Holdfast's own programs run it.
 import_hook.uninstall()
@@ -36,16 +40,6 @@ concurrency.correct_asyncio_timeout()
 
 CLUSTER = "tests/cli/"
 """The folder whose tests share one cluster, which stops after the last of them."""
-FIRST = (
-    CLUSTER,
-    "tests/integration/drivers/test_drivers.py",
-    "tests/integration/cluster/test_control_nodes",
-    "tests/integration/cluster/test_claims.py",
-    "tests/integration/cluster/test_readme.py",
-    "tests/integration/cluster/test_examples.py",
-    "tests/integration/versions/",
-)
-"""The slowest files. They start first, so that the run does not end on a single busy worker."""
 UNPRIVILEGED = (
     "tests/bundle/",
     "tests/control/",
@@ -76,7 +70,36 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> FileSch
     return FileScheduling(config, log)
 
 
+def pytest_addoption(parser: pytest.Parser) -> None:
+    add = parser.getgroup("holdfast").addoption
+    parts = ("all", "slow", "auto")
+    add("--part", choices=parts, default="all", help="auto is the fast part, unless you name tests")
+    add("--record-durations", action="store_true", help=f"update {durations.TABLE}")
+    add("--sample", type=int, default=0, help="run only this many tests of each file")
+    add("--sample-seed", type=int, default=1, help="the seed that chooses the sample")
+
+
+def _register_duration_plugins(config: pytest.Config) -> None:
+    option = config.option
+    kind = durations.INTEGRATION if _is_integration_run(config) else durations.UNIT
+    names_tests = option.keyword or option.deselect or getattr(option, "lf", False)
+    if option.record_durations and not hasattr(config, "workerinput"):
+        if names_tests or option.maxfail or any("::" in path for path in config.args):
+            raise pytest.UsageError("--record measures whole files, so name only files or folders")
+        config.pluginmanager.register(durations.DurationRecorder(ROOT, kind))
+    if option.part == "slow":
+        config.pluginmanager.register(durations.PartSelector(ROOT, "slow", kind))
+    elif option.part == "auto" and not (option.file_or_dir or names_tests):
+        part = "unmeasured" if option.record_durations else "fast"
+        config.pluginmanager.register(durations.PartSelector(ROOT, part, kind))
+
+
+def _is_integration_run(config: pytest.Config) -> bool:
+    return config.option.markexpr.startswith("integration")
+
+
 def pytest_configure(config: pytest.Config) -> None:
+    _register_duration_plugins(config)
     # Container images often turn the bytecode cache off. Each of the thousands of processes that
     # tests start would then compile Holdfast's source again.
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
@@ -112,7 +135,7 @@ def pytest_sessionstart(session: pytest.Session) -> None:
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
     """When running integration tests, skip importing the files that have none."""
-    if not config.option.markexpr.startswith("integration") or collection_path.suffix != ".py":
+    if not _is_integration_run(config) or collection_path.suffix != ".py":
         return None
     return None if _has_integration_tests(collection_path) else True
 
@@ -145,7 +168,9 @@ def pytest_make_collect_report(
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> Generator[None, None, None]:
+def pytest_collection_modifyitems(
+    config: pytest.Config, items: list[pytest.Item]
+) -> Generator[None, None, None]:
     for item in items:
         if item.get_closest_marker("integration") and not item.get_closest_marker("timeout"):
             item.add_marker(pytest.mark.timeout(INTEGRATION_TIMEOUT_S))
@@ -157,7 +182,24 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> Generator[None, N
     # Sort before the seeded shuffle, which must see the same order in every worker.
     items.sort(key=lambda item: item.path)
     yield
-    items.sort(key=lambda item: not item.nodeid.startswith(FIRST))
+    if config.option.sample:
+        _keep_sample(config, items)
+    seconds = {key: record.seconds for key, record in durations.read(ROOT).items()}
+
+    def expected_s(item: pytest.Item) -> float:
+        is_shared = item.nodeid.startswith(CLUSTER)
+        return math.inf if is_shared else seconds.get(durations.key_of(item), 0)
+
+    items.sort(key=expected_s, reverse=True)
+
+
+def _keep_sample(config: pytest.Config, items: list[pytest.Item]) -> None:
+    chosen = set()
+    for path in {item.path for item in items}:
+        names = [item.nodeid for item in items if item.path == path]
+        chosen.update(sample(names, config.option.sample, config.option.sample_seed))
+    config.hook.pytest_deselected(items=[item for item in items if item.nodeid not in chosen])
+    items[:] = [item for item in items if item.nodeid in chosen]
 
 
 def _skip_without_privileges(items: list[pytest.Item]) -> None:

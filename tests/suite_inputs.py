@@ -1,4 +1,4 @@
-"""Decides whether a changed file can affect a long suite. In doubt, it can."""
+"""Decides which long suites to run for a changed file. A change of the core calls for all."""
 
 from __future__ import annotations
 
@@ -7,32 +7,44 @@ import re
 from functools import cache
 from pathlib import Path
 
-from holdfast.api.feature_table import DEPENDENCIES
+from tests import durations
+from tests.suite_gate import SHORT
 from tests.suites import ROOT, LongSuite
 
-ACROSS_FEATURES = (
-    "year",
-    "year-installed",
-    "drills",
-    "upgrades",
-    "alerts",
-    "quiet-hour",
-    "dashboard",
-    "tutorial",
-    "guides",
-)
+ACROSS_FEATURES = ("year", "upgrades", "dashboard")
+"""The suites in which features meet each other and the last release."""
 BY_FEATURE = {
-    "alerts": "alert-delivery lifecycle",
-    "backups": "data-protection replicated ansible deploys alert-delivery lifecycle",
+    "alerts": "alert-delivery alerts quiet-hour",
+    "backups": "data-protection drills replicated",
+    "builtin_objects": "drills conformance",
     "changes": "observability",
     "compose": "applications replicated",
-    "log_search": "observability applications deploys",
+    "configuration": "applications deploys",
+    "dependencies": "applications",
+    "enrollment": "lifecycle ansible drills",
+    "federation": "federation seeds mcs",
+    "gateway": "gateway deploys chaos gateway-api",
+    "images": "deploys applications",
+    "log_search": "observability deploys",
+    "machines": "lifecycle ansible drills used-machines year-installed",
+    "network": "networks drills networks-e2e",
+    "networkpolicy": "netpol networks netpol-iptables policies",
     "nodepools": "lifecycle seeds",
+    "objectives": "applications gateway",
     "operations": "applications data-protection",
+    "rollouts": "applications deploys conformance",
+    "rotation": "credentials lifecycle",
+    "storagepool": "storage-faults drills replicated external-storage storage-machines",
     "support": "lifecycle",
+    "tracing": "observability",
+    "upgrades": "lifecycle year-installed",
+    "usage": "observability",
     "users": "deploys",
+    "volumes": "data-protection conformance replicated storage",
 }
-"""The other suites that use a feature. A feature that is not listed counts as part of the core."""
+"""The other suites that test a feature. A feature that is not listed counts as part of the core."""
+_PROGRAMS = {"gateway": "gateway", "storaged": "storagepool"}
+"""The programs that belong to one feature."""
 _PAGES = {"docs/tutorial.md": "tutorial", "docs/guides/": "guides", "README.md": "emulated"}
 """The pages whose commands a suite runs."""
 _THROUGH = {"ansible": "tests/integration/ansible/playbooks.py", "bundle": "bundle/__init__.py"}
@@ -44,6 +56,8 @@ def touches(path: str, suite: LongSuite) -> bool:
     top = path.partition("/")[0]
     if path.endswith(".md") or top in ("docs", "mkdocs.yml"):
         return any(path.startswith(page) and name == suite.name for page, name in _PAGES.items())
+    if path == durations.TABLE:
+        return False
     if top in _THROUGH:
         return bool({ROOT / _THROUGH[top], ROOT / _THROUGH["ansible"]} & _sources(suite))
     if top in ("tests", "bench"):
@@ -53,10 +67,9 @@ def touches(path: str, suite: LongSuite) -> bool:
             return file in _sources(suite)
         # Data and programs that run in a process of their own lie beside the code that uses them.
         return any(source.parent == folder for source in _sources(suite))
-    if match := re.match(r"\w+/features/(\w+)/", path):
-        users = {match[1], *(name for name, needed in DEPENDENCIES.items() if match[1] in needed)}
-        if users <= BY_FEATURE.keys():
-            return suite.name in (*ACROSS_FEATURES, *" ".join(map(BY_FEATURE.get, users)).split())
+    match = re.match(r"\w+/features/(\w+)/", path)
+    if names := BY_FEATURE.get(match[1] if match else _PROGRAMS.get(top)):
+        return suite.name.removesuffix(SHORT) in (*ACROSS_FEATURES, *names.split())
     return True
 
 

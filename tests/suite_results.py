@@ -1,59 +1,95 @@
-"""The last result of each long suite, and the page of the manual that lists them."""
+"""The last result of each form of a long suite, and the page of the manual that lists them."""
 
 from __future__ import annotations
 
 import json
 import re
 import subprocess
-from collections.abc import Iterable
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from tests.suite_gate import GATE, PROMISES, SHORT
+from tests.suites import SUITES, LongSuite
+
 RESULTS, PAGE = "tests/suite-results.json", "docs/reference/test-results.md"
-_INTRODUCTION = """\
+_TESTED_FILES = (".", ":!docs", ":!*.md", f":!{RESULTS}")
+"""The files whose change calls for another run of the gate, as Git's pathspecs."""
+_PAGE = """\
 # Results of the long test suites
 
-`bin/test --long` writes this page. Each row is the last whole run of a
-[suite](../internals/testing.md) on a commit without local changes. No suite has ever run on Ubuntu,
-on macOS, on a cluster of arm64 machines, or against a real cloud, DNS or alerting provider.
+`bin/test --long` writes this page. No [suite](../internals/testing.md#long-suites) has ever run on
+Ubuntu, on macOS, on a cluster of arm64 machines, or against a real cloud, DNS or alerting provider.
 
-| Suite | Result | Summary | Commit | Minutes |
-|---|---|---|---|---|
-"""
+## Release gate: short forms
+
+The commit determines the seeds and samples.
+
+| Form | Runs | Result | Summary | Commit | Minutes |
+|---|---|---|---|---|---|
+{gate}
+## Nightly set: full forms
+
+| Suite | Short form | Result | Summary | Commit | Minutes |
+|---|---|---|---|---|---|
+{nightly}"""
 
 
 class SuiteResult(NamedTuple):
-    """One whole run of a suite."""
+    """One whole run of a form."""
 
     commit: str
     passed: bool
     summary: str
     minutes: int
+    earlier_failures: int = 0
+    """How often the form had failed on the same commit before this run."""
 
 
-def read(root: Path) -> dict[str, SuiteResult]:
-    """Return the results by suite."""
-    saved = json.loads((root / RESULTS).read_text())
-    return {name: SuiteResult(**fields) for name, fields in saved.items()}
+def read(file: Path) -> dict[str, SuiteResult]:
+    """Return the results in a file by the name of the form."""
+    return {name: SuiteResult(**fields) for name, fields in json.loads(file.read_text()).items()}
 
 
-def record(root: Path, name: str, result: SuiteResult, names: Iterable[str]) -> None:
-    """Replace a suite's result. `names` are the suites on the page."""
-    saved = {key: each._asdict() for key, each in (read(root) | {name: result}).items()}
+def record(root: Path, results: Mapping[str, SuiteResult]) -> None:
+    """Replace the results of these forms, and write the page."""
+    saved = {name: each._asdict() for name, each in (read(root / RESULTS) | results).items()}
     (root / RESULTS).write_text(json.dumps(saved, indent=2, sort_keys=True) + "\n")
-    (root / PAGE).write_text(page(root, names))
+    (root / PAGE).write_text(page(root))
 
 
-def page(root: Path, names: Iterable[str]) -> str:
+def merge(root: Path, files: Sequence[Path]) -> None:
+    """Record what shards have changed in their copies of this clone's results."""
+    own = read(root / RESULTS)
+    theirs = [pair for file in files for pair in read(file).items()]
+    record(root, {name: result for name, result in theirs if result != own.get(name)})
+
+
+def page(root: Path) -> str:
     """Return the page of the manual."""
-    results, text = read(root), _INTRODUCTION
-    for name in names:
-        cells = "Not recorded | | |"
-        if run := results.get(name):
-            outcome = "Passed" if run.passed else "**Failed**"
-            cells = f"{outcome} | {run.summary} | {run.commit} | {run.minutes}"
-        text += f"| `{name}` | {cells} |\n"
-    return text
+    results, short_forms = read(root / RESULTS), {form.name for form in GATE}
+    gate = [_row(form, _coverage(form), results) for form in GATE]
+    nightly = [
+        _row(suite, "Yes" if suite.name + SHORT in short_forms else "No", results)
+        for suite in SUITES
+    ]
+    return _PAGE.format(gate="".join(gate), nightly="".join(nightly))
+
+
+def _coverage(form: LongSuite) -> str:
+    text = form.covers[0].upper() + form.covers[1:]
+    numbers = PROMISES.get(form.name.removesuffix(SHORT), ())
+    return f"{text} ({', '.join(f'I{number}' for number in numbers)})" if numbers else text
+
+
+def _row(form: LongSuite, description: str, results: Mapping[str, SuiteResult]) -> str:
+    cells = "Not recorded | | |"
+    if run := results.get(form.name):
+        outcome = "Passed" if run.passed else "**Failed**"
+        if run.earlier_failures:
+            outcome += f" (earlier failures: {run.earlier_failures})"
+        cells = f"{outcome} | {run.summary} | {run.commit} | {run.minutes}"
+    return f"| `{form.name}` | {description} | {cells} |\n"
 
 
 def summary_of(output: str) -> str:
@@ -75,9 +111,20 @@ def changes_since(root: Path, commit: str) -> list[str] | None:
     return sorted(set(listed.split("\0")) - {"", RESULTS, PAGE})
 
 
-def clean_commit(root: Path) -> str:
-    """Return the commit that is checked out, or "" if more than the results has changed."""
-    return _git(root, "rev-parse", "HEAD")[:10] if changes_since(root, "HEAD") == [] else ""
+def is_clean(root: Path) -> bool:
+    """Return whether everything but the results is committed."""
+    return changes_since(root, "HEAD") == []
+
+
+def tested_commit(root: Path) -> str:
+    """Return the last commit that changed more than the manual and the results, or "" without Git.
+
+    Committing the results, or figures from them, thus neither voids the gate nor changes its seed.
+    """
+    try:
+        return _git(root, "rev-list", "-1", "HEAD", "--", *_TESTED_FILES)[:10]
+    except (OSError, subprocess.CalledProcessError):
+        return ""
 
 
 def _git(root: Path, *arguments: str) -> str:

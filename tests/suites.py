@@ -3,7 +3,7 @@
 `SUITES` is the only list of them. A pytest test that a suite names in `tests` gets the marker
 `long` (see conftest.py), and `bin/test` without `--long` leaves it out. Every other test belongs to
 the quick run. A test belongs here if it takes over a minute, boots machines or needs a large Go
-build.
+build. These full forms are the nightly set, and suite_gate.py has the short forms.
 """
 
 from __future__ import annotations
@@ -41,11 +41,11 @@ _WIREGUARD = "tests/integration/netproxy/test_wireguard.py"
 
 
 class LongSuite(NamedTuple):
-    """One long suite. It runs its commands in order, and then its pytest tests."""
+    """One form of a long suite. It runs its commands in order, and then its pytest tests."""
 
     name: str
     minutes: int
-    """Roughly how long the first run takes on two cores, including builds."""
+    """Roughly how long it takes on two cores once its builds are cached. It balances the shards."""
     covers: str
     """What the suite tests, for the listing."""
     tests: tuple[str, ...] = ()
@@ -55,25 +55,27 @@ class LongSuite(NamedTuple):
     packages: tuple[str, ...] = ()
     """Debian packages beyond those of the quick run, each as `command:package`."""
     needs_go: bool = False
+    sample: int = 0
+    """If it is not 0, only this many `tests` of each file run, which the seed chooses."""
 
 
 SUITES = (
     LongSuite(
         "machines",
-        10,
+        3,
         "the booted test machines themselves, and building the package on a bare one",
         tests=("tests/integration/machines",),
         packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS),
     ),
     LongSuite(
         "alert-delivery",
-        6,
+        4,
         "alerts and heartbeats across changes of the leader, failing receivers and a restore",
         tests=("tests/integration/alert_delivery",),
     ),
     LongSuite(
         "ansible",
-        50,
+        76,
         "the playbooks on booted machines: install, take over, rotate, remove, restore, federate",
         tests=(
             "tests/integration/ansible/test_site.py",
@@ -88,48 +90,48 @@ SUITES = (
     ),
     LongSuite(
         "upgrades",
-        10,
+        9,
         "an upgrade from each released commit, with PostgreSQL and an Ingress under load",
         tests=("tests/integration/upgrades",),
         packages=("/usr/sbin/haproxy:haproxy", "curl:curl"),
     ),
     LongSuite(
         "lifecycle",
-        30,
+        51,
         "the Debian package on booted machines: init, join, leave, upgrade, reboot, rotate, pools",
         tests=("tests/integration/lifecycle",),
         packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS),
     ),
     LongSuite(
         "used-machines",
-        20,
+        14,
         "a machine with Docker, ufw and systemd-networkd, and a cluster going to Debian 13",
         tests=("tests/integration/used_machines",),
         packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS),
     ),
     LongSuite(
         "drills",
-        115,
+        84,
         "operators' accidents on booted machines, cured with the commands that Holdfast prints",
         tests=("tests/integration/drills",),
         packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS, "faketime:faketime"),
     ),
     LongSuite(
         "large-objects",
-        10,
+        4,
         "every verb with the largest objects, on three control nodes with 1 GB each",
         tests=("tests/integration/large_objects",),
     ),
     LongSuite(
         "tutorial",
-        20,
+        13,
         "the commands of docs/tutorial.md, on three booted machines",
         tests=("tests/integration/ansible/test_tutorial.py",),
         packages=(*MACHINE_PACKAGES, "buildah:buildah"),
     ),
     LongSuite(
         "guides",
-        20,
+        10,
         "the transcripts of the main guides, whose output must be what the pages show",
         tests=("tests/integration/guides",),
         packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS),
@@ -143,21 +145,21 @@ SUITES = (
     ),
     LongSuite(
         "year",
-        60,
+        65,
         "two teams' databases, charts and Compose projects through every pair of operations",
         commands=("python -m tests.year",),
         packages=CEPH_PACKAGES,
     ),
     LongSuite(
         "year-installed",
-        90,
+        57,
         "the same on booted machines, with upgrades, reboots and joins between the operations",
         commands=("python -m tests.year --machines",),
         packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS),
     ),
     LongSuite(
         "seeds",
-        15,
+        20,
         "over a thousand seeds of the simulation, and that a seed replays exactly",
         tests=("tests/sim/test_seeds.py::test_twenty_seeds_are_the_same_runs_in_every_process",),
         commands=(
@@ -170,13 +172,13 @@ SUITES = (
     ),
     LongSuite(
         "mutants",
-        15,
+        7,
         "bugs planted in the code, each of which the simulation must find",
         commands=("bin/sim --mutants",),
     ),
     LongSuite(
         "convergence",
-        5,
+        1,
         "a node whose agent, shims and sandboxes are killed again and again",
         tests=(
             "tests/integration/convergence/test_convergence.py"
@@ -187,7 +189,7 @@ SUITES = (
     ),
     LongSuite(
         "conformance",
-        30,
+        19,
         "Kubernetes' conformance tests; with `-- --quick`, those that take seconds",
         commands=("python -m tests.clients.conformance",),
         packages=MACHINE_PACKAGES,
@@ -195,7 +197,7 @@ SUITES = (
     ),
     LongSuite(
         "runtimes",
-        40,
+        16,
         "nodes on CRI-O, containerd 2 and plain CRI, with critest and the node conformance tests",
         tests=("tests/integration/runtimes",),
         commands=(
@@ -207,7 +209,7 @@ SUITES = (
     ),
     LongSuite(
         "netpol",
-        10,
+        5,
         "Kubernetes' NetworkPolicy tests, with Services in nftables",
         commands=(f"{E2E_GROUP} netpol --up-flags='--proxy-mode nftables'",),
         packages=MACHINE_PACKAGES,
@@ -215,7 +217,7 @@ SUITES = (
     ),
     LongSuite(
         "netpol-iptables",
-        10,
+        5,
         "the same tests, with Services in iptables",
         commands=(f"{E2E_GROUP} netpol --up-flags='--proxy-mode iptables'",),
         packages=MACHINE_PACKAGES,
@@ -223,7 +225,7 @@ SUITES = (
     ),
     LongSuite(
         "network",
-        30,
+        18,
         "Kubernetes' other sig-network tests outside conformance",
         commands=(f"{E2E_GROUP} network",),
         packages=MACHINE_PACKAGES,
@@ -231,7 +233,7 @@ SUITES = (
     ),
     LongSuite(
         "networks",
-        12,
+        17,
         "clusters on a LAN, a VPC, rented servers, a VPN and behind NAT, and their encryption",
         tests=(
             "tests/integration/networks",
@@ -244,7 +246,7 @@ SUITES = (
     ),
     LongSuite(
         "networks-e2e",
-        25,
+        4,
         "Kubernetes' sig-network conformance tests in a VPC, and with nodes behind NAT",
         commands=(
             "python -m tests.clients.conformance --network vpc sig-network",
@@ -255,7 +257,7 @@ SUITES = (
     ),
     LongSuite(
         "wider",
-        60,
+        19,
         "the other e2e tests that Kubernetes runs on each pull request, except sig-network's",
         commands=(f"{E2E_GROUP} wider --skip=^.sig-network",),
         packages=MACHINE_PACKAGES,
@@ -263,7 +265,7 @@ SUITES = (
     ),
     LongSuite(
         "dual-stack",
-        10,
+        3,
         "Kubernetes' dual-stack tests",
         commands=(f"{E2E_GROUP} dual-stack",),
         packages=MACHINE_PACKAGES,
@@ -271,7 +273,7 @@ SUITES = (
     ),
     LongSuite(
         "external-storage",
-        40,
+        19,
         "Kubernetes' tests of storage drivers, on replicated volumes",
         commands=("python -m tests.clients.external_storage",),
         packages=CEPH_PACKAGES,
@@ -279,7 +281,7 @@ SUITES = (
     ),
     LongSuite(
         "gateway-api",
-        5,
+        4,
         "Gateway API's conformance tests for HTTP, gRPC, TLS, TCP and UDP",
         commands=("python -m tests.clients.gateway_api",),
         packages=MACHINE_PACKAGES,
@@ -287,7 +289,7 @@ SUITES = (
     ),
     LongSuite(
         "policies",
-        5,
+        6,
         "NetworkPolicy on the first packets of 200 pods",
         tests=(
             "tests/integration/cluster/test_network_policy.py::test_first_packets_of_many_pods",
@@ -295,7 +297,7 @@ SUITES = (
     ),
     LongSuite(
         "gateway",
-        15,
+        9,
         "Ingresses, Gateways and automatic certificates, with HAProxy and real containers",
         tests=(
             "tests/integration/certificates",
@@ -320,14 +322,14 @@ SUITES = (
     ),
     LongSuite(
         "applications",
-        20,
+        12,
         "rollbacks, canaries, configuration, dependencies, Operations and Compose on real pods",
         tests=("tests/integration/applications",),
         packages=("buildah:buildah",),
     ),
     LongSuite(
         "deploys",
-        25,
+        17,
         "a folder's way to HTTPS, OCI's tests of the registry, and the gateway beside nginx",
         tests=("tests/integration/deploys",),
         packages=(
@@ -341,26 +343,26 @@ SUITES = (
     ),
     LongSuite(
         "observability",
-        10,
+        6,
         "Prometheus, usage, logs, traces, changes and the causes of failures on real pods",
         tests=("tests/integration/observability",),
         packages=("promtool:prometheus", "chromium:chromium", "npm:npm"),
     ),
     LongSuite(
         "alerts",
-        10,
+        8,
         "37 faults at once, each with one alert and one resolution across a change of leader",
         tests=("tests/integration/alerts/test_faults.py",),
     ),
     LongSuite(
         "quiet-hour",
-        65,
+        63,
         "an hour of healthy releases, drains and scaling, which must cause no alert",
         tests=("tests/integration/alerts/test_quiet_hour.py",),
     ),
     LongSuite(
         "dashboard",
-        10,
+        9,
         "every page and action of the dashboard in Chromium, with axe-core",
         tests=("tests/integration/dashboard",),
         commands=("bin/dashboard --check",),
@@ -375,55 +377,55 @@ SUITES = (
     ),
     LongSuite(
         "replicated",
-        30,
+        15,
         "replicated volumes and their pool, with Ceph and real pods on three nodes",
         tests=("tests/integration/replicated",),
         packages=CEPH_PACKAGES,
     ),
     LongSuite(
         "storage-faults",
-        85,
+        83,
         "PostgreSQL on a replicated volume through 200 seeded faults of three booted machines",
         commands=("python -m tests.storage_faults",),
         packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS),
     ),
     LongSuite(
         "storage-machines",
-        20,
+        6,
         "replicated volumes on booted Debian 13 machines: Ansible, spare disks, reboots, reset",
         tests=("tests/integration/ansible/test_storage.py",),
         packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS),
     ),
     LongSuite(
         "credentials",
-        15,
+        11,
         "rotations under faults, and machines that return after 3 and 400 days",
         tests=("tests/integration/credentials",),
         packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS, "faketime:faketime"),
     ),
     LongSuite(
         "federation",
-        10,
+        5,
         "membership, Placements, routes and shared Services of clusters that are cut off",
         tests=("tests/integration/federation",),
     ),
     LongSuite(
         "mcs",
-        15,
+        4,
         "the conformance tests of the Multi-Cluster Services API, on two clusters",
         commands=("python -m tests.clients.mcs",),
         needs_go=True,
     ),
     LongSuite(
         "helm",
-        10,
+        1,
         "helm 4, built from source, moving a release to server-side apply and upgrading it",
         tests=("tests/clients/test_helm4.py",),
         needs_go=True,
     ),
     LongSuite(
         "installed",
-        25,
+        4,
         "the quick conformance tests on a cluster that Ansible installed, in its hardened units",
         commands=("python -m tests.clients.conformance --installed --quick",),
         packages=MACHINE_PACKAGES,
@@ -431,35 +433,35 @@ SUITES = (
     ),
     LongSuite(
         "emulated",
-        45,
+        28,
         "Debian 13 in QEMU (cgroup v2, systemd driver, AppArmor); select with `-- -k NAME`",
         tests=("tests/integration/emulated",),
         packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS, "qemu-system-x86_64:qemu-system-x86"),
     ),
     LongSuite(
         "storage",
-        10,
+        2,
         "the real CSI sidecars and local-path-provisioner, from their own manifests",
         tests=("tests/integration/drivers/test_add_ons.py",),
         needs_go=True,
     ),
     LongSuite(
         "addons",
-        30,
+        8,
         "cert-manager, Flux, the Prometheus operator, Kueue and CloudNativePG in real pods",
         tests=("tests/clients/addons",),
         needs_go=True,
     ),
     LongSuite(
         "http2",
-        4,
+        3,
         "our HTTP/2 and gRPC against h2spec and grpc-go's interoperability client",
         tests=("tests/integration/transport/test_suites.py",),
         needs_go=True,
     ),
     LongSuite(
         "etcd",
-        4,
+        1,
         "the etcd storage engine against a current etcd, built from source",
         tests=(
             "tests/integration/store/test_etcd_access.py"
@@ -468,10 +470,6 @@ SUITES = (
         needs_go=True,
     ),
 )
-
-
-class SuiteUsageError(Exception):
-    """The command line is invalid, or this host cannot run a suite. The message is one sentence."""
 
 
 def suites_of(node_id: str) -> list[str]:
@@ -484,34 +482,12 @@ def suites_of(node_id: str) -> list[str]:
     ]
 
 
-def select(arguments: Sequence[str]) -> tuple[list[LongSuite], list[str]]:
-    """Return the suites that a command line names, and its arguments after `--`."""
-    end = arguments.index("--") if "--" in arguments else len(arguments)
-    names, extra = list(dict.fromkeys(arguments[:end])), list(arguments[end + 1 :])
-    by_name = {suite.name: suite for suite in SUITES}
-    for name in names:
-        if name not in by_name:
-            raise SuiteUsageError(
-                f"there is no long suite {name!r}; choose from {', '.join(by_name)}"
-            )
-    if extra and len(names) != 1:
-        raise SuiteUsageError("arguments after -- need the name of exactly one long suite")
-    return [by_name[name] for name in names], extra
-
-
-def command_lines(suite: LongSuite, extra: Sequence[str] = ()) -> list[list[str]]:
+def command_lines(suite: LongSuite, extra: Sequence[str] = (), seed: int = 1) -> list[list[str]]:
     """Return what a suite runs, in order. The extra arguments go to the last command."""
-    lines = [shlex.split(command) for command in suite.commands]
+    lines = [shlex.split(command.replace("{seed}", str(seed))) for command in suite.commands]
     if suite.tests:
         lines.append(["python", "-m", "pytest", "-q", "--randomly-seed=1", *suite.tests])
+    if suite.sample:
+        lines[-1] += (f"--sample={suite.sample}", f"--sample-seed={seed}")
     lines[-1] += extra
     return [[sys.executable if first == "python" else first, *rest] for first, *rest in lines]
-
-
-def listing() -> str:
-    """Return the table that `bin/test --long` prints."""
-    width = max(len(suite.name) for suite in SUITES)
-    rows = [f"{entry.name:{width}}  {entry.minutes:3} min  {entry.covers}" for entry in SUITES]
-    header = f"{'NAME':{width}}  {'TAKES':>7}  COVERS"
-    footer = "Run them as root: bin/test --long NAME... Times are for a first run on two cores."
-    return "\n".join((header, *rows, "", footer))

@@ -26,7 +26,7 @@ PAGES: dict[str, Callable[[], str]] = {
     "annotations.md": annotation_reference.text,
     "outside-programs.md": outside_program_reference.text,
     "pod-support.md": pod_support.text,
-    "test-results.md": lambda: suite_results.page(suites.ROOT, (s.name for s in suites.SUITES)),
+    "test-results.md": lambda: suite_results.page(suites.ROOT),
 }
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
 """Every test is in the quick run or in exactly one long suite, and `bin/test --long` finds it.
 
-The quick run is `bin/test` without `--long`. The long suites are listed in tests/suites.py.
+The quick run is `bin/test --all`. The long suites are listed in tests/suites.py.
 """
 
 from __future__ import annotations
@@ -12,7 +12,8 @@ import sys
 
 import pytest
 
-from tests.suites import SUITES, LongSuite, command_lines, select, suites_of
+from tests.suite_sets import FORMS, select
+from tests.suites import SUITES, LongSuite, command_lines, suites_of
 from tests.tidy.source import ROOT
 
 ENTRIES = [(suite.name, entry) for suite in SUITES for entry in suite.tests]
@@ -55,9 +56,12 @@ def test_only_the_table_of_suites_marks_tests_as_long() -> None:
     assert not marked, f"name these tests in tests/suites.py, or nothing runs them: {marked}"
 
 
-@pytest.mark.parametrize("suite", SUITES, ids=lambda suite: suite.name)
+@pytest.mark.parametrize("suite", FORMS, ids=lambda suite: suite.name)
 def test_a_suite_runs_something_that_exists(suite: LongSuite) -> None:
     assert suite.tests or suite.commands
+    for path, _, name in (entry.partition("::") for entry in suite.tests):
+        assert (ROOT / path).exists()
+        assert not name or f"def {name.partition('[')[0]}(" in (ROOT / path).read_text()
     for program, *arguments in map(shlex.split, suite.commands):
         if program == "python" and arguments[0] == "-m" and arguments[1] != "pytest":
             path = ROOT / arguments[1].replace(".", "/")
@@ -70,7 +74,7 @@ def test_without_names_each_suite_is_listed_once_with_its_duration() -> None:
     result = _run_long()
     assert result.returncode == 0, result.stderr
     names = re.findall(r"^(\S+) +\d+ min  \S", result.stdout, re.MULTILINE)
-    assert names == list(dict.fromkeys(suite.name for suite in SUITES))
+    assert names == list(dict.fromkeys(form.name for form in FORMS))
 
 
 @pytest.mark.parametrize(
@@ -78,6 +82,9 @@ def test_without_names_each_suite_is_listed_once_with_its_duration() -> None:
     [
         (["seeds", "nonsense"], "there is no long suite 'nonsense'; choose from "),
         (["seeds", "etcd", "--", "-x"], "arguments after -- need the name of exactly one"),
+        (["--nightly", "--shard", "7/6"], "--shard takes one of at most "),
+        (["--gate", "chaos"], "--gate cannot be used like this"),
+        (["--merge", "README.md"], "--merge takes the shards' copies of "),
     ],
 )
 def test_bad_usage_gets_one_sentence_and_runs_nothing(arguments: list[str], message: str) -> None:

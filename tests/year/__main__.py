@@ -49,6 +49,7 @@ def _parse_steps(_: click.Context, __: click.Parameter, words: Sequence[str]) ->
     is_eager=True,
     help="Run on booted machines, with upgrades, reboots and joins between the other operations.",
 )
+@click.option("--max-steps", type=click.IntRange(1), help="End each run after this many steps.")
 @click.option("--plan", "only_plan", is_flag=True, help="Print the steps, and run nothing.")
 @click.option(
     "--shrink-trials",
@@ -69,6 +70,7 @@ def main(
     steps: list[YearStep],
     seeds: Sequence[int],
     machines: bool,
+    max_steps: int | None,
     only_plan: bool,
     shrink_trials: int,
     directory: Path,
@@ -81,6 +83,7 @@ def main(
             if machines
             else plan.steps_of(seed, OPERATIONS)
         )
+    runs = {name: sequence[:max_steps] for name, sequence in runs.items()}
     if only_plan:
         for name, sequence in runs.items():
             click.echo(f"{name}: {_words(sequence)}")

@@ -24,6 +24,7 @@ from tests.clients.conformance.results import compare
 from tests.clients.conformance.runs import Runner
 from tests.machines.light import runtimes
 from tests.machines.networks.topologies import TOPOLOGIES
+from tests.sampling import sample
 
 SHOWN_MAX = 300
 """How many characters of a failure message are printed."""
@@ -42,6 +43,8 @@ def parse_arguments() -> argparse.Namespace:
     add("--list", action="store_true", help="print the selected tests instead of running them")
     add("--new", action="store_true", help="run only tests that are not known to pass")
     add("--quick", action="store_true", help="run only tests that take a few seconds")
+    add("--sample", type=int, metavar="COUNT", help="run only this many of the selected tests")
+    add("--seed", type=int, default=1, help="the seed that chooses the sample")
     add("--runtime", choices=("containerd", "hollow"), default="containerd")
     add(
         "--node-conformance",
@@ -82,6 +85,8 @@ def main(args: argparse.Namespace) -> int:
     else:
         published = _published(group)
     names = _select(args, published, passing)
+    if args.sample:
+        names = sample(names, args.sample, args.seed)
     if not names:
         sys.exit("no tests selected; --new selects those that are not known to pass")
     if args.list:

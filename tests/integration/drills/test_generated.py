@@ -17,10 +17,13 @@ from tests.integration.drills.drill import Drill, DrillOutcome, about_machine, s
 from tests.integration.drills.inventory import MACHINE, Accident
 from tests.integration.drills.labs import REPLICATED, DrillLabs
 from tests.integration.lifecycle.clusters import WAIT_S
+from tests.sampling import sample
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 
 CASES_MIN = {"files": 35, "units": 10, "network": 10, "objects": 45}
+SAMPLE_SIZE = 5
+"""How many accidents of a kind the short form causes."""
 
 
 def _run(drill: Drill, accident: Accident, kind: str) -> DrillOutcome:
@@ -43,10 +46,14 @@ def _run(drill: Drill, accident: Accident, kind: str) -> DrillOutcome:
 
 @pytest.mark.parametrize("kind", CASES_MIN)
 def test_each_accident_is_harmless_heals_or_is_cured(
-    drill: Drill, labs: DrillLabs, kind: str
+    drill: Drill, labs: DrillLabs, kind: str, pytestconfig: pytest.Config
 ) -> None:
     accidents = inventory.files(drill) if kind == "files" else list(getattr(inventory, kind)(drill))
     selected = os.environ.get("HOLDFAST_ACCIDENTS", "")
+    if pytestconfig.option.sample:
+        names = [accident.name for accident in getattr(inventory, kind)(drill)]
+        chosen = sample(names, SAMPLE_SIZE, pytestconfig.option.sample_seed)
+        selected = "|".join(f"^{re.escape(name)}$" for name in chosen)
     outcomes, failures = Counter(), {}
     drill.observer.nodes = [MACHINE]
     drill.observer.checks["a new route"] = partial(drill.observer.add_route, MACHINE)
@@ -69,6 +76,7 @@ def test_each_accident_is_harmless_heals_or_is_cured(
         say(f"=> {outcome}: {accident.name}")
     say(f"=> {kind}: {dict(outcomes)}")
     assert not failures
+    assert outcomes or not pytestconfig.option.sample
     assert selected or outcomes.total() >= CASES_MIN[kind]
     # What was called harmless must still be so after a boot.
     drill.cluster.run(MACHINE, "sync", "--file-system", "/")
