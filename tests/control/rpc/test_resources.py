@@ -48,6 +48,10 @@ async def test_create_get_update_delete(rpc_site: Site) -> None:
 
 
 async def test_rejected_write_leaves_no_reference_cycles(rpc_site: Site) -> None:
+    def alive() -> dict[int, object]:
+        return {id(each): each for each in gc.get_objects() if isinstance(each, Intent | Draft)}
+
+    of_earlier_tests = alive()
     await rpc_site.client.create("configmaps", config_map())
     gc.collect()
     gc.disable()
@@ -58,9 +62,7 @@ async def test_rejected_write_leaves_no_reference_cycles(rpc_site: Site) -> None
         with pytest.raises(ApiError):
             await rpc_site.client.patch("configmaps", "settings", "default", "merge", b'{"x": 1}')
         await asyncio.sleep(0)
-        assert not [
-            instance for instance in gc.get_objects() if isinstance(instance, Intent | Draft)
-        ]
+        assert alive().keys() <= of_earlier_tests.keys()
     finally:
         gc.enable()
 
