@@ -21,6 +21,7 @@ async def resolve_pod(client: Client, word: str, namespace: str) -> Any:
     """Return the pod that the command-line argument `word` names. Raises ApiError if there is none.
 
     Among the pods of a workload or Service, a ready pod is preferred, then the first by name.
+    A terminating pod, which may still be ready, is chosen only if there is no other.
     """
     if "/" not in word:
         return await client.get("pods", word, namespace)
@@ -34,7 +35,10 @@ async def resolve_pod(client: Client, word: str, namespace: str) -> Any:
     candidates = await list_selected_pods(client, kind.resource, name, namespace)
     if not candidates:
         raise ApiError(Reason.NOT_FOUND, f"{word} has no pods")
-    return min(candidates, key=lambda pod: (not readiness.pod_ready(pod), pod.metadata.name))
+    staying = [pod for pod in candidates if not pod.metadata.HasField("deletionTimestamp")]
+    return min(
+        staying or candidates, key=lambda pod: (not readiness.pod_ready(pod), pod.metadata.name)
+    )
 
 
 async def list_selected_pods(client: Client, resource: str, name: str, namespace: str) -> list[Any]:
