@@ -19,6 +19,12 @@ PROGRAMS = Path(__file__).with_name("programs")
 TIMEOUT_S = 50
 
 
+@pytest.fixture(autouse=True)
+def _own_temporary_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Some of the libraries leave the kubeconfig's key and certificates in temporary files."""
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
+
+
 @pytest.mark.parametrize("library", ["kr8s", "kubernetes", "kubernetes_asyncio", "lightkube"])
 def test_client_library(shared_cluster: Cluster, library: str) -> None:
     namespace = library.replace("_", "-")
