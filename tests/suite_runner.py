@@ -160,7 +160,7 @@ def main(*words: str) -> int:
             reasons = suite_sets.outstanding(results, suite_results.tested_commit(ROOT))
             if not suite_results.is_clean(ROOT):
                 reasons["git status"] = "it lists changes that are not committed"
-            sys.stdout.writelines(f"{name}: {reason}\n" for name, reason in reasons.items())
+            sys.stdout.write("".join(f"{name}: {reason}\n" for name, reason in reasons.items()))
             return FAILED if reasons else 0
         case "run", "--touched", *commit:
             _print_touched(" ".join(commit) or "HEAD")
