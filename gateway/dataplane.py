@@ -3,12 +3,16 @@
 The proxy sends one line per finished request or TLS connection to the socket `LOG_SOCKET`. It
 has these fields, separated by single spaces, with "-" for an empty one:
 
-    TARGET STATUS MILLISECONDS BYTES CLIENT METHOD HOST TRACE_ID PATH
+    TARGET STATUS MILLISECONDS BYTES CLIENT METHOD HOST TRACE_ID PATH REFERRER USER_AGENT
 
-`DataPlane.target_of` explains TARGET. PATH has no query, which may hold secrets. STATUS is 0 for a
-TLS connection, and otherwise "CODE:TERMINATION:STREAM". TERMINATION is HAProxy's termination state
-of two characters. If the response is a stream, STREAM is a sum of milliseconds such as "0+1+12":
-the time until its headers arrived. A worker that an older agent has started sends only CODE.
+`DataPlane.target_of` explains TARGET. PATH and REFERRER have no query, which may hold secrets. Only
+USER_AGENT may contain spaces. The last two fields are missing for a TLS connection, in a line that
+was cut, and if an older agent has started the worker.
+
+STATUS is 0 for a TLS connection, and otherwise "CODE:TERMINATION:STREAM". TERMINATION is HAProxy's
+termination state of two characters. If the response is a stream, STREAM is a sum of milliseconds
+such as "0+1+12": the time until its headers arrived. For the maintenance page, it is "maintenance".
+A worker that an older agent has started sends only CODE.
 
 For a traced request, TRACE_ID is "TRACE_ID+SPAN_IDS+START+SCHEME". SPAN_IDS is the ID of its span,
 followed by the caller's, if there is one, and START is in Unix microseconds.
