@@ -15,6 +15,9 @@ sections:
       canary-steps: Workload | A [canary's](../guides/rollouts.md) shares of the requests and their durations, such as `5%:30s, 25%:manual`.
       certificate-issuer: Ingress, Gateway | The issuer of its [certificates](../guides/certificates.md).
       colocate-with: Claim | The claims whose volumes must be [on the same node](../guides/compose.md).
+      compression: Ingress, HTTPRoute | `true` [compresses](../guides/ingress.md#compression) text responses.
+      maintenance: Ingress, HTTPRoute | `true` answers requests with 503 and the [maintenance page](../guides/ingress.md#maintenance).
+      maintenance-allow: Ingress, HTTPRoute | The addresses and CIDR ranges that are served as usual during maintenance.
       cordoned-for: Node | `reboot` while a [reboot](../guides/machines.md#reboots) has cordoned it. Remove it to keep the cordon afterwards.
       skip-probes: Node | The [probes](../guides/networking.md#find-out-what-pods-and-clients-cannot-reach) that its firewall blocks on purpose, such as `gateway,host-ports`.
       cost: Node | Its [price](../guides/usage.md#prices-and-cost), such as `0.12$/h`.
@@ -65,7 +68,8 @@ sections:
       upstream-vhost x-forwarded-prefix: Set the headers `Host` and `X-Forwarded-Prefix`. | No variables.
       proxy-body-size: The largest request body. | There is no limit by default.
       proxy-buffer-size: The largest headers. | At least `16k` and at most `128k`. The largest value of any Ingress, rounded up to a power of two, applies to all requests and responses.
-      proxy-buffering proxy-request-buffering proxy-buffers-number proxy-busy-buffers-size proxy-max-temp-file-size client-body-buffer-size: Tune how nginx buffers bodies. | They are only validated, because the gateway streams every body and never writes one to a file.
+      proxy-request-buffering: With `off`, a [slow upload](../guides/ingress.md#slow-uploads) is forwarded while it arrives. | Only bodies of up to 16 MiB with a `Content-Length` are ever collected.
+      proxy-buffering proxy-buffers-number proxy-busy-buffers-size proxy-max-temp-file-size client-body-buffer-size: Tune how nginx buffers bodies. | They are only validated. The gateway streams every response.
       proxy-read-timeout proxy-send-timeout: For how many seconds a backend may be silent. | The longer one applies to both directions.
       backend-protocol: How to speak to the backend. | `HTTP`, `HTTPS`, `GRPC` or `GRPCS`.
       ssl-passthrough: Forwards TLS connections as they are. | Exact hosts only. With authentication, source ranges or denied paths, it fails closed.

@@ -28,16 +28,18 @@ def is_host(text: str) -> bool:
 def ingress_for(service: Service, port: int, host: str, path: str, issuer: str) -> dict[str, Any]:
     """Return the JSON of the Ingress, which has the Service's name and labels."""
     name = service.metadata.name
+    annotations = {gateway.COMPRESSION_ANNOTATION: "true"}
     metadata = {
         "name": name,
         "namespace": service.metadata.namespace,
         "labels": dict(service.metadata.labels),
+        "annotations": annotations,
     }
     backend = {"service": {"name": name, "port": {"number": port}}}
     route = {"path": path or "/", "pathType": "Prefix", "backend": backend}
     spec: dict[str, Any] = {"rules": [{"host": host, "http": {"paths": [route]}}]}
     if issuer:
-        metadata["annotations"] = {gateway.ISSUER_ANNOTATION: issuer}
+        annotations[gateway.ISSUER_ANNOTATION] = issuer
         spec["tls"] = [{"hosts": [host], "secretName": f"{name}-tls"}]
     return {
         "apiVersion": "networking.k8s.io/v1",

@@ -26,6 +26,12 @@ INGRESS_SERVICE = "holdfast-ingress"
 
 ISSUER_ANNOTATION = "holdfast.dev/certificate-issuer"
 """The annotation of an Ingress or Gateway that names the issuer of its certificates."""
+COMPRESSION_ANNOTATION = "holdfast.dev/compression"
+"""Whether the gateway compresses the text responses of an Ingress or HTTPRoute."""
+MAINTENANCE_ANNOTATION = "holdfast.dev/maintenance"
+"""Whether the gateway answers the requests of an Ingress or HTTPRoute with its maintenance page."""
+MAINTENANCE_ALLOW_ANNOTATION = "holdfast.dev/maintenance-allow"
+"""The comma-separated address ranges that are served as usual during maintenance."""
 
 GROUP = "gateway.networking.k8s.io"
 GATEWAY_CLASSES = f"gatewayclasses.{GROUP}"

@@ -40,6 +40,8 @@ class ConvertOptions:
     """Whether the cluster has the storage class of replicated volumes."""
     shared_claims: Mapping[str, str] = field(default_factory=dict)
     """The class of each ReadWriteMany claim that the project already has."""
+    compression: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    """The compression annotation or "" of each live Ingress, by its service's label and name."""
 
 
 @dataclass(slots=True)

@@ -11,6 +11,7 @@ from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import kinds
+from holdfast.api.features.gateway.gateway import COMPRESSION_ANNOTATION
 from holdfast.api.objects import completion
 from holdfast.api.objects.dependencies import DEPENDS_ON
 from holdfast.cli.features.compose import names, shared_pods, status
@@ -78,6 +79,16 @@ def shared_claims(objects: Sequence[ProjectObject]) -> dict[str, str]:
         for item in objects
         if item.kind == CLAIM and "ReadWriteMany" in item.message.spec.accessModes
     }
+
+
+def compression(objects: Sequence[ProjectObject]) -> dict[str, dict[str, str]]:
+    """Return the value of `ConvertOptions.compression`."""
+    by_service: dict[str, dict[str, str]] = {}
+    for item in objects:
+        if item.kind == "Ingress":
+            value = item.message.metadata.annotations.get(COMPRESSION_ANNOTATION, "")
+            by_service.setdefault(item.service, {})[item.name] = value
+    return by_service
 
 
 def servers(objects: Sequence[ProjectObject], pods: Sequence[Pod]) -> dict[str, list[str]]:

@@ -108,6 +108,7 @@ class ProjectStartup:
             servers=servers,
             has_pool=await self._has_pool(),
             shared_claims=inventory.shared_claims(live),
+            compression=inventory.compression(live),
         )
         draft = self._convert(target)
         await self._check_ownership(_manifests(draft))

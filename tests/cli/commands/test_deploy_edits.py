@@ -7,7 +7,11 @@ import json
 
 import pytest
 
-from holdfast.api.features.gateway.gateway import ISSUER_ANNOTATION
+from holdfast.api.features.gateway.gateway import (
+    COMPRESSION_ANNOTATION,
+    ISSUER_ANNOTATION,
+    MAINTENANCE_ANNOTATION,
+)
 from holdfast.api.objects.labels import LAST_APPLIED
 from holdfast.api.objects.rollouts import PROGRESS_DEADLINE
 
@@ -105,6 +109,19 @@ def test_a_release_changes_only_the_image(site, add):
         deploy(site, f"--image={image}", *flags)
         container(expected)["image"] = image
         assert specs(site) == expected
+
+
+def test_a_release_keeps_compression_and_maintenance(site):
+    def switches():
+        annotations = get(site, "ingress/web")["metadata"]["annotations"]
+        return [annotations.get(name) for name in (COMPRESSION_ANNOTATION, MAINTENANCE_ANNOTATION)]
+
+    assert switches() == ["true", None]
+    for value, flag in (("false", "--issuer=none"), (None, "--image=web:2")):
+        annotations = {COMPRESSION_ANNOTATION: value, MAINTENANCE_ANNOTATION: "true"}
+        patch(site, "ingress/web", metadata={"annotations": annotations})
+        deploy(site, flag)
+        assert switches() == [value, "true"]
 
 
 def test_printed_manifests_can_be_applied_again(site):

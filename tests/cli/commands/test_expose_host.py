@@ -19,7 +19,10 @@ def test_the_service_is_reused_and_the_ingress_created(web: Cluster) -> None:
     assert lines[:2] == ["service/web unchanged", "ingress.networking.k8s.io/web created"]
     assert "https://shop.example/cart" in lines[2]
     stored = json.loads(web.run("get", "ingress/web", "-o", "json"))
-    assert stored["metadata"]["annotations"] == {"holdfast.dev/certificate-issuer": "cluster-ca"}
+    assert stored["metadata"]["annotations"] == {
+        "holdfast.dev/certificate-issuer": "cluster-ca",
+        "holdfast.dev/compression": "true",
+    }
     assert stored["spec"]["tls"] == [{"hosts": ["shop.example"], "secretName": "web-tls"}]
     (path,) = stored["spec"]["rules"][0]["http"]["paths"]
     assert (path["path"], path["backend"]["service"]["name"]) == ("/cart", "web")

@@ -10,9 +10,10 @@ from typing import Any
 import pytest
 
 from holdfast.api import codec
+from holdfast.api.features.gateway.gateway import COMPRESSION_ANNOTATION
 from holdfast.api.features.gateway.ingress.annotations import NGINX_PREFIX, parse_options
 from holdfast.api.objects.dependencies import DEPENDS_ON
-from holdfast.cli.features.compose import conversion
+from holdfast.cli.features.compose import conversion, inventory
 from holdfast.cli.features.compose.context import ComposeConversion, ConvertOptions
 from holdfast.cli.features.compose.files import LocalFiles
 from tests.control.controllers.world import World
@@ -154,3 +155,17 @@ async def test_no_route_bypasses_a_router_that_cannot_be_served(
     converted, ingresses = await _convert(tmp_path, ROUTER, *(f"http.routers.b.{o}" for o in admin))
     assert not ingresses
     assert reason in converted.warnings[-1]
+
+
+async def test_only_a_new_service_gets_compression(tmp_path: Path) -> None:
+    first, (ingress,) = await _convert(tmp_path, ROUTER)
+    assert ingress.metadata.annotations.pop(COMPRESSION_ANNOTATION) == "true"
+    name, project = ingress.metadata.name, first.project
+    for live_name, value in ((name, None), (name, "true"), (name, "false"), ("moved", "false")):
+        ingress.metadata.name = live_name
+        ingress.metadata.annotations.update({COMPRESSION_ANNOTATION: value} if value else {})
+        live = inventory.compression([inventory.ProjectObject("Ingress", ingress)])
+        options = ConvertOptions("default", compression=live)
+        again = conversion.convert(project, project.select(), options, LocalFiles())
+        annotations = again.objects["Ingress", name]["metadata"]["annotations"]
+        assert annotations.get(COMPRESSION_ANNOTATION) == value

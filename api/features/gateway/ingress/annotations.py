@@ -2,18 +2,19 @@
 
 An annotation is supported if a function here reads it, and any other of ingress-nginx's is
 reported. An invalid value is reported and ignored, unless the annotation protects something: the
-Ingress then fails closed.
+Ingress then fails closed. An HTTPRoute takes a few of the same annotations.
 
 Pure module: no I/O, clock or randomness.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from holdfast.api import names
+from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.ingress import directives, values
 from holdfast.api.features.gateway.ingress.problems import IngressProblem, IngressReason
 from holdfast.api.rpc.v1 import gateways_pb2 as routing
@@ -31,6 +32,12 @@ FAILS_CLOSED = "so requests get 503"
 HEADER_SIZES_BYTES = (16 << 10, 32 << 10, 64 << 10, 128 << 10)
 """The limits on headers that a gateway can have, from its default. A change reloads HAProxy."""
 
+_OWN_ANNOTATIONS = (
+    SHARE_ANNOTATION,
+    gateway.COMPRESSION_ANNOTATION,
+    gateway.MAINTENANCE_ANNOTATION,
+    gateway.MAINTENANCE_ALLOW_ANNOTATION,
+)
 _FOUND = 302
 _TIMEOUT_DEFAULT_S = 60
 _CANARY_TOTAL_MIN = 100
@@ -167,12 +174,7 @@ def _full_name(name: str) -> str:
 def parse_options(ingress: Ingress) -> IngressOptions:
     """Return what the annotations of an Ingress ask for, and what is wrong with them."""
     options = IngressOptions()
-    annotations = ingress.metadata.annotations
-    unread = {
-        name: annotations[name]
-        for name in annotations
-        if name.startswith(NGINX_PREFIX) or name == SHARE_ANNOTATION
-    }
+    unread = _relevant(ingress.metadata.annotations)
     if not unread:
         return options
     reader = _Reader(unread, options.problems)
@@ -185,7 +187,26 @@ def parse_options(ingress: Ingress) -> IngressOptions:
     if options.passthrough and options.is_protected:
         complaint = "cannot be combined with authentication, source ranges or denied paths"
         reader.reject("ssl-passthrough", complaint, protects=True)
+    if options.rule.HasField("maintenance") and (options.passthrough or options.canary):
+        other = "canary" if options.canary else "ssl-passthrough"
+        reader.reject(gateway.MAINTENANCE_ANNOTATION, f"cannot be combined with {other}")
+        options.rule.ClearField("maintenance")
     return options
+
+
+def parse_route_options(annotations: Mapping[str, str]) -> IngressOptions:
+    """Return the `rule` and the `problems` that follow from the annotations of an HTTPRoute."""
+    options = IngressOptions()
+    _read_route_options(_Reader(_relevant(annotations), options.problems), options.rule)
+    return options
+
+
+def _relevant(annotations: Mapping[str, str]) -> dict[str, str]:
+    return {
+        name: annotations[name]
+        for name in annotations
+        if name.startswith(NGINX_PREFIX) or name in _OWN_ANNOTATIONS
+    }
 
 
 def known_annotations() -> list[str]:
@@ -197,6 +218,7 @@ def known_annotations() -> list[str]:
 
 def _read_all(reader: _Reader, options: IngressOptions, namespace: str) -> None:
     """Ask the reader for every supported annotation, whichever others are set."""
+    _read_route_options(reader, options.rule)
     _read_sources(reader, options.rule)
     _read_basic_authentication(reader, options, namespace)
     _read_external_authentication(reader, options)
@@ -212,6 +234,15 @@ def _read_all(reader: _Reader, options: IngressOptions, namespace: str) -> None:
     options.shared_with = frozenset(
         reader.read(SHARE_ANNOTATION, values.list_of(values.namespace)) or ()
     )
+
+
+def _read_route_options(reader: _Reader, rule: routing.RouteRule) -> None:
+    rule.compresses = bool(reader.read(gateway.COMPRESSION_ANNOTATION, values.boolean))
+    buffering = reader.read("proxy-request-buffering", values.one_of("on", "off"))
+    rule.streams_requests = buffering == "off"
+    exempt = reader.read(gateway.MAINTENANCE_ALLOW_ANNOTATION, _ranges)
+    if reader.read(gateway.MAINTENANCE_ANNOTATION, values.boolean):
+        rule.maintenance.CopyFrom(routing.Maintenance(exempt_sources=exempt))
 
 
 def _snippet_restriction(name: str, value: str) -> str:
@@ -262,12 +293,11 @@ def _read_buffering(reader: _Reader, options: IngressOptions) -> None:
         options.header_bytes = next((n for n in HEADER_SIZES_BYTES if n >= size), largest)
     if size > largest:
         reader.warn("proxy-buffer-size", f"is limited to {largest >> 10}k")
-    # These keep nginx from delaying bodies or writing them to files. The gateway streams them all.
+    # These tune nginx's buffers. The gateway's have fixed sizes, and it streams every response.
     for name in ("client-body-buffer-size", "proxy-busy-buffers-size", "proxy-max-temp-file-size"):
         reader.read(name, values.size_bytes)
     reader.read("proxy-buffers-number", _count)
     reader.read("proxy-buffering", values.one_of("on", "off"))
-    reader.read("proxy-request-buffering", values.one_of("on", "off"))
 
 
 def _read_sources(reader: _Reader, rule: routing.RouteRule) -> None:

@@ -93,6 +93,8 @@ def _add_ingress(
         conversion.add(origin, "Secret", name, {"data": {"auth": users}}, service)
         options |= {"auth-type": "basic", "auth-secret": name}
     annotations = {NGINX_PREFIX + key: value for key, value in compact(options).items()}
+    if compression := _compression(conversion, service, name):
+        annotations[gateway.COMPRESSION_ANNOTATION] = compression
     backend = {"name": _backend_name(service), "port": {"number": route.backend.port}}
     entry = {
         "path": path,
@@ -109,6 +111,12 @@ def _add_ingress(
             spec["tls"][0]["secretName"] = secret
     ingress = conversion.add(origin, "Ingress", name, {"spec": spec}, service)
     ingress["metadata"]["annotations"] = annotations
+
+
+def _compression(conversion: ComposeConversion, service: str, ingress: str) -> str:
+    """Return an Ingress's live value. A new one compresses if all others of its service do."""
+    live = conversion.options.compression.get(names.label_value(service), {})
+    return live.get(ingress, next((value for value in live.values() if value != "true"), "true"))
 
 
 def _options(route: LabelRoute) -> dict[str, str]:

@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from holdfast.api.features.gateway.gateway import COMPRESSION_ANNOTATION
 from holdfast.cli.features.compose import short_forms
 from holdfast.cli.features.compose.context import ComposeConversion
 from holdfast.cli.features.compose.traefik import proxy, rules
@@ -76,7 +77,8 @@ def translate_middlewares(
             # A backend may trust a request header that Traefik overwrites or removes.
             sets_header = "customrequestheaders" in option and "x-forwarded-" not in option
             if kind in _DISPENSABLE and not sets_header:
-                warn(f'the {kind} middleware "{name}" is ignored')
+                note = f": {COMPRESSION_ANNOTATION} decides that" if kind == "compress" else ""
+                warn(f'the {kind} middleware "{name}" is ignored{note}')
             elif changed := _apply(handling, option, tuple(proxy.items(value))):
                 handling = changed
             else:

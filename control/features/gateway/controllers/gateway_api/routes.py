@@ -13,7 +13,8 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.features.gateway.gateway import TLS_ROUTES, UDP_ROUTES
+from holdfast.api.features.gateway.gateway import HTTP_ROUTES, TLS_ROUTES, UDP_ROUTES
+from holdfast.api.features.gateway.ingress.annotations import parse_route_options
 from holdfast.api.features.gateway.routing.keys import backend_references
 from holdfast.api.rpc.v1.gateways_pb2 import (
     HttpRoute,
@@ -43,6 +44,7 @@ from holdfast.control.features.gateway.controllers.gateway_api.objects import (
     shared_statuses,
 )
 from holdfast.control.features.gateway.controllers.gateway_api.rules import RuleTranslator
+from holdfast.control.features.gateway.controllers.ingress.matches import ACME_PREFIX
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -98,7 +100,7 @@ def translate_route(
     )
     backend_tls = None if passes_through or key.resource == UDP_ROUTES else state.backend_tls
     translator = RuleTranslator(view, state.grants, backend_tls, key)
-    rules = translator.translate(spec, seniority(entry))
+    rules = _with_annotations(translator.translate(spec, seniority(entry)), entry)
     errors = translator.rule_errors
     rejection = _combined(errors) if len(errors) == len(rules) else None
     owner = RouteOwner(kind=KIND_NAMES[key.resource], namespace=key.namespace, name=key.name)
@@ -144,6 +146,17 @@ def parent_statuses(
 ) -> list[Tree]:
     """Return the new `status.parents`. The entries of other controllers stay where they are."""
     return shared_statuses(route.conditions, previous, entry, now, "parentRef", PARENTS_MAX)
+
+
+def _with_annotations(rules: list[RouteRule], entry: CacheEntry) -> list[RouteRule]:
+    if entry.key.resource != HTTP_ROUTES:
+        return rules
+    annotated = parse_route_options(entry.message.metadata.annotations).rule
+    for rule in rules:
+        rule.MergeFrom(annotated)
+        if all(match.path.value.startswith(ACME_PREFIX.rstrip("/")) for match in rule.matches):
+            rule.ClearField("maintenance")
+    return rules
 
 
 def _combined(errors: Sequence[SpecError]) -> SpecError | None:

@@ -153,6 +153,7 @@ class RuleTranslator:
         supported = {**supported, "RequestMirror": ("requestMirror", _MIRRORS, self._mirrors)}
         return RouteRule(
             backends=backends,
+            streams_requests=any(b.reference.protocol == BackendReference.H2C for b in backends),
             timeout_ms=timeout_ms(rule.get("timeouts", {}), f"{path}.timeouts"),
             **filter_fields(rule.get("filters", ()), supported, f"{path}.filters"),
         )

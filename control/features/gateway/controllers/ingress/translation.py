@@ -257,6 +257,7 @@ class _Translator:
             rule.rewrite.ClearField("path")
         if path.path.startswith(matches.ACME_PREFIX):
             rule.redirect_to_https = False
+            rule.ClearField("maintenance")
         return rule
 
     def _rule(self, template: routing.RouteRule, path: IngressPath) -> routing.RouteRule:
@@ -282,6 +283,8 @@ class _Translator:
         if (reference := self._backend(path)) is None:
             rule.status = _UNAVAILABLE
             return
+        if reference.protocol in (reference.H2C, reference.H2_TLS):
+            rule.streams_requests = True
         primary = rule.backends.add(reference=reference, weight=1)
         claim = path.claim(ClaimType.CANARY)
         if (canary := self._inputs.winner(claim)) is None:
