@@ -1,8 +1,8 @@
 """Find the programs of `outside_programs` on this machine, and ask them for their versions.
 
 The machine's own program comes first, because the distribution gives it security updates. The
-release's copy is used only if that one is missing or too old. The functions block, but run a
-program only once for as long as its file stays the same.
+release's copy is used only if that one is missing, too old or has limits that the copy lacks. The
+functions block, but run a program only once for as long as its file stays the same.
 """
 
 from __future__ import annotations
@@ -18,7 +18,11 @@ from holdfast.api import outside_programs
 from holdfast.api.outside_programs import InstalledProgram, OutsideProgram
 
 SHIPPED_DIRECTORY = "libexec"
-"""Where a packaged release has its copies."""
+"""Where a packaged release, or the virtual environment of a clone, has its copies."""
+FILES_SUFFIX = ".d"
+"""A copy that has private libraries keeps them in a directory with its name and this suffix."""
+FETCHED_FILE = "fetched"
+"""The file in that directory with the day on which the copy was Debian's newest."""
 VERSION_TIMEOUT_S = 10.0
 _PACKAGED_RELEASE = Path("/usr/lib/holdfast")
 _ADMIN_PATH = ("/usr/local/sbin", "/usr/sbin", "/sbin")
@@ -32,13 +36,15 @@ def survey(*, is_node: bool) -> list[InstalledProgram]:
 def find(program: OutsideProgram, release: Path = Path(sys.prefix)) -> InstalledProgram:
     """Return the copy of a program that Holdfast uses. Check its `problem` before you run it."""
     own = examine(program, _system_path(program))
-    if not own.problem or not program.is_shipped:
+    if not program.is_shipped or not (own.problem or program.is_limited(own.version)):
         return own
     # HAProxy executes its path again when it reloads, and must then get the upgraded release's.
     link = release.parent / "current"
     for tree in (link if link.resolve() == release else release, _PACKAGED_RELEASE):
-        if (copy := tree / SHIPPED_DIRECTORY / program.name).exists():
-            return examine(program, str(copy))
+        if (path := tree / SHIPPED_DIRECTORY / program.name).exists():
+            copy = examine(program, str(path))
+            if own.problem or (copy.version and not program.is_limited(copy.version)):
+                return copy
     return own
 
 

@@ -37,6 +37,14 @@ class OutsideProgram(NamedTuple):
     """Patterns for its file. If there are none, `name` is looked up in PATH."""
     version_arguments: tuple[str, ...] | None = ("--version",)
     """The arguments that make it print its version, or None if only dpkg knows the version."""
+    recommended: str = ""
+    """The oldest version without known limits, or "" if that is the minimum."""
+    limits: str = ""
+    """What goes wrong with the versions between the minimum and the recommended one."""
+
+    def is_limited(self, version: str) -> bool:
+        """Return whether a version is known to be below the recommended one."""
+        return () < _numbers(version) < _numbers(self.recommended)
 
     def is_too_old(self, version: str) -> bool:
         """Return whether a version is below the minimum. An unknown version is accepted."""
@@ -58,6 +66,10 @@ HAPROXY = OutsideProgram(
     is_optional=True,
     is_shipped=True,
     version_arguments=("-v",),
+    recommended="3.0",
+    limits="a cut-off response without Content-Length can look complete over HTTP/2, a chunked body"
+    " can stall, a pod may not learn that a visitor has left, and a browser can repeat a POST whose"
+    " pod dies",
 )
 RESTIC = OutsideProgram(
     "restic",

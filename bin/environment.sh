@@ -69,8 +69,36 @@ install_packages() {
     [ -z "${stop_haproxy:-}" ] || systemctl disable --quiet --now haproxy.service 2>/dev/null || true
 }
 
-# Try once to install HAProxy. Everything except Ingresses and Gateways works without it.
+# Put Debian 13's newest HAProxy into .venv, or give up after $1 seconds.
+fetch_haproxy() {
+    say "fetching HAProxy from Debian 13 into .venv"
+    (cd "$ROOT" && exec timeout "$1" "$PYTHON" -S -m bundle.clone_haproxy </dev/null)
+}
+
+# Succeed if HAProxy is older than 3.0 both on this machine and in the distribution that the
+# os-release file $1 describes, and fetching it was not tried in the last week.
+should_fetch_haproxy() {
+    grep -Eqsx '(VERSION|UBUNTU|DEBIAN)_CODENAME=(bookworm|jammy|noble)' "$1" &&
+        [ -z "$(find "$ROOT/.venv/haproxy-tried" -mtime -7 2>/dev/null)" ] &&
+        ! haproxy -v 2>/dev/null | grep -Eq '^HAProxy version ([3-9]|[1-9][0-9])\.'
+}
+
+# Run `environment $1`, and meanwhile fetch or refresh HAProxy if that is due.
+environment_with_haproxy() {
+    if should_fetch_haproxy /etc/os-release; then
+        [ -x "$PYTHON" ] || create_environment
+        {
+            fetch_haproxy 120 || say "continuing without it: bin/update-haproxy tries again"
+            touch "$ROOT/.venv/haproxy-tried"
+        } &
+    fi
+    environment "$1"
+    wait
+}
+
+# Try once to install HAProxy, unless .venv has it. Only Ingresses and Gateways need it.
 offer_haproxy() {
+    [ ! -x "$ROOT/.venv/libexec/haproxy" ] || return 0
     [ ! -e "$ROOT/.venv/haproxy-offered" ] || return 0
     [ -n "$(missing_packages haproxy:haproxy)" ] || return 0
     (install_packages haproxy) || say "continuing: only Ingresses and Gateways need haproxy"

@@ -1,4 +1,4 @@
-"""Download packages of Debian 12 on any supported distribution. apt verifies their signatures."""
+"""Download Debian's packages on any supported distribution. apt verifies their signatures."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import textwrap
 from collections.abc import Sequence
 from pathlib import Path
 
-from bundle import BundleError, debs
+from bundle import BundleError, debs, target
 from bundle.package.commands import run, say
 from holdfast.api import package_files
 
@@ -19,27 +19,36 @@ _TEMPLATE = "usr/share/python-apt/templates/Debian.info"
 
 
 def download(
-    names: Sequence[str], architecture: str, sources: Path | None, state: Path, folder: Path
+    names: Sequence[str],
+    architecture: str,
+    sources: Path | None,
+    state: Path,
+    folder: Path,
+    distribution: str = DISTRIBUTION,
 ) -> None:
     """Replace `folder` with a repository of these packages. apt keeps its lists in `state`.
 
     Without `sources`, they come from this machine's Debian mirror, or else from Debian's archive.
+    `sources` are for Debian 12, and are rewritten for another `distribution`.
     """
 
     def download_from(*texts: str) -> None:
         debs.Apt(state, architecture, texts).fetch_only(names, folder)
 
     if sources:
-        return download_from(sources.read_text("utf-8-sig"))
+        text = sources.read_text("utf-8-sig")
+        if distribution != DISTRIBUTION:
+            text = target.sources_for(text, DISTRIBUTION, distribution)
+        return download_from(text)
     if platform.freedesktop_os_release()["ID"] == "debian":
         try:
-            return download_from(*debs.host_sources(DISTRIBUTION))
+            return download_from(*debs.host_sources(distribution))
         except BundleError as error:
             say(f"trying Debian's own archive, as this machine's sources failed: {error.reason}")
-    return download_from(archive_sources(_template()))
+    return download_from(archive_sources(_template(), distribution))
 
 
-def archive_sources(template: str) -> str:
+def archive_sources(template: str, distribution: str = DISTRIBUTION) -> str:
     """Return the apt sources, with their keys, of the archive that python-apt's template names."""
     address = re.search(r"^BaseURI: (\S+/debian)/?$", template, re.MULTILINE)
     if address is None:
@@ -47,7 +56,7 @@ def archive_sources(template: str) -> str:
     _credit, _, keys = Path(__file__).with_name("debian_keys.asc").read_text().partition("\n\n")
     field = textwrap.indent(keys.replace("\n\n", "\n.\n"), " ")  # See sources.list(5).
     return "\n".join(
-        f"Types: deb\nURIs: {address[1]}{suffix}\nSuites: {DISTRIBUTION}{suffix}\n"
+        f"Types: deb\nURIs: {address[1]}{suffix}\nSuites: {distribution}{suffix}\n"
         f"Components: main\nSigned-By:\n{field}"
         for suffix in ("", "-security")
     )

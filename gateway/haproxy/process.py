@@ -175,9 +175,17 @@ async def _run(directory: Path, executable: str, *arguments: str) -> None:
         raise HaproxyError(f"HAProxy does not start: {error}")
 
 
-async def _execute(directory: Path, executable: str, *arguments: str) -> str:
+def _locate(executable: str) -> str | None:
+    """Return an executable's absolute path. The name "haproxy" stands for the best copy."""
+    if executable == HAPROXY.name:
+        executable = installed_programs.find_haproxy()
     search_path = os.pathsep.join([*os.get_exec_path(), "/usr/local/sbin", "/usr/sbin"])
     program = shutil.which(executable, path=search_path)
+    return program and str(Path(program).absolute())
+
+
+async def _execute(directory: Path, executable: str, *arguments: str) -> str:
+    program = await asyncio.to_thread(_locate, executable)
     installed = await asyncio.to_thread(installed_programs.examine, HAPROXY, program)
     if program is None:
         raise HaproxyError(f"{executable} was not found: {installed.cure}")
@@ -186,7 +194,7 @@ async def _execute(directory: Path, executable: str, *arguments: str) -> str:
     output = directory / "haproxy.out"
     with output.open("wb") as file:
         child = await asyncio.create_subprocess_exec(
-            Path.cwd() / program,
+            program,
             *arguments,
             cwd=directory,
             env={},  # HAProxy would use the agent's NOTIFY_SOCKET.
