@@ -33,7 +33,7 @@ LIBRARY = {
     "storage_by_hand",
 }
 """The modules of this package that are not benchmarks."""
-PARTS_OF_OTHERS = {"apiserver"}
+PARTS_OF_OTHERS = {"apiserver", "visitors"}
 """The benchmarks that run only if they are named, because another one includes them."""
 
 

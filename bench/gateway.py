@@ -1,4 +1,4 @@
-"""Measure the gateway with 3,000 routes, beside Traefik, nginx and a bare HAProxy.
+"""Run `visitors`, and measure the gateway with 3,000 routes beside Traefik, nginx and HAProxy.
 
 It needs root, HAProxy, nginx, wrk and Traefik, and runs in its own network namespace, with a real
 control node and gateway. Clients connect to the node ports directly, so no packet rules
@@ -16,6 +16,7 @@ import random
 import shutil
 import ssl
 import statistics
+import subprocess
 import sys
 import tempfile
 import time
@@ -128,8 +129,10 @@ def _ignoring_not_found() -> Iterator[None]:
 
 
 @contextlib.asynccontextmanager
-async def running_gateway(folder: Path) -> AsyncIterator[GatewayRig]:
-    """Run a control node and a gateway with one Gateway. The benchmark acts as the node agent."""
+async def running_gateway(
+    folder: Path, *, creates_gateway: bool = True
+) -> AsyncIterator[GatewayRig]:
+    """Run a control node and a gateway. The benchmark acts as the node agent."""
     config, directory = folder / "kubeconfig", folder / "node"
     async with contextlib.AsyncExitStack() as stack:
         flags = ("--data-dir", f"{folder}/control", "--kubeconfig", str(config))
@@ -152,7 +155,7 @@ async def running_gateway(folder: Path) -> AsyncIterator[GatewayRig]:
         credentials.save(directory / gateway_files.CREDENTIALS, endpoint)
         await rig.create("secrets", objects.secret(0))
         async with asyncio.timeout(WAIT_S):
-            while True:  # The leader installs the CRDs after it has started.
+            while creates_gateway:  # The leader installs the CRDs after it has started.
                 with _ignoring_not_found():
                     await rig.create(GATEWAYS, objects.gateway(80))
                     break
@@ -332,11 +335,16 @@ async def compare(folder: Path, routes: int, rounds: int, traefik_path: str) -> 
 @click.command(help=(__doc__ or "").partition("\n\n")[0])
 @click.option("--routes", type=click.IntRange(10), default=3000, help="Number of HTTPRoutes.")
 @click.option(
-    "--rounds", type=click.IntRange(0), default=5, help="Rounds of wrk. 0 leaves only the wakeups."
+    "--rounds", type=click.IntRange(0), default=5, help="Rounds of load. 0 leaves only the wakeups."
 )
 @click.option("--wakeups", type=click.IntRange(0), default=3, help="Starts from zero pods.")
 @click.option("--traefik", envvar="TRAEFIK", default="traefik", help="Traefik's executable.")
-def main(routes: int, rounds: int, wakeups: int, traefik: str) -> None:
+@click.option("--visitors/--no-visitors", default=True, help="Begin with the rows of `visitors`.")
+def main(routes: int, rounds: int, wakeups: int, traefik: str, *, visitors: bool) -> None:
+    # It has its own process, because it lowers the limit on descriptors.
+    command = [sys.executable, "-m", "bench.visitors", f"--rounds={rounds}"]
+    if visitors and rounds and (code := subprocess.run(command).returncode):
+        raise SystemExit(code)
     if not all(map(shutil.which, ("wrk", "nginx", installed_programs.find_haproxy()))):
         raise SystemExit(f"this benchmark needs more programs: {INSTALL_COMMAND} haproxy nginx wrk")
     if not shutil.which(traefik):

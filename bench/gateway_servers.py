@@ -76,7 +76,8 @@ http {{
 
 
 @contextlib.asynccontextmanager
-async def _running(*command: str) -> AsyncIterator[psutil.Process]:
+async def running(*command: str) -> AsyncIterator[psutil.Process]:
+    """Run a server during the block."""
     process = await asyncio.create_subprocess_exec(*command, stdout=sys.stderr)
     try:
         yield psutil.Process(process.pid)
@@ -90,7 +91,7 @@ def _haproxy(
 ) -> AbstractAsyncContextManager[psutil.Process]:
     config = folder / f"{port}.cfg"
     config.write_text(_HAPROXY.format(threads=threads, port=port, rule=rule))
-    return _running(find_haproxy(), "-f", str(config))
+    return running(find_haproxy(), "-f", str(config))
 
 
 def backend(folder: Path, threads: int) -> AbstractAsyncContextManager[psutil.Process]:
@@ -108,12 +109,12 @@ def nginx(folder: Path) -> AbstractAsyncContextManager[psutil.Process]:
     """Run one nginx process that logs each request and sets the gateway's headers."""
     config = folder / "nginx.conf"
     config.write_text(_NGINX.format(backend=f"{BACKENDS[0]}:{BACKEND_PORT}", port=NGINX_PORT))
-    return _running("nginx", "-p", str(folder), "-c", str(config))
+    return running("nginx", "-p", str(folder), "-c", str(config))
 
 
 def traefik(executable: str) -> AbstractAsyncContextManager[psutil.Process]:
     """Run Traefik on all cores, with its REST provider, and without throttling or metrics."""
-    return _running(
+    return running(
         executable,
         f"--entrypoints.web.address={ADDRESS}:{TRAEFIK_PORT}",
         f"--entrypoints.traefik.address={ADDRESS}:{TRAEFIK_API_PORT}",
