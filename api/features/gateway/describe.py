@@ -8,6 +8,8 @@ from holdfast.api.describe import parts
 from holdfast.api.describe.layout import NONE, DescribeTable, Fields
 from holdfast.api.describe.related import SERVICE_LABEL, RelatedObjects
 from holdfast.api.describe.services import format_endpoints
+from holdfast.api.features.gateway import maintenance
+from holdfast.api.features.gateway.ingress.annotations import parse_options
 from holdfast.api.features.gateway.ingress.classes import INGRESSES, class_name
 
 if TYPE_CHECKING:
@@ -30,6 +32,9 @@ def describe_ingress(ingress: Ingress, related: RelatedObjects, now: float) -> F
     errors = [f"port {p.port}: {p.error}" for point in points for p in point.ports if p.error]
     if errors:
         fields.append(("Errors", [*dict.fromkeys(errors)]))
+    if (annotated := parse_options(ingress).rule).HasField("maintenance"):
+        effect = maintenance.effect(annotated.maintenance)
+        fields.append(("Maintenance", f"{effect} from the built-in gateway"))
     if spec.tls:
         lines = [
             f"{tls.secretName or 'SNI'} {'terminates' if tls.secretName else 'routes'} "

@@ -6,8 +6,9 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api import names
 from holdfast.api.errors import Reason, tolerating
-from holdfast.api.features.gateway import gateway
+from holdfast.api.features.gateway import gateway, maintenance
 from holdfast.api.features.gateway.ingress import claims
+from holdfast.api.features.gateway.ingress.annotations import parse_options
 from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, is_default
 from holdfast.api.objects import load_balancer_pool
 from holdfast.api.objects.host_ports import HOST_PORTS_ANNOTATION, allowed
@@ -68,6 +69,17 @@ async def are_host_ports_allowed(client: Client) -> bool:
 
 def directions(ingress: Ingress, *, has_host_ports: bool = False) -> str:
     """Return how to reach the first path of an Ingress, or how to get it an address."""
+    text, rule = _address_directions(ingress, has_host_ports), parse_options(ingress).rule
+    if not rule.HasField("maintenance"):
+        return text
+    effect = maintenance.effect(rule.maintenance)
+    command = maintenance.end_command(
+        f"ingress/{ingress.metadata.name}", ingress.metadata.namespace
+    )
+    return f"{text}\nThe site is in maintenance, so {effect}. To end that: {command}"
+
+
+def _address_directions(ingress: Ingress, has_host_ports: bool) -> str:
     namespace, name = ingress.metadata.namespace, ingress.metadata.name
     entries = ingress.status.loadBalancer.ingress
     # An error on port 443 alone is the certificate, which is still being issued.

@@ -8,9 +8,11 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+from holdfast.api.core.v1.core_pb2 import ConfigMap
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.gateway import error_pages, gateway
 from holdfast.api.features.gateway.ingress import claims
-from holdfast.api.features.gateway.ingress.annotations import parse_options
+from holdfast.api.features.gateway.ingress.annotations import parse_options, parse_route_options
 from holdfast.api.features.gateway.ingress.classes import (
     INGRESS_CLASSES,
     INGRESSES,
@@ -19,7 +21,7 @@ from holdfast.api.features.gateway.ingress.classes import (
     served_classes,
 )
 from holdfast.api.features.gateway.rules import CLASS_ANNOTATION
-from holdfast.api.messages import ObjectView
+from holdfast.api.messages import ApiObject, ObjectView
 from holdfast.api.networking.v1.networking_pb2 import Ingress
 from holdfast.api.objects import template_namespaces
 from holdfast.control.features.gateway.gateway_warnings import GatewayWarner
@@ -114,11 +116,21 @@ def _has_stand_in(view: ObjectView, class_name: str) -> bool:
     return class_name == NGINX_CLASS and served_classes(stored).stands_in_for_nginx
 
 
+def _route_warnings(new: ApiObject) -> tuple[str, ...]:
+    return tuple(item.message for item in parse_route_options(new.metadata.annotations).problems)
+
+
+def _error_page_warnings(new: ConfigMap) -> tuple[str, ...]:
+    return tuple(error_pages.parse(new)[1]) if new.metadata.name == error_pages.CONFIG_MAP else ()
+
+
 STRATEGIES = {INGRESSES: IngressStrategy()}
 
 
 def register(admission: AdmissionRegistry) -> None:
-    """Admit Ingresses, and warn when NetworkPolicies keep the gateway from a routed pod."""
+    """Admit Ingresses, and warn about routes, error pages and policies that deny the gateway."""
     admission.add_strategies(STRATEGIES)
     admission.add_plugin([INGRESS_CLASSES], AdmissionPlugin(has_stand_in=_has_stand_in))
+    admission.add_plugin([gateway.HTTP_ROUTES], AdmissionPlugin(warnings=_route_warnings))
+    admission.add_plugin(["configmaps"], AdmissionPlugin(warnings=_error_page_warnings))
     admission.request_warners.append(GatewayWarner)

@@ -8,13 +8,28 @@ from typing import Any
 
 import pytest
 
-from holdfast.api.features.gateway import gateway
+from holdfast.api.describe.related import RelatedObjects
+from holdfast.api.features.gateway import exposure, gateway
+from holdfast.api.features.gateway.describe import describe_ingress
 from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.api.objects import network_policy
+from holdfast.api.rpc.v1.gateways_pb2 import BackendEndpoint, BackendReference, RouteOwner
 from holdfast.api.rpc.v1.overview_pb2 import TreeRequest
 from holdfast.api.rpc.v1.traffic_pb2 import TrafficReport
-from tests.control.controllers.world import START
+from holdfast.control.features.gateway.health import ingresses
+from holdfast.control.features.gateway.setup import extend_planner
+from holdfast.control.features.gateway.traffic.finished import finished_requests
+from holdfast.control.planning.diagnosis.context import DiagnosisContext
+from holdfast.control.planning.overview.survey import ProblemSurveyor
+from holdfast.control.planning.planner import Planner
+from holdfast.control.registry import Intent
+from holdfast.control.scheduler.placement import PlacementView
+from holdfast.gateway.dataplane import RequestTarget
+from holdfast.gateway.metrics.access_log import AccessLog
+from holdfast.gateway.metrics.aggregator import RequestAggregator
+from tests.control.controllers.world import ADMIN, START
 from tests.control.planning.test_overview import DEPLOYMENTS, VIEWER, OverviewLab, allow_viewer
+from tests.control.planning.test_plan import dependencies
 from tests.features.gateway.controllers.gateway_api.cluster import listener
 from tests.features.gateway.controllers.ingress.cluster import backend, ingress, path
 from tests.features.gateway.test_gateway import URL, ExplainedWorld, populate
@@ -24,6 +39,8 @@ from tests.features.networkpolicy.test_connections import named, only_default
 
 class MeasuredWorld(ExplainedWorld):
     """The Ingress "shop" leads to deployment/web. Questions take no time."""
+
+    leader: TrafficLeader
 
     async def idle(self) -> None:
         await self.settle()
@@ -39,6 +56,24 @@ class MeasuredWorld(ExplainedWorld):
 
     def overview(self) -> OverviewLab:
         return OverviewLab(self, self.now - START, self.traffic)
+
+    async def alerts(self) -> str:
+        """Return the problems from which the leader makes alerts."""
+        await self.settle()
+        self.leader.term.put("all", [*self.routing_items.values()])
+        planner = Planner(self.cache, dependencies(self))
+        extend_planner(planner, None, self.traffic)
+        planner.hooks.live_data.append(lambda: self.leader.term.maintenance)
+        planner.lead(PlacementView().table)
+        return str((await ProblemSurveyor(self.cache, planner, lambda: self.now).survey()).problems)
+
+    async def annotate(self, resource: str, annotations: dict[str, str]) -> tuple[str, ...]:
+        """Annotate the route "shop", and return the warnings."""
+        entry = self.cache.get(resource, "default", "shop")
+        message = entry.copy_message()
+        message.metadata.annotations.update(annotations)
+        (result,) = await self.registry.commit([Intent.update_of(entry, message)], ADMIN)
+        return result.warnings
 
     async def answers(self) -> list[str]:
         return [
@@ -63,7 +98,7 @@ async def shop() -> AsyncIterator[MeasuredWorld]:
     await allow_viewer(world)
     await world.add(ingress("shop", path(), path("/next", to=backend("next"))))
     await world.wait(1)
-    leader = TrafficLeader(world)
+    leader = world.leader = TrafficLeader(world)
     world.traffic = leader.monitor
     await asyncio.sleep(0)
     yield world
@@ -182,3 +217,74 @@ async def test_a_route_of_another_team_is_not_named(shop: MeasuredWorld) -> None
     await shop.route("other/plan")
     shop.report(0, 3, route={"kind": "HTTPRoute", "namespace": "other", "name": "plan"})
     assert "through the gateway failed" in (await shop.overview().causes(VIEWER))["Deployment/web"]
+
+
+async def test_every_kind_of_failure_gets_from_the_log_to_alerts_and_rollouts(
+    shop: MeasuredWorld,
+) -> None:
+    route = RouteOwner(kind="Ingress", namespace="default", name="shop")
+    service = BackendReference(namespace="default", service="web")
+    pod = BackendEndpoint(controller=f"ReplicaSet/{shop.all('replicasets.apps')[0].metadata.name}")
+    targets = {
+        b"pod": RequestTarget(route, service, pod),
+        b"-": RequestTarget(route, service, None),
+    }
+    aggregator = RequestAggregator(targets.__getitem__, AccessLog(targets.__getitem__))
+    for line, cause, blamed in (
+        (b"pod 502:SH 3 -", "server errors", 3),
+        (b"pod 504:sH 2000 -", "server errors", 3),
+        (b"- 503:SC 0 -", "no ready endpoint", 0),
+        (b"pod 200:SD 20000 -", "cut their responses off", 3),
+        (b"pod 200:SD 3 -", "cut their responses off", 3),
+    ):
+        shop.now += 8
+        aggregator.add([line, b"pod 200:-- 3 -"] * 3, 0)
+        report = aggregator.take_report((), {})
+        report.period_ms = 1000
+        shop.leader.monitor.table.add("n1", report, shop.now)
+        for answer in (await shop.alerts(), await shop.why(DEPLOYMENTS, "web")):
+            assert "3 of 6 requests" in answer and cause in answer, line
+        finished = finished_requests(report, shop.now)
+        assert sum(item.failed - item.unreached for item in finished) == blamed
+
+
+async def test_maintenance_is_shown_and_is_no_failure(shop: MeasuredWorld) -> None:
+    own = {"service": "", "service_namespace": "", "controller": "", "unreached": 3}
+    quiet = await shop.alerts()
+    await shop.annotate(INGRESSES, {gateway.MAINTENANCE_ANNOTATION: "true"})
+    shop.report(0, 3, **own)
+    assert await shop.alerts() == quiet
+    entry = shop.cache.get(INGRESSES, "default", "shop")
+    for answer in (
+        await shop.ask(),
+        await shop.why(INGRESSES, "shop"),
+        exposure.directions(entry.message),
+    ):
+        assert "holdfast annotate ingress/shop -n default holdfast.dev/maintenance-" in answer
+        assert "all visitors get 503" in answer and "failed" not in answer
+    assert "in maintenance" in str(await shop.overview().causes())
+    assert "get 503" in str(describe_ingress(entry.message, RelatedObjects(), shop.now))
+    assert ingresses.diagnose(DiagnosisContext(shop.cache, shop.now), entry, ()).obstacle() is None
+    await shop.annotate(INGRESSES, {gateway.MAINTENANCE_ANNOTATION: "false"})
+    for _ in range(2):
+        assert await shop.alerts() == quiet, "its last responses are still in the reports"
+        shop.now += 10
+    shop.report(0, 3, **own)
+    assert "3 of 3 requests" in await shop.alerts()
+
+
+async def test_an_http_route_takes_the_annotations(shop: MeasuredWorld) -> None:
+    await shop.gateway(listener())
+    await shop.route("shop", hostnames=["api.example"])
+    await shop.settle()
+    annotations = {
+        gateway.MAINTENANCE_ANNOTATION: "true",
+        gateway.MAINTENANCE_ALLOW_ANNOTATION: "192.0.2.7",
+        gateway.COMPRESSION_ANNOTATION: "gzip",
+    }
+    (warning,) = await shop.annotate(gateway.HTTP_ROUTES, annotations)
+    answer = await shop.why(gateway.HTTP_ROUTES, "shop")
+    assert warning in answer and "annotate httproute/shop" in answer
+    assert (await shop.ask("http://api.example/")).startswith(
+        "in maintenance: visitors outside 192.0.2.7/32 get 503; without that: served by service/web"
+    )

@@ -115,6 +115,12 @@ async def test_a_release_is_not_blamed(
     assert not await traffic.roll_out(old, old, new)
 
 
+@pytest.mark.parametrize("outcome", ["502:SH", "200:SD"])
+async def test_a_release_that_closes_connections_is_blamed(outcome: str) -> None:
+    traffic = LoggedTraffic(await Release.create(DEPLOYMENTS, WINDOW))
+    assert "errors" in await traffic.roll_out(GOOD, GOOD, [(outcome, 5)] * 10)
+
+
 @pytest.mark.parametrize("clients", [1, 4])
 async def test_a_hang_is_found_although_the_clients_wait_for_each_request(clients: int) -> None:
     traffic = LoggedTraffic(await Release.create(DEPLOYMENTS, WINDOW), clients)

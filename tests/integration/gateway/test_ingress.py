@@ -8,6 +8,7 @@ responds with the name of the Service, the request target and the Host header.
 from __future__ import annotations
 
 import base64
+import gzip
 import hashlib
 import http.client
 import json
@@ -15,6 +16,7 @@ import socket
 import ssl
 from collections.abc import Iterator
 from dataclasses import dataclass
+from pathlib import Path
 from typing import NamedTuple
 
 import pytest
@@ -47,7 +49,8 @@ while read -r name value && [ -n "$value" ]; do
     case $name in [Hh]ost:) host=${value%?} ;; esac
 done
 body="$1 $target $host"
-printf 'HTTP/1.1 200 OK\r\nContent-Length: %s\r\nConnection: close\r\n\r\n%s' "${#body}" "$body"
+printf 'HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\n'
+printf 'Content-Length: %s\r\nConnection: close\r\n\r\n%s' "${#body}" "$body"
 END
 chmod +x /tmp/respond
 for pair in "$@"; do nc -ll -p "${pair#*=}" -e /tmp/respond "${pair%=*}" & done
@@ -116,6 +119,7 @@ class IngressResponse(NamedTuple):
     body: str
     location: str
     certificate: bytes | None
+    headers: http.client.HTTPMessage
 
 
 @dataclass
@@ -141,7 +145,12 @@ class IngressLab:
             connection.request("GET", slash + rest, headers=headers or {})
             response = connection.getresponse()
             location = response.getheader("Location", "")
-            return IngressResponse(response.status, response.read().decode(), location, certificate)
+            body = response.read()
+            if response.getheader("Content-Encoding") == "gzip":
+                body = gzip.decompress(body)
+            return IngressResponse(
+                response.status, body.decode(), location, certificate, response.headers
+            )
         finally:
             connection.close()
 
@@ -314,6 +323,50 @@ def test_expose_serves_a_host_from_every_pod(lab: IngressLab) -> None:
         return sum(outcome.startswith("web-") for outcome in outcomes) >= 3
 
     until(has_seen_all_pods, "responses from three pods", WAIT_S)
+
+
+def test_an_editor_gets_compression_error_pages_and_maintenance(
+    lab: IngressLab, tmp_path: Path
+) -> None:
+    def editor(*arguments: str) -> str:
+        return lab.cluster.holdfast(*arguments, f"--kubeconfig={tmp_path}/ann")
+
+    def visit(target: str = "site.test/") -> IngressResponse:
+        return lab.get(target, {"Accept": "text/html", "Accept-Encoding": "gzip"})
+
+    lab.cluster.holdfast("user", "add", "ann", "-ndefault", "--role=edit", f"--file={tmp_path}/ann")
+    editor("expose", "pod/echo", "--name=site", "--port=8002", "--host=site.test")
+    until(lambda: lab.outcome("site.test/") == "b", "the site", WAIT_S)
+    long_path = "/" + "x" * 2000
+    response = visit(f"site.test{long_path}")
+    assert response.body == f"b {long_path} site.test"
+    assert response.headers["Content-Encoding"] == "gzip"
+    for target in ("site.test/", f"root.test{long_path}"):
+        assert "Content-Encoding" not in visit(target).headers
+
+    (pages := tmp_path / "pages").mkdir()
+    (pages / "error.html").write_text("<p>Désolé: {{status}}", "utf-16")
+    (pages / "maintenance.html").write_text("<p>Back soon\r\n", "utf-8-sig")
+    editor("create", "configmap", "holdfast-error-pages", f"--from-file={pages}")
+    until(lambda: visit("no-service.test/").body == "<p>Désolé: 503", "the error page")
+    assert "<" not in lab.get("no-service.test/").body
+
+    editor("annotate", "ingress/site", "holdfast.dev/maintenance=true")
+    until(lambda: visit().status == 503, "the maintenance")
+    response = visit()
+    assert response.body == "<p>Back soon\r\n" and response.headers["Retry-After"]
+    until(lambda: visit() and " 503 " in editor("logs", "ingress/site"), "the log")
+    answer = editor("why", "http://site.test/")
+    assert "in maintenance" in answer and "failed" not in answer
+    editor("annotate", "ingress/site", "holdfast.dev/maintenance-allow=0.0.0.0/0")
+    until(lambda: visit().status == 200, "the exemption")
+    editor("annotate", "ingress/site", "holdfast.dev/maintenance-allow=203.0.113.7", "--overwrite")
+    until(lambda: visit().status == 503, "the exemption's end")
+    editor(*next(line for line in answer.splitlines() if "holdfast annotate" in line).split()[1:])
+    until(lambda: visit().status == 200, "the maintenance's end")
+    assert "failed" not in editor("why", "http://site.test/")
+    editor("delete", "configmap", "holdfast-error-pages")
+    until(lambda: "Désolé" not in visit("no-service.test/").body, "the gateway's page")
 
 
 def test_a_redirect_loop_is_explained_until_the_proxy_is_trusted(lab: IngressLab) -> None:

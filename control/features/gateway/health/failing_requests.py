@@ -19,7 +19,7 @@ from holdfast.api.objects import owners, readiness
 from holdfast.api.objects.references import selects
 from holdfast.api.objects.stalled_requests import STALLED_MS
 from holdfast.control.cache.indexes import OWNER
-from holdfast.control.features.gateway.health import gateway_api, ingresses, policies
+from holdfast.control.features.gateway.health import gateway_api, ingresses, maintenance, policies
 from holdfast.control.features.gateway.health.wording import owner_key
 from holdfast.control.features.gateway.traffic.series import SeriesTable
 from holdfast.control.planning import workloads
@@ -45,7 +45,7 @@ FAILED_MIN, FAILED_SHARE_MIN = 2, 0.01
 """Fewer failures than either of these are ignored, unless no request succeeded."""
 _SEEN_STALLED_MS = STALLED_MS + 2000
 """A request that ends sooner may appear in no report as stalled, because gateways only sample."""
-_UPGRADE, _SERVER_ERROR = 1, 5
+_UPGRADE, _SUCCESS, _SERVER_ERROR = 1, 2, 5
 SHOWN_MAX = 3
 """The most failures that are explained for one object."""
 _SERVERS = (workloads.DEPLOYMENTS, workloads.STATEFUL_SETS, workloads.DAEMON_SETS)
@@ -58,6 +58,7 @@ class RequestSymptom(StrEnum):
     REFUSED = "Refused"
     NO_ANSWER = "NoAnswer"
     SERVER_ERROR = "ServerError"
+    CUT_OFF = "CutOff"
 
 
 _SYMPTOMS = {
@@ -65,6 +66,7 @@ _SYMPTOMS = {
     RequestSymptom.REFUSED: "refused the connection, so they may not listen on its targetPort",
     RequestSymptom.NO_ANSWER: "did not answer in time",
     RequestSymptom.SERVER_ERROR: "caused server errors (5xx)",
+    RequestSymptom.CUT_OFF: "cut their responses off after the headers",
 }
 
 
@@ -143,11 +145,15 @@ def _symptoms(report: SeriesReport, *, counts_timeouts: bool) -> Counter[Request
     """Count a report's failures. A request that hangs counts as soon as it stalls.
 
     Its timeout can come a minute after the application has recovered, so that counts only with
-    `counts_timeouts`.
+    `counts_timeouts`. A response that is cut off has never stalled, so it counts however late.
     """
     delivered = _failed(report) - report.unreached - report.refused
+    classes = report.by_status_class
+    unexplained = _failed(report) - classes.get(_SERVER_ERROR, 0) - report.abandoned
+    cut_off = max(0, min(unexplained, delivered - report.abandoned, classes.get(_SUCCESS, 0)))
+    delivered -= cut_off
     slow = _stalled(report.by_duration_ms) - _stalled(report.succeeded_by_latency_ms)
-    timeouts = max(0, min(delivered, slow - report.by_status_class.get(_UPGRADE, 0)))
+    timeouts = max(0, min(delivered, slow - cut_off - classes.get(_UPGRADE, 0)))
     unanswered = max(timeouts, report.abandoned)
     hangs = min(report.stalled, report.hanging)
     return Counter(
@@ -156,6 +162,7 @@ def _symptoms(report: SeriesReport, *, counts_timeouts: bool) -> Counter[Request
             RequestSymptom.REFUSED: report.refused,
             RequestSymptom.NO_ANSWER: hangs + unanswered - (0 if counts_timeouts else timeouts),
             RequestSymptom.SERVER_ERROR: delivered - unanswered,
+            RequestSymptom.CUT_OFF: cut_off,
         }
     )
 
@@ -227,6 +234,10 @@ class FailingRequests:
         """Yield the objects that have a failure. It ends with the deletion of its route."""
         cluster = self._context.cluster
         if cluster.get(*failure.route) is None:
+            return
+        if failure.service is None and maintenance.explains(
+            self._context, failure.route, failure.last_failed_at
+        ):
             return
         yield failure.route
         if failure.service is None or (service := cluster.get(*failure.service)) is None:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from holdfast.api import times
 from holdfast.api.crd.objects import content_of
 from holdfast.api.features.gateway import gateway
+from holdfast.api.features.gateway.ingress.annotations import parse_route_options
 from holdfast.control.features.gateway.controllers import certificates
 from holdfast.control.features.gateway.controllers.gateway_api.backend_tls import policy_targets
 from holdfast.control.features.gateway.controllers.gateway_api.objects import (
@@ -23,6 +24,7 @@ from holdfast.control.features.gateway.controllers.gateway_api.objects import (
 )
 from holdfast.control.features.gateway.health import (
     entrances,
+    maintenance,
     policies,
     port_routes,
     probed_gateways,
@@ -152,6 +154,7 @@ def diagnose_route(
     for key in dict(_parents(entry)) if entry.key.resource in PORT_ROUTES else ():
         if (parent := context.cluster.get(*key)) is not None and _is_ours(context, parent):
             port_routes.check_precedence(context, entry, parent, diagnosis)
+    _check_annotations(context, entry, diagnosis)
     if context.is_brief:
         return diagnosis
     is_served, parents = False, [key for key, _ in _parents(entry)]
@@ -181,6 +184,18 @@ def diagnose_route(
         )
     generic.add_warnings(context, entry, diagnosis)
     return diagnosis
+
+
+def _check_annotations(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
+    if entry.key.resource != gateway.HTTP_ROUTES:
+        return
+    own = Diagnosis()
+    maintenance.check(context, entry, own)
+    for problem in parse_route_options(entry.message.metadata.annotations).problems:
+        own.note(problem.reason, problem.message)
+    parents = (context.cluster.get(*key) for key, _ in _parents(entry))
+    if own.problems and any(parent and _is_ours(context, parent) for parent in parents):
+        diagnosis.include(own)
 
 
 def _diagnose_tls_policy(

@@ -19,6 +19,7 @@ from holdfast.control.features.gateway.controllers.ingress import frontends, tra
 from holdfast.control.features.gateway.health import (
     disconnected,
     entrances,
+    maintenance,
     policies,
     probed_gateways,
 )
@@ -89,6 +90,7 @@ def diagnose(context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheE
     )
     check_certificates(context, entry, diagnosis)
     entrances.check_issuance(context, entry, diagnosis)
+    maintenance.check(context, entry, diagnosis)
     diagnosis.progress = entrances.progress_of(context, entry, entrance)
     if context.is_brief:
         return diagnosis

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from holdfast.api import ip_families
 from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.api.features.gateway.ingress.problems import IngressReason
+from holdfast.api.features.gateway.maintenance import effect as maintenance_effect
 from holdfast.api.features.gateway.routing import matching
 from holdfast.api.features.gateway.routing.keys import backend_key
 from holdfast.api.objects import network_policy
@@ -21,6 +22,7 @@ from holdfast.control.features.gateway.health import (
     entrances,
     gateway_api,
     ingresses,
+    maintenance,
     misses,
     policies,
     probed_gateways,
@@ -168,12 +170,17 @@ class _RequestTrace:
         self._doubts: list[str] = []
         self._backends: set[Key | None] = set()  # None stands for the gateway's own responses.
         self._gateway_nodes: set[str] = set()
-        self._outcome = ""
+        self._outcome = self._maintenance = ""
         self._is_split = self._is_incomplete = False
 
     @property
     def summary(self) -> str:
         """The first failure, or else what answers the request."""
+        if self._maintenance:
+            return f"in maintenance: {self._maintenance}; without that: {self._usual_summary()}"
+        return self._usual_summary()
+
+    def _usual_summary(self) -> str:
         if self._failures:
             return f"fails: {self._failures[0]}"
         if self._partial_failures:
@@ -306,6 +313,7 @@ class _RequestTrace:
             self._outcome = f"redirected with 308 to https://{self._url.host}{request.target}"
             self.sentences.append(proxies.REDIRECT_NOTE)
             return
+        self._check_maintenance(rule)
         if response := matching.select_path_response(rule, request):
             self.sentences.append(f"rule: a snippet answers the paths {response.path.value}")
             rule = routing.RouteRule(status=response.status, redirect=response.redirect)
@@ -329,6 +337,14 @@ class _RequestTrace:
                     backends = [routing.WeightedBackend(reference=reference, weight=1)]
                     break
             await self._check_backends(backends)
+
+    def _check_maintenance(self, rule: routing.RouteRule) -> None:
+        if rule.HasField("maintenance") and (entry := self._context.get(*self._owner)):
+            diagnosis = Diagnosis()
+            maintenance.check(self._context, entry, diagnosis)
+            self._report("route", diagnosis, [])
+            if not self._failures:  # Otherwise, visitors do not get as far as the page.
+                self._maintenance = maintenance_effect(rule.maintenance)
 
     def _report_invalid(self, effect: str, results: list[str]) -> None:
         """Report what the route's owner says about a rule or backend that cannot be served."""

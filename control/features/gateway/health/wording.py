@@ -102,6 +102,8 @@ def describe_split(backend: routing.ServiceBackend) -> str:
 
 def describe_target(context: DiagnosisContext, owner: Key, rule: routing.RouteRule) -> str:
     """Return what answers the requests of a rule."""
+    if rule.HasField("maintenance"):
+        return "the maintenance page"
     if rule.status:
         return f"a {rule.status} response"
     if rule.HasField("redirect"):

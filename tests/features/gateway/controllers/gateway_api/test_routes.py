@@ -139,6 +139,7 @@ async def test_a_rule_is_translated_completely(cluster: GatewayWorld) -> None:
           request_headers { remove: "B" }
         }
         timeout_ms: 2000
+        streams_requests: true
     """
     assert forwarding == text_format.Parse(expected, RouteRule())
     assert (redirecting.redirect.status, redirecting.redirect.scheme) == (302, "https")

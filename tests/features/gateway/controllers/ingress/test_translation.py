@@ -216,3 +216,18 @@ async def test_a_canary_is_merged_into_its_primary(world: IngressWorld) -> None:
     assert weights(world.rules("main")[0]) == [("web", 0), ("next", 100)]
     await world.remove("next", "services")
     assert weights(world.rules("main")[0]) == [("web", 1)]
+
+
+async def test_maintenance_spares_challenges_and_grpc_is_streamed(world: IngressWorld) -> None:
+    paths = path(), path("/.well-known/acme-challenge/"), path("/rpc", to=backend(port="grpc"))
+    switches = {"holdfast.dev/maintenance": "true", "holdfast.dev/compression": "true"}
+    await world.apply(ingress("a", *paths, nginx=switches))
+    assert [
+        (rule.compresses, rule.HasField("maintenance"), rule.streams_requests)
+        for rule in world.rules("a")
+    ] == [(True, True, False), (True, False, False), (True, True, True)]
+    switches |= {"ssl-passthrough": "true", "proxy-request-buffering": "off"}
+    await world.apply(ingress("a", nginx=switches))
+    (rule,) = world.rules("a")
+    assert rule.streams_requests and not rule.HasField("maintenance")
+    assert world.reasons("a") == ["InvalidAnnotation"]
