@@ -1,0 +1,121 @@
+"""Decides what is wrong with a visit through the gateway, and groups the problems for the report."""
+
+from __future__ import annotations
+
+import copy
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Sequence
+from typing import NamedTuple
+
+from tests.integration.visitors.cases import Case
+from tests.integration.visitors.proxies import LoggedRequest
+from tests.integration.visitors.visits import Visit
+
+
+class Difference(NamedTuple):
+    sentence: str
+    """What docs/reference/gateway.md says under "Differences from nginx"."""
+    applies: Callable[[Case, Visit, Visit], bool]
+    """Takes the case, and its visits through the gateway and through nginx."""
+
+
+DIFFERENCES = (
+    Difference(
+        "A request that may be repeated is tried at most four times, and by nginx three times.",
+        lambda case, ours, theirs: (
+            ours.saw == theirs.saw and theirs.runs >= 3 and 1 <= ours.runs <= 4
+        ),
+    ),
+    Difference(
+        "The gateway uses a new connection to the pod for some requests that nginx would lose on a"
+        " broken idle one.",
+        lambda case, ours, theirs: (
+            case.pod.moment == "reuse" and (ours.saw, ours.runs) == ("200", 1)
+        ),
+    ),
+    Difference(
+        "If a response breaks off before the gateway has forwarded its headers, the client may get"
+        " 502 instead of a cut-off response.",
+        lambda case, ours, theirs: (ours.saw, ours.runs, theirs.saw) == ("502", 1, "200 cut"),
+    ),
+)
+"""These excuse only what the visitor saw and how often the application ran."""
+
+
+class Comparison(NamedTuple):
+    ours: Visit
+    theirs: Visit
+    threads: int
+    log: list[LoggedRequest]
+
+    @property
+    def case(self) -> Case:
+        return self.ours.case
+
+    @property
+    def breaks_promise(self) -> bool:
+        return not self.case.is_idempotent and self.ours.runs > 1
+
+    def snapshot(self) -> Comparison:
+        """Return a copy that stopping the proxies does not change."""
+        return Comparison(*map(copy.copy, self))
+
+    def problems(self) -> list[str]:
+        return [*self._request_problems(), *self._log_problems()]
+
+    def _request_problems(self) -> Iterator[str]:
+        ours, theirs = self.ours, self.theirs
+        if self.breaks_promise:
+            yield "I19: a POST or PATCH ran more than once"
+        elif not any(each.applies(self.case, ours, theirs) for each in DIFFERENCES):
+            if ours.saw != theirs.saw or ours.saw == "hangs":
+                yield f"the visitor saw {ours.saw}, and behind nginx {theirs.saw}"
+            elif ours.runs != theirs.runs:
+                often = "more" if ours.runs > theirs.runs else "less"
+                yield f"the application ran {often} often than behind nginx"
+        if ours.has_damaged_upload:
+            yield "the application took a damaged body for whole"
+        if ours.stalled_connections > theirs.stalled_connections:
+            yield "the application did not learn that the request was over"
+
+    def _log_problems(self) -> Iterator[str]:
+        ours = self.ours
+        if len(self.log) != 1:
+            yield f"the log has {'several lines' if self.log else 'no line'}"
+        elif ours.has_failed and not self.log[0].is_failed:
+            yield "a failure is not counted"
+        elif self.log[0].is_failed and not ours.has_failed and ours.ending != "damaged":
+            yield f"counted as failed, but the visitor saw {ours.saw}"
+        elif ours.ending == "whole" and self.log[0].status != str(ours.status):
+            yield f"logged with another status than {ours.status}"
+
+    def facts(self) -> dict[str, object]:
+        log = "+".join(f"{line.status}:{line.termination}" for line in self.log) or "-"
+        runs = f"{self.ours.runs}:{self.theirs.runs}"
+        return self.case._asdict() | {"threads": self.threads, "runs:nginx": runs, "log": log}
+
+
+def report(results: Sequence[Comparison]) -> str:
+    """Return a paragraph for each problem, without the dimensions that make no difference to it."""
+    groups = defaultdict(list)
+    for result in results:
+        for problem in result.problems():
+            groups[problem].append(result)
+    everything, lines = _values(results), []
+    for problem, group in sorted(groups.items()):
+        lines.append(f"{len(group)} of {len(results)}: {problem}")
+        lines += (
+            f"    {name}: {' '.join(sorted(values))}"
+            for name, values in _values(group).items()
+            if values != everything[name] or name not in Case._fields
+        )
+        lines.append(f"    HOLDFAST_CASES={group[0].case}")
+    return "\n".join(lines)
+
+
+def _values(results: Sequence[Comparison]) -> dict[str, set[str]]:
+    values = defaultdict(set)
+    for result in results:
+        for name, value in result.facts().items():
+            values[name].add(str(value))
+    return values
