@@ -70,7 +70,7 @@ class _Batch:
         self._visitors: list[Visitor] = []
         self._gateways: dict[IngressGateway, list[ScriptedPod]] = {}
         self.was_late = False
-        """Whether the timeout may have expired before the change, or while a pod was not stalling."""
+        """Whether the timeout may have expired before the change, or before a pod stalled."""
 
     async def run(self) -> list[Comparison]:
         async with self._stack as stack:

@@ -131,8 +131,10 @@ class _Http2:
         self._flush()
 
     async def receive(self, response: _Response) -> None:
-        with contextlib.suppress(InvalidBodyLengthError):
-            while data := await self._reader.read(65536):
+        with contextlib.suppress(InvalidBodyLengthError, asyncio.IncompleteReadError):
+            while True:  # One frame at a time, since an error discards the events before it.
+                data = await self._reader.readexactly(9)
+                data += await self._reader.readexactly(int.from_bytes(data[:3]))
                 if any(self._is_last(event, response) for event in self._h2.receive_data(data)):
                     return
                 self._flush()

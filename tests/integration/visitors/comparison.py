@@ -1,4 +1,4 @@
-"""Decides what is wrong with a visit through the gateway, and groups the problems for the report."""
+"""Decides what is wrong with a visit through the gateway, and groups the problems for a report."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The two proxies: the gateway with routes like those of `deploy`, and nginx as in ingress-nginx."""
+"""The gateway with routes like those of `deploy`, and nginx as in ingress-nginx."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from tests.integration.gateway.haproxy.harness import (
 from tests.integration.visitors.pods import ScriptedPod
 from tests.integration.visitors.visits import WARM_UP_PATH
 
-_CERTIFICATE = certificate("site", "*.site.test")
+_CERTIFICATE = certificate("site", "*.site.localhost")
 _NGINX = """
 daemon off; master_process off; pid pid; events { worker_connections 4096; }
 http {
@@ -77,10 +77,10 @@ def like_ingress_nginx(ports: Sequence[int], pods: Sequence[ScriptedPod], timeou
 
 
 def site_route(name: str, *rules: dict[str, Any], tls: bool = True) -> RoutingItem:
-    """Return the route of NAME.site.test, whose rules by default lead to the Service NAME."""
+    """Return the route of NAME.site.localhost, whose rules by default lead to the Service NAME."""
     base = {"backends": [to(name)], "redirect_to_https": tls, "compresses": True}
     merged = [base | rule for rule in rules or [{}]]
-    return route(f"{name}.site.test", *merged, listeners=("http/all", "https/all"))
+    return route(f"{name}.site.localhost", *merged, listeners=("http/all", "https/all"))
 
 
 class LoggedRequest(NamedTuple):
@@ -109,7 +109,7 @@ class IngressGateway:
 
     @contextlib.asynccontextmanager
     async def serving(self, *items: RoutingItem) -> AsyncIterator[None]:
-        host = {"frontend": "https", "hostname": "*.site.test", "certificates": [_CERTIFICATE]}
+        host = {"frontend": "https", "hostname": "*.site.localhost", "certificates": [_CERTIFICATE]}
         try:
             await self.replace_agent(
                 *frontend("http", self.ports[0], ingress=True),

@@ -39,7 +39,7 @@ class Visit:
 
     @property
     def host(self) -> str:
-        return f"{self.name}.site.test"
+        return f"{self.name}.site.localhost"
 
     @property
     def path(self) -> str:
