@@ -35,7 +35,6 @@ from holdfast.control.features.gateway.feed import (
     close_unverified,
     tailor,
 )
-from holdfast.control.features.gateway.maintenance_history import MaintenanceHistory
 from holdfast.control.features.gateway.settings import settings_items
 from holdfast.control.features.gateway.table import RoutingTable
 from holdfast.control.sessions.session import HELLO_TIMEOUT_S, read_first
@@ -113,7 +112,6 @@ class RoutingTerm:
         self._runner = ControllerRunner(cache, registry, [self._endpoints], clock, recorder)
         self._labelled_services: set[Key] = set()
         self.connections = GatewayConnections(clock(), self._streams, {}, self._labelled_services)
-        self.maintenance = MaintenanceHistory()
         self._clock = clock
         self._synced = asyncio.Event()
         self._needs_refresh = asyncio.Event()
@@ -145,10 +143,7 @@ class RoutingTerm:
 
     def put(self, source: Hashable, items: Sequence[RoutingItem]) -> None:
         """Replace the items of a source, which is any value that no other caller uses."""
-        changed = self._table.put(source, items)
-        for key in changed:
-            self.maintenance.observe(key, self.items.get(key), self._clock())
-        self._publish(changed)
+        self._publish(self._table.put(source, items))
 
     def mark_synced(self) -> None:
         """Allow the table to be sent."""

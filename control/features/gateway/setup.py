@@ -130,5 +130,4 @@ def extend_planner(
 
     planner.hooks.explainers[UrlRequest] = explain
     planner.hooks.live_data.append(lambda: routing and routing.term and routing.term.connections)
-    planner.hooks.live_data.append(lambda: routing and routing.term and routing.term.maintenance)
     planner.hooks.live_data.append(lambda: traffic.table if traffic else None)

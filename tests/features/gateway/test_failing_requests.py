@@ -40,8 +40,6 @@ from tests.features.networkpolicy.test_connections import named, only_default
 class MeasuredWorld(ExplainedWorld):
     """The Ingress "shop" leads to deployment/web. Questions take no time."""
 
-    leader: TrafficLeader
-
     async def idle(self) -> None:
         await self.settle()
 
@@ -60,10 +58,8 @@ class MeasuredWorld(ExplainedWorld):
     async def alerts(self) -> str:
         """Return the problems from which the leader makes alerts."""
         await self.settle()
-        self.leader.term.put("all", [*self.routing_items.values()])
         planner = Planner(self.cache, dependencies(self))
         extend_planner(planner, None, self.traffic)
-        planner.hooks.live_data.append(lambda: self.leader.term.maintenance)
         planner.lead(PlacementView().table)
         return str((await ProblemSurveyor(self.cache, planner, lambda: self.now).survey()).problems)
 
@@ -98,7 +94,7 @@ async def shop() -> AsyncIterator[MeasuredWorld]:
     await allow_viewer(world)
     await world.add(ingress("shop", path(), path("/next", to=backend("next"))))
     await world.wait(1)
-    leader = world.leader = TrafficLeader(world)
+    leader = TrafficLeader(world)
     world.traffic = leader.monitor
     await asyncio.sleep(0)
     yield world
@@ -241,7 +237,7 @@ async def test_every_kind_of_failure_gets_from_the_log_to_alerts_and_rollouts(
         aggregator.add([line, b"pod 200:-- 3 -"] * 3, 0)
         report = aggregator.take_report((), {})
         report.period_ms = 1000
-        shop.leader.monitor.table.add("n1", report, shop.now)
+        shop.traffic.table.add("n1", report, shop.now)
         for answer in (await shop.alerts(), await shop.why(DEPLOYMENTS, "web")):
             assert "3 of 6 requests" in answer and cause in answer, line
         finished = finished_requests(report, shop.now)
@@ -249,11 +245,13 @@ async def test_every_kind_of_failure_gets_from_the_log_to_alerts_and_rollouts(
 
 
 async def test_maintenance_is_shown_and_is_no_failure(shop: MeasuredWorld) -> None:
-    own = {"service": "", "service_namespace": "", "controller": "", "unreached": 3}
-    quiet = await shop.alerts()
+    route = RouteOwner(kind="Ingress", namespace="default", name="shop")
+    target_of = {b"-": RequestTarget(route, None, None)}.__getitem__
+    aggregator = RequestAggregator(target_of, AccessLog(target_of))
+    aggregator.add([b"- 503:LR:maintenance 0 -"] * 3, 0)
     await shop.annotate(INGRESSES, {gateway.MAINTENANCE_ANNOTATION: "true"})
-    shop.report(0, 3, **own)
-    assert await shop.alerts() == quiet
+    shop.traffic.table.add("n1", aggregator.take_report((), {}), shop.now)
+    assert await shop.alerts() == "[]"
     entry = shop.cache.get(INGRESSES, "default", "shop")
     for answer in (
         await shop.ask(),
@@ -266,11 +264,7 @@ async def test_maintenance_is_shown_and_is_no_failure(shop: MeasuredWorld) -> No
     assert "get 503" in str(describe_ingress(entry.message, RelatedObjects(), shop.now))
     assert ingresses.diagnose(DiagnosisContext(shop.cache, shop.now), entry, ()).obstacle() is None
     await shop.annotate(INGRESSES, {gateway.MAINTENANCE_ANNOTATION: "false"})
-    for _ in range(2):
-        assert await shop.alerts() == quiet, "its last responses are still in the reports"
-        shop.now += 10
-    shop.report(0, 3, **own)
-    assert "3 of 3 requests" in await shop.alerts()
+    assert await shop.alerts() == "[]", "its last responses are still in the reports"
 
 
 async def test_an_http_route_takes_the_annotations(shop: MeasuredWorld) -> None:

@@ -19,7 +19,7 @@ from holdfast.api.objects import owners, readiness
 from holdfast.api.objects.references import selects
 from holdfast.api.objects.stalled_requests import STALLED_MS
 from holdfast.control.cache.indexes import OWNER
-from holdfast.control.features.gateway.health import gateway_api, ingresses, maintenance, policies
+from holdfast.control.features.gateway.health import gateway_api, ingresses, policies
 from holdfast.control.features.gateway.health.wording import owner_key
 from holdfast.control.features.gateway.traffic.series import SeriesTable
 from holdfast.control.planning import workloads
@@ -234,10 +234,6 @@ class FailingRequests:
         """Yield the objects that have a failure. It ends with the deletion of its route."""
         cluster = self._context.cluster
         if cluster.get(*failure.route) is None:
-            return
-        if failure.service is None and maintenance.explains(
-            self._context, failure.route, failure.last_failed_at
-        ):
             return
         yield failure.route
         if failure.service is None or (service := cluster.get(*failure.service)) is None:

@@ -13,14 +13,12 @@ from typing import TYPE_CHECKING
 from holdfast.api.features.gateway import gateway, maintenance
 from holdfast.api.features.gateway.ingress.annotations import parse_options, parse_route_options
 from holdfast.api.features.gateway.ingress.classes import INGRESSES
-from holdfast.control.features.gateway.maintenance_history import MaintenanceHistory
 
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1.gateways_pb2 import Maintenance
     from holdfast.control.cache import CacheEntry
     from holdfast.control.planning.diagnosis.context import DiagnosisContext
     from holdfast.control.planning.diagnosis.result import Diagnosis
-    from holdfast.control.store.commands import Key
 
 
 def check(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
@@ -38,22 +36,12 @@ def check(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) ->
         )
 
 
-def explains(context: DiagnosisContext, route: Key, reported_at: float) -> bool:
-    """Return whether maintenance accounts for a route's errors that concern no backend."""
-    entry, history = context.cluster.get(*route), context.find(MaintenanceHistory)
-    if entry is not None and _maintenance_of(entry) is not None:
-        return True
-    return history is not None and history.explains(route, reported_at)
-
-
 def _maintenance_of(entry: CacheEntry) -> Maintenance | None:
     annotations, resource = entry.message.metadata.annotations, entry.key.resource
     if gateway.MAINTENANCE_ANNOTATION not in annotations:
         return None
     if resource == INGRESSES:
         rule = parse_options(entry.message).rule
-    elif resource == gateway.HTTP_ROUTES:
-        rule = parse_route_options(annotations).rule
     else:
-        return None
+        rule = parse_route_options(annotations).rule
     return rule.maintenance if rule.HasField("maintenance") else None
