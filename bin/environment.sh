@@ -88,7 +88,7 @@ environment_with_haproxy() {
     if should_fetch_haproxy /etc/os-release; then
         [ -x "$PYTHON" ] || create_environment
         {
-            fetch_haproxy 120 || say "continuing without it: bin/update-haproxy tries again"
+            fetch_haproxy 120 || say "continuing, though HAProxy was not fetched: bin/update-haproxy tries again"
             touch "$ROOT/.venv/haproxy-tried"
         } &
     fi

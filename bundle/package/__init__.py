@@ -8,9 +8,10 @@ It installs /usr/bin/holdfast, and a release in /usr/lib/holdfast that runs from
     python3._pth        the module search path; it also makes Python ignore its environment
     lib/python3.11/     the standard library, and site-packages with Holdfast and its dependencies
     libexec/            HAProxy, restic, busybox and wg, for machines that lack a usable one
-    licenses/           the copyright files and versions of what comes from Debian
+    licenses/           the copyright files and versions of what comes from Debian 12
 
-Python and those programs are Debian 12's builds. They use the machine's OpenSSL, SQLite and CA
+HAProxy is Debian 13's build with private libraries, as the module `haproxy` describes. Python and
+the other programs are Debian 12's builds. They use the machine's OpenSSL, SQLite and CA
 certificates, which therefore get the distribution's security updates. The package has no units and
 no maintainer scripts, so installing or removing it does not touch a running cluster.
 """

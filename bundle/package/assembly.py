@@ -9,10 +9,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from bundle import ROOT, BundleError
-from bundle.package import bytecode, deb, layers, source
-from bundle.package.commands import run
+from bundle.package import bytecode, deb, haproxy, layers, source
+from bundle.package.commands import run, say
 from bundle.target import PROCESSORS
-from holdfast.api import package_files, release
+from holdfast.api import installed_programs, package_files, release
 from holdfast.api.package_files import ReleaseManifest
 
 _BLOCK_BYTES = 4096
@@ -37,14 +37,21 @@ def assembled(
         }
         tree, tools, name = scratch / "release", roots[own], bundled
         debian = layers.debian(architecture, roots[architecture], tools)
+        try:
+            proxy = layers.included_haproxy(architecture, sources, tools, update=update)
+        except BundleError as error:
+            if not (bundled or sources):
+                raise
+            # A private mirror may have only Debian 12.
+            say(f"leaving out HAProxy, so gateways need the machine's own: {error.reason}")
+            proxy = None
         if bundled:
             shutil.copytree(ROOT / source.BUNDLED, tree)
         else:
-            # Debian numbers the rebuilds of a package for each architecture, as in "0.14.0-1+b5".
-            name = source.write(tree, re.sub(r"\+b\d+", "", (debian / layers.VERSIONS).read_text()))
+            name = source.write(tree, _versions(debian, proxy))
         for path in tree.rglob("*"):
             path.chmod(0o755 if path.is_dir() or path.parent == tree / "bin" else 0o644)
-        for layer in (debian, layers.dependencies(architecture, tools)):
+        for layer in filter(None, (debian, proxy, layers.dependencies(architecture, tools))):
             run("cp", "--archive", "--link", "--no-target-directory", layer, tree)
         run(*layers.python(tools), bytecode.__file__, tree, layers.CACHE / "bytecode")
         blocks = sum(1 + path.stat().st_size // _BLOCK_BYTES for path in deb.files(tree))
@@ -58,3 +65,15 @@ def assembled(
             package_files.INSTALLER,
         )
         yield tree, manifest
+
+
+def _versions(debian: Path, proxy: Path | None) -> str:
+    """Return what the layers from Debian contribute to a release's name."""
+    text = (debian / layers.VERSIONS).read_text()
+    if proxy:
+        files = proxy / haproxy.FILES
+        # With the month, a new build can replace one that counts as old, even if nothing changed.
+        month = (files / installed_programs.FETCHED_FILE).read_text().rpartition("-")[0]
+        text += (files / haproxy.VERSIONS).read_text() + month
+    # Debian numbers the rebuilds of a package for each architecture, as in "0.14.0-1+b5".
+    return re.sub(r"\+b\d+", "", text)

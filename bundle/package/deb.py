@@ -31,10 +31,13 @@ Holdfast is licensed under the Apache License, version 2.0, which is in
 
 The package also contains separate works under their own licenses:
 
-- Python, HAProxy with three libraries, restic, BusyBox and wg, as built for
-  Debian 12. Only HAProxy's library search path was changed. Their copyright
+- Python, restic, BusyBox and wg, as built for Debian 12. Their copyright
   files are in /usr/lib/holdfast/licenses. To get the source code of one, pass
   its line in the file "versions" there to "apt-get source" on Debian 12.
+- HAProxy and its libraries, including glibc and OpenSSL, as built for
+  Debian 13. Their copyright files and versions are in
+  /usr/lib/holdfast/libexec/haproxy.d/licenses. Get their source code in the
+  same way on Debian 13.
 - Python packages, whose licenses are in the directories
   /usr/lib/holdfast/lib/python3.11/site-packages/*.dist-info.
 """

@@ -12,13 +12,15 @@ import hashlib
 import os
 import shutil
 import subprocess
+import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from bundle import ROOT, BundleError, target
-from bundle.package import linkage, mirrors
+from bundle.package import haproxy, linkage, mirrors
 from bundle.package.commands import run, say
-from holdfast.api import installed_programs, outside_programs
+from holdfast.api import installed_programs
+from holdfast.api.outside_programs import HAPROXY, PROGRAMS
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "holdfast", "package")
 LAYERS_MAX = 3
@@ -27,19 +29,14 @@ REQUIREMENTS = ROOT / "requirements/run.txt"
 STANDARD_LIBRARY = "lib/python3.11"
 SITE_PACKAGES = f"{STANDARD_LIBRARY}/site-packages"
 VERSIONS = "licenses/versions"
-"""The file that lists the Debian packages in a release, as lines of NAME=VERSION."""
-_SHIPPED = [program for program in outside_programs.PROGRAMS if program.is_shipped]
-_HAPROXY_LIBRARIES = {
-    "liblua5.3-0": "liblua5.3.so.0",
-    "libopentracing-c-wrapper0": "libopentracing-c-wrapper.so.0",
-    "libopentracing1": "libopentracing.so.1",
-}
+"""The file that lists the packages of Debian 12 in a release, as lines of NAME=VERSION."""
+_SHIPPED = [program for program in PROGRAMS if program.is_shipped and program is not HAPROXY]
+_HAPROXY_CACHED_S_MAX = 30 * 86400
 _DEBIAN_PACKAGES = (
     *("python3.11-minimal", "libpython3.11-minimal", "libpython3.11-stdlib"),
     *(program.package for program in _SHIPPED),
-    *_HAPROXY_LIBRARIES,
 )
-_TOOLS = ("patchelf", "python3-pip-whl", "libbinutils", "libctf-nobfd0")
+_TOOLS = ("python3-pip-whl", "libbinutils", "libctf-nobfd0")
 _UNUSED = (
     *("sitecustomize.py", "test", "_*test*.so", "xx*.so"),
     *("_curses*.so", "_dbm.*.so", "nis.*.so", "readline.*.so"),  # These need more libraries.
@@ -92,6 +89,22 @@ def unpacked(architecture: str, sources: Path | None, *, update: bool) -> Path:
 def debian(architecture: str, root: Path, tools: Path) -> Path:
     """Return the layer with Python and the shipped programs from the `unpacked` layer `root`."""
     return cached(f"debian-{architecture}", root.name, lambda tree: _copy_debian(root, tree, tools))
+
+
+def included_haproxy(architecture: str, sources: Path | None, tools: Path, *, update: bool) -> Path:
+    """Return the layer with HAProxy. Without `update`, recently downloaded packages are used."""
+    downloads = CACHE / f"debs-{architecture}-{digest(*haproxy.PACKAGES)}"
+    index = downloads / "Packages"
+    if update or not index.exists() or time.time() > index.stat().st_mtime + _HAPROXY_CACHED_S_MAX:
+        say(f"fetching HAProxy from Debian 13 for {architecture}")
+        haproxy.download(architecture, sources, CACHE / f"apt-haproxy-{architecture}", downloads)
+
+    def fill(tree: Path) -> None:
+        haproxy.unpack(downloads, tree)
+        linkage.check_self_contained(tree, tools)
+
+    inputs = index.read_text(), haproxy.fetched_on(downloads), Path(haproxy.__file__).read_text()
+    return cached(f"haproxy-{architecture}", digest(*inputs), fill)
 
 
 def dependencies(architecture: str, tools: Path) -> Path:
@@ -167,11 +180,6 @@ def _copy_debian(root: Path, tree: Path, tools: Path) -> None:
     shutil.copy(root / "usr/bin/python3.11", tree / "python3")
     for program in _SHIPPED:
         shutil.copy(next(root.glob(f"**/*bin/{program.name}")), programs)
-    for library in _HAPROXY_LIBRARIES.values():
-        shutil.copy(next(root.glob(f"usr/lib/**/{library}")), tree / "lib")
-    # Unlike a RUNPATH, an RPATH also applies to the libraries' own dependencies.
-    patchelf = tools / "usr/bin/patchelf"
-    run(patchelf, "--force-rpath", "--set-rpath", "$ORIGIN/../lib", programs / "haproxy")
     (tree / "bin/python3").symlink_to("../python3")
     search_path = (STANDARD_LIBRARY, f"{STANDARD_LIBRARY}/lib-dynload", SITE_PACKAGES)
     (tree / "python3._pth").write_text("\n".join(search_path) + "\n")

@@ -25,11 +25,9 @@ LIBRARIES = {
     "libffi8": "libffi.so.8",
     "libgcc-s1": "libgcc_s.so.1",
     "liblzma5": "liblzma.so.5",
-    "libpcre2-8-0": "libpcre2-8.so.0",
     "libsqlite3-0 (>= 3.36)": "libsqlite3.so.0",
     "libssl3t64 | libssl3": "lib(ssl|crypto).so.3",
     "libstdc++6": r"libstdc\+\+.so.6",
-    "libsystemd0": "libsystemd.so.0",
     "libuuid1": "libuuid.so.1",
     "zlib1g": "libz.so.1",
 }
@@ -41,21 +39,36 @@ def check(tree: Path, tools: Path) -> None:
 
     `tools` has Debian's unpacked binutils.
     """
-    (readelf,), (libraries,) = tools.glob("usr/bin/*-readelf"), tools.glob("usr/lib/*-linux-gnu")
-    command = ("env", "LC_ALL=C", f"LD_LIBRARY_PATH={libraries}", readelf)
-    binaries = [path for path in sorted(tree.rglob("*")) if is_binary(path)]
-    shipped = {path.name for path in binaries}
-    for path in binaries:
-        listing = run(*command, "--wide", "--dynamic", "--version-info", path)
+    listings = _listings(tree, tools)
+    shipped = {path.name for path in listings}
+    for path, listing in listings.items():
         if needs := ", ".join(unmet_needs(listing, shipped)):
             raise BundleError(
                 f"{path.relative_to(tree)} needs {needs}, which a supported distribution may lack"
             )
 
 
+def check_self_contained(tree: Path, tools: Path) -> None:
+    """Raise BundleError if a binary in `tree` needs a library that is not in `tree`."""
+    listing = "".join(_listings(tree, tools).values())
+    if missing := {*_entries("NEEDED", listing)} - {*_entries("SONAME", listing)}:
+        raise BundleError(f"the included HAProxy lacks the libraries {', '.join(sorted(missing))}")
+
+
+def _listings(tree: Path, tools: Path) -> dict[Path, str]:
+    (readelf,), (libraries,) = tools.glob("usr/bin/*-readelf"), tools.glob("usr/lib/*-linux-gnu")
+    command = ("env", "LC_ALL=C", f"LD_LIBRARY_PATH={libraries}", readelf)
+    binaries = filter(is_binary, sorted(tree.rglob("*")))
+    return {path: run(*command, "--wide", "--dynamic", "--version-info", path) for path in binaries}
+
+
+def _entries(tag: str, listing: str) -> list[str]:
+    return re.findall(rf"\({tag}\).*\[(.*)\]", listing)
+
+
 def unmet_needs(listing: str, shipped: Collection[str]) -> Iterator[str]:
     """Yield the libraries and symbol versions in readelf's listing that a machine may lack."""
-    for library in re.findall(r"\(NEEDED\).*\[(.*)\]", listing):
+    for library in _entries("NEEDED", listing):
         if library not in shipped and not re.fullmatch("|".join(LIBRARIES.values()), library):
             yield library
     for family, version in re.findall(r"Name: ([A-Z]+)_(\S+) +Flags", listing):

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from bundle import BundleError, clone_haproxy
 from holdfast.api import apt
 from holdfast.api.outside_programs import INSTALL_COMMAND
 from tests.ansible.plugins import load
@@ -161,6 +162,43 @@ def test_a_busybox_that_cannot_be_downloaded_is_explained(machine: Path) -> None
     result = shell(machine, "require_static_busybox /bin/ls")
     assert result.returncode == 1 and "copy a statically linked busybox to" in result.stderr
     assert not list((machine / ".venv/libexec").iterdir())
+
+
+@pytest.mark.parametrize(
+    ("codename", "version", "tried_days_ago", "is_due"),
+    [
+        ("bookworm", "2.6.12", 8, True),
+        ("bookworm", "2.6.12", 6, False),
+        ("bookworm", "3.0.11", 8, False),
+        ("trixie", "", 8, False),
+    ],
+)
+def test_haproxy_is_fetched_weekly_where_it_is_old(
+    tmp_path: Path, codename: str, version: str, tried_days_ago: int, is_due: bool
+) -> None:
+    write_script(tmp_path / "bin/haproxy", f"echo HAProxy version {version}")
+    (tmp_path / "os-release").write_text(f"VERSION_CODENAME={codename}\n")
+    script = f"""cd "$ROOT"; mkdir .venv; touch -d '-{tried_days_ago} days' .venv/haproxy-tried
+        PATH=$ROOT/bin:$PATH; should_fetch_haproxy os-release"""
+    assert (shell(tmp_path, script).returncode == 0) == is_due
+
+
+def test_a_failed_download_of_haproxy_fails_no_command(tmp_path: Path) -> None:
+    (tmp_path / "bin").mkdir()
+    write_script(tmp_path / ".venv/bin/python", "exit 1")
+    script = "should_fetch_haproxy() { :; }; environment() { :; }; environment_with_haproxy run"
+    result = shell(tmp_path, script)
+    assert result.returncode == 0 and "bin/update-haproxy tries again" in result.stderr
+
+
+def test_a_failed_download_keeps_the_clones_haproxy(machine: Path) -> None:
+    for name in ("used", "unfinished"):
+        (machine / f"haproxy/copy-{name}/files").mkdir(parents=True)
+    (machine / "libexec").mkdir()
+    (machine / "libexec/haproxy.d").symlink_to("../haproxy/copy-used/files")
+    with pytest.raises(BundleError, match="Unable to locate package haproxy"):
+        clone_haproxy.update(machine, machine / "etc/apt/sources.list")
+    assert [path.name for path in machine.glob("haproxy/copy-*")] == ["copy-used"]
 
 
 def test_programs_in_sbin_or_from_other_packages_are_not_missing(machine: Path) -> None:

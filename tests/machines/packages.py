@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from bundle import debs
-from bundle.package import assembly, deb, layers, mirrors
+from bundle.package import assembly, deb, haproxy, layers, mirrors
 from holdfast.api import package_files
 
 if TYPE_CHECKING:
@@ -108,7 +108,8 @@ def offer_build_inputs(machines: Machines) -> None:
         root = machines.root(member.name)
         mirror = shutil.copytree(inputs, root / "srv/mirror")
         shutil.copytree(needed, mirror / "needed")
-        for codename, folder in ((mirrors.DISTRIBUTION, "debs"), (suite, "needed")):
+        codenames = {"debs": mirrors.DISTRIBUTION, "haproxy": haproxy.DISTRIBUTION, "needed": suite}
+        for folder, codename in codenames.items():
             index = mirror / f"dists/{codename}/main/binary-{architecture}/Packages"
             index.parent.mkdir(parents=True, exist_ok=True)
             entries = (mirror / folder / "Packages").read_text()
@@ -120,15 +121,19 @@ def offer_build_inputs(machines: Machines) -> None:
 
 
 def _build_inputs(architecture: str) -> Path:
-    """Return a cached directory with Debian 12's packages in debs/, and the wheels in wheels/."""
+    """Return a cached directory with Debian's packages in debs/ and haproxy/, and wheels/."""
 
     def download(tree: Path) -> None:
         sources = debs.host_sources(mirrors.DISTRIBUTION)
         apt = debs.Apt(layers.CACHE / f"apt-{architecture}", architecture, sources)
         apt.fetch(apt.choose(layers.package_names(architecture)), tree / "debs")
+        sources = debs.host_sources(haproxy.DISTRIBUTION)
+        apt = debs.Apt(layers.CACHE / f"apt-haproxy-{architecture}", architecture, sources)
+        apt.fetch(apt.choose(haproxy.PACKAGES), tree / "haproxy")
         layers.pip(tools, architecture, "download", f"--dest={tree / 'wheels'}")
 
-    inputs = layers.digest(layers.REQUIREMENTS.read_text(), *layers.package_names(architecture))
+    names = (*layers.package_names(architecture), *haproxy.PACKAGES)
+    inputs = layers.digest(layers.REQUIREMENTS.read_text(), *names)
     with layers.locked():
         tools = layers.unpacked(architecture, None, update=False)
         return layers.cached("offer", inputs, download)
