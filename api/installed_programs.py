@@ -7,11 +7,13 @@ functions block, but run a program only once for as long as its file stays the s
 
 from __future__ import annotations
 
+import datetime
 import functools
 import os
 import shutil
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 from holdfast.api import outside_programs
@@ -23,6 +25,8 @@ FILES_SUFFIX = ".d"
 """A copy that has private libraries keeps them in a directory with its name and this suffix."""
 FETCHED_FILE = "fetched"
 """The file in that directory with the day on which the copy was Debian's newest."""
+COPY_AGE_DAYS_MAX = 90
+"""After this time, Debian has probably fixed a flaw in HAProxy or in one of its libraries."""
 VERSION_TIMEOUT_S = 10.0
 _PACKAGED_RELEASE = Path("/usr/lib/holdfast")
 _ADMIN_PATH = ("/usr/local/sbin", "/usr/sbin", "/sbin")
@@ -38,9 +42,9 @@ def find(program: OutsideProgram, release: Path = Path(sys.prefix)) -> Installed
     own = examine(program, _system_path(program))
     if not program.is_shipped or not (own.problem or program.is_limited(own.version)):
         return own
-    # HAProxy executes its path again when it reloads, and must then get the upgraded release's.
-    link = release.parent / "current"
-    for tree in (link if link.resolve() == release else release, _PACKAGED_RELEASE):
+    # Not through the link `current`: after a rollback, a master of HAProxy 3.0 would execute 2.6,
+    # which never answers the command to reload.
+    for tree in (release.resolve(), _PACKAGED_RELEASE):
         if (path := tree / SHIPPED_DIRECTORY / program.name).exists():
             copy = examine(program, str(path))
             if own.problem or (copy.version and not program.is_limited(copy.version)):
@@ -51,6 +55,18 @@ def find(program: OutsideProgram, release: Path = Path(sys.prefix)) -> Installed
 def find_haproxy() -> str:
     """Return the path of HAProxy's executable, or where the distribution would install it."""
     return find(outside_programs.HAPROXY).path or "/usr/sbin/haproxy"
+
+
+def haproxy_staleness(path: str, now: float) -> str:
+    """Return a sentence if `path` is an included HAProxy that was fetched long ago, or else ""."""
+    try:
+        text = Path(path + FILES_SUFFIX, FETCHED_FILE).read_text()
+        day = datetime.date.fromisoformat(text.strip())
+    except (OSError, ValueError):
+        return ""
+    if (datetime.date(*time.gmtime(now)[:3]) - day).days <= COPY_AGE_DAYS_MAX:
+        return ""
+    return f"the included HAProxy and its OpenSSL lack any security updates made since {day}"
 
 
 def examine(program: OutsideProgram, path: str | None) -> InstalledProgram:

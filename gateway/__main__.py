@@ -16,11 +16,12 @@ from typing import Any
 import click
 
 from holdfast._compat import import_hook
-from holdfast.api import installed_programs, logs
+from holdfast.api import logs
 from holdfast.api.concurrency import in_background, run_until_signal
 from holdfast.api.errors import ApiError
 from holdfast.api.flags import PATH, SETTINGS, ProgramCommand
 from holdfast.api.gc_scheduler import GcScheduler
+from holdfast.api.outside_programs import HAPROXY
 from holdfast.gateway.main import GatewayConfig, cleanup, run
 
 
@@ -35,7 +36,8 @@ from holdfast.gateway.main import GatewayConfig, cleanup, run
 @click.option(
     "--haproxy",
     metavar="PATH",
-    help="HAProxy's executable. Defaults to the one in PATH, otherwise to /usr/sbin/haproxy.",
+    help="HAProxy's executable. Defaults to the machine's if that is 3.0 or later, otherwise to"
+    " the included copy if there is one.",
 )
 @click.option(
     "--log-level",
@@ -49,7 +51,7 @@ from holdfast.gateway.main import GatewayConfig, cleanup, run
 def command(**given: Any) -> None:
     """Run the gateway, which serves Ingresses and Gateways with HAProxy."""
     flags = SimpleNamespace(**given)
-    haproxy = flags.haproxy or installed_programs.find_haproxy()
+    haproxy = flags.haproxy or HAPROXY.name
     config = GatewayConfig(flags.name, Path(flags.dir).absolute(), haproxy)
     try:
         logs.configure("gateway", flags.log_level)

@@ -44,7 +44,7 @@ class GatewayConfig:
     directory: Path
     """The node's directory."""
     haproxy: str
-    """The path of HAProxy's executable, or its name in PATH."""
+    """The path of HAProxy's executable, or its name in PATH. "haproxy" means the best copy."""
 
     @property
     def credentials(self) -> Path:

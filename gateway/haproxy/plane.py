@@ -69,6 +69,7 @@ class HaproxyDataPlane:
 
     def __init__(self, directory: Path, executable: str = "haproxy") -> None:
         self._directory = directory
+        self._executable = executable
         self._loader = ProxyLoader(directory, executable)
         self._journal = TableJournal(directory / "table.journal")
         self._table = ProxyTable(BackendPool({}, {}))
@@ -274,7 +275,7 @@ class HaproxyDataPlane:
         if not (layout and self._is_synced and time.monotonic() >= self._next_update_at):
             return
         self._next_update_at, self._update_problem = time.monotonic() + _UPDATE_INTERVAL_S, ""
-        if process.is_outdated(self._directory):
+        if await process.needs_update(self._directory, self._executable):
             try:
                 await self._load(layout)
             except (HaproxyError, OSError) as error:

@@ -2,6 +2,9 @@
 
 The master is a daemon whose working directory is the data plane's. If the agent is root, so is the
 master, which reads the files and accepts no connections. The workers are unprivileged.
+
+To reload, a master executes the path with which it was started. If HAProxy is to run from another
+path, a new master takes over the listening sockets, and the old one exits after its last worker.
 """
 
 from __future__ import annotations
@@ -26,9 +29,14 @@ CONFIG_FILE = "haproxy.cfg"
 MASTER_SOCKET = "master.sock"
 _PID_FILE = "master.pid"
 """The agent writes it, because HAProxy's own is empty during a reload."""
+_OWN_PID_FILE = "haproxy.pid"
+"""HAProxy's own, which names a new master even if the agent was stopped during the takeover."""
+_PROGRAM_FILE = "master.program"
+"""The master's ID and the path that started it. A script's path is not in the master's argv[0]."""
 _LOAD_TIMEOUT_S = 120
 _REPLACED_CODE = re.compile(rb" r-xp .* /(?!memfd:|dev/).* \(deleted\)$", re.MULTILINE)
 _MASTER = re.compile(r"^(\d+)\s+master\s+(\d+)\s+\[failed: (\d+)\]", re.MULTILINE)
+_ADMIN_SOCKET = re.compile(r"^unix@(\S+) admin", re.MULTILINE)
 
 
 def inspect_host() -> ProxyHost:
@@ -77,20 +85,46 @@ def _cgroups(process: str) -> bytes:
 
 def master_pid(directory: Path) -> int | None:
     """Return the ID of the running master. A stale file, as after a reboot, gives None."""
-    try:
-        pid = int((directory / _PID_FILE).read_text())
-    except (OSError, ValueError):
-        return None
-    return pid if _belongs_to(pid, directory) else None
+    for name in (_OWN_PID_FILE, _PID_FILE):
+        with contextlib.suppress(OSError, ValueError):
+            if _belongs_to(pid := int((directory / name).read_text()), directory):
+                return pid
+    return None
 
 
 async def start(directory: Path, executable: str) -> None:
     """Start a master with the configuration in the directory. Raises HaproxyError."""
     await terminate(directory)
+    await _start_master(directory, executable)
+
+
+async def _start_master(directory: Path, executable: str, *arguments: str) -> None:
+    program = await asyncio.to_thread(_locate, executable) or executable
     master = f"unix@{MASTER_SOCKET},mode,600"
-    await _run(directory, executable, "-W", "-D", "-S", master)
+    await _run(directory, program, "-W", "-D", "-S", master, "-p", _OWN_PID_FILE, *arguments)
     pid, _, _ = await _master_state(directory, 0)
     write_private(directory / _PID_FILE, b"%d" % pid)
+    write_private(directory / _PROGRAM_FILE, os.fsencode(f"{pid} {program}"))
+
+
+async def _replace_master(directory: Path, executable: str) -> None:
+    """Start a master that takes the worker's sockets, and tells the old master to finish."""
+    pid, _, _ = await _master_state(directory, 0)
+    master, saved = directory / MASTER_SOCKET, directory / f"{MASTER_SOCKET}.saved"
+    admin = _ADMIN_SOCKET.search(await send_command(master, "@1 show cli sockets"))
+    if admin is None:
+        raise HaproxyError("HAProxy's worker does not offer its listening sockets")
+    # A new master replaces the socket's file even if it then fails to bind a port.
+    saved.unlink(missing_ok=True)
+    saved.hardlink_to(master)
+    try:
+        await _start_master(directory, executable, "-x", admin[1], "-sf", str(pid))
+    except HaproxyError:
+        if master_pid(directory) == pid:
+            saved.replace(master)
+        raise
+    finally:
+        saved.unlink(missing_ok=True)
 
 
 async def reload(directory: Path, executable: str) -> None:
@@ -98,6 +132,9 @@ async def reload(directory: Path, executable: str) -> None:
 
     Raises HaproxyError if that fails. The old worker then keeps serving.
     """
+    if await asyncio.to_thread(_runs_other_program, directory, executable):
+        await _replace_master(directory, executable)
+        return
     if is_outdated(directory):
         # The master executes the new file, and its workers exit if that does not even start.
         await _run(directory, executable, "-c")
@@ -111,17 +148,44 @@ async def reload(directory: Path, executable: str) -> None:
         raise HaproxyError("HAProxy could not load its new configuration")
 
 
+async def needs_update(directory: Path, executable: str) -> bool:
+    """Return whether `reload` would change the HAProxy that runs, or one of its libraries."""
+    if is_outdated(directory):
+        return True
+    return await asyncio.to_thread(_runs_other_program, directory, executable)
+
+
+def _runs_other_program(directory: Path, executable: str) -> bool:
+    running, wanted = _master_program(directory), _locate(executable)
+    return bool(running and wanted and running != wanted)
+
+
+def _master_program(directory: Path) -> str:
+    """Return the path with which the master was started, or "" if that is unknown."""
+    pid = master_pid(directory)
+    with contextlib.suppress(OSError):
+        owner, _, program = os.fsdecode((directory / _PROGRAM_FILE).read_bytes()).partition(" ")
+        if owner == str(pid):
+            return program
+    with contextlib.suppress(OSError):
+        return _first_argument(Path(f"/proc/{pid}"))
+    return ""
+
+
+def _first_argument(process: Path) -> str:
+    return os.fsdecode((process / "cmdline").read_bytes().partition(b"\0")[0])
+
+
 def is_outdated(directory: Path) -> bool:
     """Return whether the master's executable or one of its libraries was replaced on disk.
 
-    An upgrade replaces the HAProxy in Holdfast's package by switching a link in its path.
+    Switching a link in its path counts too, as `bin/update-haproxy` does.
     """
     master = Path(f"/proc/{master_pid(directory)}")
     try:
         if _REPLACED_CODE.search((master / "maps").read_bytes()):
             return True
-        program = os.fsdecode((master / "cmdline").read_bytes().partition(b"\0")[0])
-        return not (master / "exe").samefile(program)
+        return not (master / "exe").samefile(_first_argument(master))
     except OSError:
         return False
 

@@ -53,9 +53,31 @@ def test_the_shipped_copy_is_used_only_until_the_machine_has_a_good_one(
     shipped = write_program(release / "libexec", "0.14.0")
     assert installed_programs.find(EXAMPLE, release) == (EXAMPLE, shipped, "0.14.0")
     (tmp_path / "current").symlink_to(release)
-    assert "/current/libexec/" in installed_programs.find(EXAMPLE, release).path
+    assert installed_programs.find(EXAMPLE, tmp_path / "current").path == shipped
     own = write_program(tmp_path, "0.16.4")
     assert installed_programs.find(EXAMPLE, release) == (EXAMPLE, own, "0.16.4")
+
+
+@pytest.mark.parametrize(
+    ("own", "shipped", "chosen"),
+    [("2.8", "3.0", "3.0"), ("3.0", "3.2", "3.0"), ("2.8", "2.6", "2.8"), ("2.6", "broken", "2.6")],
+)
+def test_a_version_with_limits_is_the_last_choice(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, own: str, shipped: str, chosen: str
+) -> None:
+    monkeypatch.setenv("PATH", str(tmp_path))
+    write_program(tmp_path, own)
+    write_program(tmp_path / "libexec", shipped)
+    assert installed_programs.find(EXAMPLE._replace(recommended="3.0"), tmp_path).version == chosen
+
+
+def test_the_included_haproxy_is_stale_after_90_days(tmp_path: Path) -> None:
+    path = str(tmp_path / "haproxy")
+    assert not installed_programs.haproxy_staleness(path, 91 * 86400)
+    (tmp_path / "haproxy.d").mkdir()
+    (tmp_path / "haproxy.d/fetched").write_text("1970-01-01\n")
+    assert not installed_programs.haproxy_staleness(path, 90 * 86400)
+    assert "since 1970-01-01" in installed_programs.haproxy_staleness(path, 91 * 86400)
 
 
 def test_only_unused_restic_caches_are_removed(tmp_path: Path) -> None:
