@@ -13,6 +13,11 @@ from typing import NamedTuple
 
 INSTALL_COMMAND = "apt-get install --no-remove --no-install-recommends"
 """The command to advise. Without these options, apt may remove Docker or install a kernel."""
+HAPROXY_UPDATE_ADVICE = (
+    "build a new package with `bin/package` and pass it to `holdfast upgrade`, or run"
+    " `bin/update-haproxy` if Holdfast runs from a clone"
+)
+"""How to get the included HAProxy, or a newer one."""
 
 
 class OutsideProgram(NamedTuple):

@@ -113,6 +113,10 @@ class ToolsFact:
     preflight: bool = False  # Whether this is a preflight check, before installation.
     missing_optional: tuple[str, ...] = ()
     """The names of the missing programs that only some features need."""
+    has_gateway: bool = False
+    """Whether a gateway is in use on this machine."""
+    stale_haproxy: str = ""
+    """A sentence if a gateway would use an included HAProxy that may lack security updates."""
 
 
 @dataclass(frozen=True, slots=True)

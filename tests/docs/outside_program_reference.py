@@ -22,6 +22,9 @@ Ubuntu 22.04's HAProxy 2.4 and restic 0.12 are too old, installing `busybox-stat
 `busybox`, and `wireguard-tools` recommends a kernel. Holdfast uses a copy only where the machine's
 own program is missing or too old, or where its busybox is not statically linked.
 
+Holdfast also prefers [the included HAProxy](package.md#the-included-haproxy) to one before
+{haproxy.recommended}. With those versions, {haproxy.limits}.
+
 Ceph is neither installed nor checked until you turn on replicated volumes. Each node then installs
 what it lacks with `apt-get`. If a machine cannot reach a mirror, install the packages yourself:
 
@@ -44,4 +47,4 @@ def text() -> str:
         for each in programs
     )
     shipped = ", ".join(f"`{each.name}`" for each in programs if each.is_shipped)
-    return _PAGE.format(rows="\n".join(rows), shipped=shipped)
+    return _PAGE.format(rows="\n".join(rows), shipped=shipped, haproxy=outside_programs.HAPROXY)

@@ -10,7 +10,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from holdfast.api import build_info, installed_programs
+from holdfast.api import build_info, gateway_files, installed_programs
 from holdfast.api.features.machines import forecast, installed_files
 from holdfast.api.features.machines.spool import RequestSpool
 from holdfast.api.machines.v1.machines_pb2 import MachineStatus
@@ -66,6 +66,7 @@ class HostObserver:
         self._trends: dict[int, DiskTrend] = {}  # by device
         self._is_node = is_node
         self._outdated: list[str] = []
+        self._haproxy = ""
         self._survey_at = time.monotonic() + FIRST_SURVEY_S
         self._libraries, self._libraries_at = "", -math.inf
 
@@ -83,6 +84,8 @@ class HostObserver:
         )
         report.lost_files.extend(self._lost_files())
         report.host.outdatedPrograms.extend(self._outdated_programs())
+        if self._haproxy and gateway_files.is_in_use(self._data_dir):
+            report.stale_haproxy = installed_programs.haproxy_staleness(self._haproxy, time.time())
         if self.spool.has_executor():
             report.host.managed = True
             # The result is read first, so that the releases are at least as new as it.
@@ -109,6 +112,7 @@ class HostObserver:
             self._survey_at = time.monotonic() + SURVEY_INTERVAL_S
             installed = installed_programs.survey(is_node=self._is_node)
             self._outdated = [each.problem for each in installed if each.path and each.problem]
+            self._haproxy = installed_programs.find_haproxy() if self._is_node else ""
         return self._outdated
 
     def _filling_directories(self) -> list[str]:

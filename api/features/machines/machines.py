@@ -39,6 +39,7 @@ class MachineCondition(StrEnum):
     CLOCK_SKEWED = "ClockSkewed"
     DISK_FILLING = "DiskFilling"
     FILES_LOST = "FilesLost"
+    HAPROXY_STALE = "HAProxyStale"
     """Its programs run, but would not start again."""
 
 

@@ -220,7 +220,8 @@ async def collect_tools(scope: CheckScope) -> facts.ToolsFact | None:
     if not is_node and (scope.up or MachineRole.CONTROL not in scope.roles):
         return None
     required = set(TOOLS)
-    if scope.instances_of(GATEWAY.name):  # Only a node whose gateway is in use needs HAProxy.
+    has_gateway = bool(scope.instances_of(GATEWAY.name))
+    if has_gateway:  # Only a node whose gateway is in use needs HAProxy.
         required.add(outside_programs.HAPROXY.name)
     programs = await asyncio.gather(
         *(
@@ -231,9 +232,12 @@ async def collect_tools(scope: CheckScope) -> facts.ToolsFact | None:
         )
     )
     missing = [each.program for each in programs if not each.path]
+    haproxy = next((each.path for each in programs if each.program is outside_programs.HAPROXY), "")
     return facts.ToolsFact(
         {each.program.name: each.version for each in programs if each.version},
         tuple(program.package for program in missing if program.name in required),
         scope.preflight,
         tuple(program.name for program in missing if program.is_optional),
+        has_gateway,
+        haproxy and installed_programs.haproxy_staleness(haproxy, time.time()),
     )

@@ -194,8 +194,18 @@ def check_tools(fact: facts.ToolsFact) -> list[CheckResult]:
             problems.append(make_result(installed.problem, installed.cure))
         if version and program.minimum:
             versions.append(f"{program.name} {version}")
+    if fact.has_gateway and (problem := _haproxy_problem(fact)):
+        problems.append(warning(problem, outside_programs.HAPROXY_UPDATE_ADVICE))
     summary = ", ".join(versions)
     return problems_or(summary, problems)
+
+
+def _haproxy_problem(fact: facts.ToolsFact) -> str:
+    haproxy = outside_programs.HAPROXY
+    version = fact.versions.get(haproxy.name, "")
+    if haproxy.is_limited(version) and not haproxy.is_too_old(version):
+        return f"haproxy {version} is older than {haproxy.recommended}, so {haproxy.limits}"
+    return fact.stale_haproxy
 
 
 def check_programs(fact: facts.ProgramsFact) -> list[CheckResult]:

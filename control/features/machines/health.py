@@ -13,6 +13,7 @@ from holdfast.api.features.machines import machines, windows
 from holdfast.api.features.machines.machines import MachineCondition, RebootPhase
 from holdfast.api.objects import readiness
 from holdfast.api.objects.conditions import condition
+from holdfast.api.outside_programs import HAPROXY_UPDATE_ADVICE
 from holdfast.api.recovery_steps import RecoveryStep, repair_step
 from holdfast.control.features.machines import member_health
 from holdfast.control.planning.diagnosis import generic
@@ -43,6 +44,7 @@ _REMEDIES = {
         "find what grows on that machine, and free space or enlarge the disk",
         "du -xh --max-depth=3 /var | sort -h | tail",
     ),
+    MachineCondition.HAPROXY_STALE: ("haproxy", HAPROXY_UPDATE_ADVICE, ""),
 }
 """The topic, the hint and the command for each condition that warns."""
 

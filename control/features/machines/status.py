@@ -80,6 +80,8 @@ def derive_status(old: MachineStatus, evidence: MachineEvidence, now: float) -> 
     if len(reports) == len(roles):
         outdated = {text for each in reports.values() for text in each.host.outdatedPrograms}
         status.outdatedPrograms[:] = sorted(outdated)
+        stale = truncate(reports[NODE].stale_haproxy, 256) if NODE in reports else ""
+        _set_problem(status, MachineCondition.HAPROXY_STALE, stale, now)
     if evidence.clock_offset_s is not None:
         _set_clock(status, evidence.clock_offset_s, now)
     return status

@@ -196,3 +196,11 @@ async def test_a_silent_control_node_and_a_filling_disk_are_problems() -> None:
     fleet.reports["c1"].filling_directories.append("/var/lib/holdfast/control")
     await fleet.tick(3)
     assert [*map(fleet.problems, fleet.reports)] == [["DiskFilling"], ["ControlNodeDown"], []]
+
+
+async def test_a_stale_haproxy_is_a_problem_until_it_is_updated() -> None:
+    fleet = await Fleet("c1", "n1").boot()
+    for sentence, problems in (("it lacks updates", ["HAProxyStale"]), ("", [])):
+        fleet.reports["n1"].stale_haproxy = sentence
+        await fleet.tick(3)
+        assert fleet.problems("n1") == problems
