@@ -7,6 +7,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
+from holdfast.api.phrases import list_first
 from tests.integration.visitors.cases import Case
 from tests.integration.visitors.proxies import LoggedRequest
 from tests.integration.visitors.visits import Visit
@@ -17,6 +18,11 @@ class Difference(NamedTuple):
     """What docs/reference/gateway.md says under "Differences from nginx"."""
     applies: Callable[[Case, Visit, Visit], bool]
     """Takes the case, and its visits through the gateway and through nginx."""
+
+
+def _is_unrepeated(ours: Visit, theirs: Visit, status: str) -> bool:
+    """Return whether the gateway has reported a failure that nginx hid with a second attempt."""
+    return ours.case.pod.recovers and (ours.saw, theirs.saw) == (status, "200") and ours.runs <= 1
 
 
 DIFFERENCES = (
@@ -37,6 +43,24 @@ DIFFERENCES = (
         "If a response breaks off before the gateway has forwarded its headers, the client may get"
         " 502 instead of a cut-off response.",
         lambda case, ours, theirs: (ours.saw, ours.runs, theirs.saw) == ("502", 1, "200 cut"),
+    ),
+    Difference(
+        "A request that has timed out is not repeated.",
+        lambda case, ours, theirs: case.times_out and _is_unrepeated(ours, theirs, "504"),
+    ),
+    Difference(
+        "A request is not repeated once the pod has begun a response, even an interim one.",
+        lambda case, ours, theirs: (
+            case.pod.moment in ("100", "103", "mid-head") and _is_unrepeated(ours, theirs, "502")
+        ),
+    ),
+    Difference(
+        "A request that is larger than one buffer is not repeated.",
+        lambda case, ours, theirs: len(ours.upload) > 32768 and _is_unrepeated(ours, theirs, "502"),
+    ),
+    Difference(
+        "A body without a `Content-Length` is forwarded while it arrives.",
+        lambda case, ours, theirs: (case.body, ours.saw, ours.runs) == ("slow-chunked", "left", 1),
     ),
 )
 """These excuse only what the visitor saw and how often the application ran."""
@@ -105,7 +129,7 @@ def report(results: Sequence[Comparison]) -> str:
     for problem, group in sorted(groups.items()):
         lines.append(f"{len(group)} of {len(results)}: {problem}")
         lines += (
-            f"    {name}: {' '.join(sorted(values))}"
+            f"    {name}: {' '.join(list_first(sorted(values), 12))}"
             for name, values in _values(group).items()
             if values != everything[name] or name not in Case._fields
         )

@@ -47,8 +47,9 @@ class ScriptedPod:
             for task, writer in self._connections.items():
                 writer.transport.abort()
                 task.cancel()
-                with contextlib.suppress(asyncio.CancelledError):
-                    await task
+            for result in await asyncio.gather(*self._connections, return_exceptions=True):
+                if isinstance(result, Exception):
+                    raise result
 
     def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         task = asyncio.create_task(_PodConnection(self, reader, writer).serve())

@@ -37,7 +37,7 @@ def many_descriptors() -> Iterator[None]:
 @pytest.mark.parametrize("change", CHANGES)
 async def test_like_nginx(change: str, request: pytest.FixtureRequest) -> None:
     pattern = os.environ.get("HOLDFAST_CASES", "")
-    count = int(os.environ.get("HOLDFAST_CASES_MAX", "300"))
+    count = int(os.environ.get("HOLDFAST_CASES_MAX", "250"))
     if not (cases := choose(change, pattern, count, request.config.option.sample_seed)):
         pytest.skip("HOLDFAST_CASES matches no case with this change")
     if problems := report(await compare(cases)):

@@ -1,7 +1,7 @@
-"""Send the same awkward requests through the gateway and through nginx, and compare the outcomes.
+"""Compares with nginx what the generated cases lack: body limits, trickles, h2c and proxies.
 
-nginx does not buffer here, since the gateway does not. An outcome is what the client has got, and
-whether the backend took the request for complete.
+nginx does not buffer here. An outcome is what the client has got, and whether the backend took the
+request for complete.
 """
 
 import asyncio
@@ -15,9 +15,9 @@ from aiohttp import web
 
 from holdfast.api.features.gateway.routing.keys import SETTINGS_KEY
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem
-from tests.async_waiting import until
 from tests.integration.gateway.haproxy.conftest import site  # noqa: F401
 from tests.integration.gateway.haproxy.harness import backend, connect, free_port, route, to
+from tests.integration.visitors import proxies
 
 pytestmark = [pytest.mark.integration, pytest.mark.asyncio(loop_scope="module")]
 
@@ -43,15 +43,10 @@ FORWARDED_FOR = {
 }
 """The lines of X-Forwarded-For, in the forms that proxies and load balancers write."""
 NGINX = """
-daemon off; master_process off; pid pid; events {}
-http {
-  access_log off; proxy_buffering off; proxy_request_buffering off; proxy_http_version 1.1;
-  client_body_temp_path .; proxy_temp_path .; fastcgi_temp_path .; uwsgi_temp_path .;
-  scgi_temp_path .; proxy_read_timeout %d;
-  proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection $http_connection;
-  real_ip_header X-Forwarded-For; real_ip_recursive on; proxy_set_header X-Real-IP $remote_addr;
-  %s
-}
+proxy_request_buffering off; proxy_read_timeout %d;
+proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection $http_connection;
+real_ip_header X-Forwarded-For; real_ip_recursive on; proxy_set_header X-Real-IP $remote_addr;
+%s
 """
 completed: list[int] = []
 
@@ -101,17 +96,11 @@ async def ports(site, tmp_path_factory):  # noqa: F811
         f" location / {{ proxy_pass http://127.0.0.1:{origin}; }} }}"
         for name, size in LIMITS.items()
     )
-    directory = tmp_path_factory.mktemp("nginx")
-    (directory / "conf").write_text(NGINX % (SILENCE_S, servers))
-    nginx = await asyncio.create_subprocess_exec(
-        "nginx", "-p", directory, "-c", "conf", "-e", "log"
-    )
     try:
-        await until((directory / "pid").exists)
-        yield {PROTOCOLS[0]: (plain, site.ports["http"]), PROTOCOLS[1]: (http2, site.ports["http"])}
+        async with proxies.nginx(tmp_path_factory.mktemp("nginx"), NGINX % (SILENCE_S, servers)):
+            gateway = site.ports["http"]
+            yield {PROTOCOLS[0]: (plain, gateway), PROTOCOLS[1]: (http2, gateway)}
     finally:
-        nginx.kill()
-        await nginx.wait()
         await runner.cleanup()
 
 
@@ -156,8 +145,13 @@ async def test_uploads_without_a_length(ports, protocol, limit, manner):
     assert await outcome(gateway) == await outcome(nginx)
 
 
-@pytest.mark.parametrize("protocol", PROTOCOLS)
-@pytest.mark.parametrize("path", ["/slow", "/dies", "/stalls", "/dies?sized"])
+@pytest.mark.parametrize(
+    ("protocol", "path"),
+    [
+        (PROTOCOLS[0], "/slow"),
+        *((PROTOCOLS[1], path) for path in ("/slow", "/dies", "/stalls", "/dies?sized")),
+    ],
+)
 async def test_downloads(ports, protocol, path):
     async def outcome(port):
         client = await curl(port, protocol, "none", path)
