@@ -111,6 +111,8 @@ def _is_possible(case: Case) -> bool:
         return False
     if case.method == "HEAD" and pod.moment in WITHIN_RESPONSE:
         return False
+    if pod.moment == "accept" and pod.recovers and not case.is_idempotent:
+        return False  # Either proxy may retry or not, depending on whether it has sent a byte.
     if case.connection == "kept" and (case.leaves or case.change == "none"):
         return False
     if case.change == "visitor-cancels" and case.protocol != "https2":

@@ -45,6 +45,12 @@ DIFFERENCES = (
         lambda case, ours, theirs: (ours.saw, ours.runs, theirs.saw) == ("502", 1, "200 cut"),
     ),
     Difference(
+        "If no connection to a pod can be established, the status is 503 instead of 502.",
+        lambda case, ours, theirs: (
+            (case.pod.moment, ours.saw, theirs.saw) == ("accept", "503", "502")
+        ),
+    ),
+    Difference(
         "A request that has timed out is not repeated.",
         lambda case, ours, theirs: case.times_out and _is_unrepeated(ours, theirs, "504"),
     ),
