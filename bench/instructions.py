@@ -187,7 +187,8 @@ async def count_gateway(scratch: Path, folder: Path) -> None:
                 while await reader.read(1 << 20):
                     continue
 
-        argv = installed_programs.find_haproxy(), "-q", "-f", config.name
+        # The option is valgrind's, because a script starts the included HAProxy.
+        argv = "--trace-children=yes", installed_programs.find_haproxy(), "-q", "-f", config.name
         async with await asyncio.start_unix_server(discard, directory / "requests.sock"):
             with contextlib.closing(Callgrind(argv, folder, directory)) as haproxy:
                 await wait_for(port, host)

@@ -157,6 +157,7 @@ async def test_upgrade_and_rollback(
     packaged = tmp_path / "current/haproxy"
     switch(packaged.parent, OWN.parent)
     await shop.run_released_agent(released, OWN if has_own else packaged)
+    old = process.master_pid(shop.directory)
     async with shop.visited():
         switch(packaged.parent, INCLUDED.parent)
         await shop.run_agent(INCLUDED)
@@ -166,7 +167,8 @@ async def test_upgrade_and_rollback(
         shop.items += frontend("causes-a-reload", free_port())
         await shop.run_released_agent(released, OWN if has_own else packaged)
         assert await shop.runs(INCLUDED)
-    await until(lambda: len(haproxy_pids(shop.directory)) == 2)
+    await until(lambda: old not in haproxy_pids(shop.directory))
+    assert process.master_pid(shop.directory) in haproxy_pids(shop.directory)
 
 
 async def test_a_refreshed_copy_takes_over(shop: VisitedSite, tmp_path: Path) -> None:
