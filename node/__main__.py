@@ -21,6 +21,7 @@ from holdfast.api import heap, host_ipv6, ip_families, logs, quantity
 from holdfast.api.concurrency import run_until_signal
 from holdfast.api.errors import ApiError
 from holdfast.api.flags import PATH, SETTINGS, ProgramCommand
+from holdfast.api.log_retention import ArchiveBudget
 from holdfast.api.metrics import kubelet
 from holdfast.api.network_defaults import CLUSTER_DNS_IP
 from holdfast.node import main
@@ -28,7 +29,6 @@ from holdfast.node.addresses import AddressChangedError
 from holdfast.node.config import SHUTDOWN_GRACE_S, NodeConfig
 from holdfast.node.eviction import thresholds
 from holdfast.node.images.gc_policy import ImageGcPolicy
-from holdfast.node.logs.retention import ArchiveBudget
 from holdfast.node.machine.backoff import CRASH_FIRST_S, CRASH_MAX_S
 from holdfast.node.nodestatus import NodeTaint
 from holdfast.node.uplink.session import ClonedMachineError

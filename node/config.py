@@ -6,11 +6,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from holdfast.api.log_retention import ArchiveBudget
 from holdfast.api.metrics import kubelet
 from holdfast.api.network_defaults import CLUSTER_DNS_IP
 from holdfast.node.eviction import thresholds
 from holdfast.node.images.gc_policy import ImageGcPolicy
-from holdfast.node.logs.retention import ArchiveBudget
 from holdfast.node.machine.backoff import CRASH_FIRST_S, CRASH_MAX_S
 from holdfast.node.nodestatus import NodeTaint
 from holdfast.runtime import endpoints

@@ -7,12 +7,12 @@ from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from holdfast.api.core.v1.core_pb2 import Pod
+from holdfast.api.log_retention import ArchiveBudget
 from holdfast.node.cgroups import CgroupManager
 from holdfast.node.csi.publisher import CsiPublisher
 from holdfast.node.csi.registry import CsiDriverRegistry
 from holdfast.node.deviceplugins.manager import DeviceManager
 from holdfast.node.logs.archive import LogArchive
-from holdfast.node.logs.retention import ArchiveBudget
 from holdfast.node.object_cache import NodeObjectCache
 from holdfast.node.specs.builder import NodeContext
 from holdfast.node.volumemanager.mounter import VolumeSources

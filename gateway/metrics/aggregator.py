@@ -8,20 +8,21 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import re
-from collections import defaultdict, deque
+from collections import defaultdict
 from enum import StrEnum
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.features.gateway.routing.keys import backend_service
 from holdfast.api.objects.stalled_requests import STALLED_MS
 from holdfast.api.rpc.v1.traffic_pb2 import SeriesReport, TrafficReport
+from holdfast.gateway.metrics.access_log import MAINTENANCE_MARK, logged_route
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Container, Iterable, Mapping
 
     from holdfast.api.rpc.v1.gateways_pb2 import BackendEndpoint
     from holdfast.gateway.dataplane import RequestTarget
-    from holdfast.gateway.metrics.access_log import AccessLog, LineRing
+    from holdfast.gateway.metrics.access_log import AccessLog, LoggedRoute
 
 
 SERIES_MAX = 5000
@@ -29,6 +30,7 @@ SERIES_MAX = 5000
 EXACT_MS_MAX = 10_000
 """Longer latencies are rounded up to three significant digits, which bounds a report's size."""
 _HOLD = b"hold "
+_MAINTENANCE = MAINTENANCE_MARK.encode()
 _DROPPED = re.compile(rb"(\d+) events? dropped")
 ABANDONED_MS = 500
 """A client that leaves sooner has probably changed its mind, and not run out of patience."""
@@ -114,7 +116,7 @@ class RequestEnding(StrEnum):
 class _TargetTally(NamedTuple):
     counts: defaultdict[tuple[bytes, bytes], int]
     """The requests by their status and duration."""
-    ring: LineRing
+    route: LoggedRoute | None
     target: RequestTarget
 
 
@@ -137,7 +139,9 @@ class RequestAggregator:
 
     def add(self, lines: Iterable[bytes], time_us: int) -> bool:
         """Count and log lines. Return whether one of them announces a held request."""
-        tallies, announces_hold = self._tallies, False
+        announces_hold = False
+        by_route: dict[LoggedRoute, list[bytes]] = {}
+        by_token: dict[bytes, tuple[dict[tuple[bytes, bytes], int], list[bytes]]] = {}
         for line in lines:
             try:
                 token, status, duration, _ = line.split(b" ", 3)
@@ -146,13 +150,20 @@ class RequestAggregator:
                 if dropped := _DROPPED.match(line):
                     self._dropped += int(dropped[1])
                 continue
-            counts, ring, _target = tallies.get(token) or self._start_tally(token)
+            if (known := by_token.get(token)) is None:
+                tally = self._tallies.get(token) or self._start_tally(token)
+                if tally.route:
+                    self._log.name_target(tally.route, token)
+                logged = by_route.setdefault(tally.route, []) if tally.route else []
+                known = by_token[token] = tally.counts, logged
+            counts, logged = known
             counts[status, duration] += 1
-            ring.append((time_us, line))
+            logged.append(line)
+        self._log.extend(by_route, time_us)
         return announces_hold
 
     def set_waiting(self, waiting: Mapping[str, RequestTarget], now: float) -> None:
-        """Take the result of `DataPlane.waiting` for the next report. `now` is in seconds."""
+        """Take the result of `DataPlane.waiting` for the next reports. `now` is in seconds."""
         self._stalled = self._waiting.update(waiting, now)
 
     def unconnected_endpoints(self) -> set[tuple[str, int]]:
@@ -180,7 +191,7 @@ class RequestAggregator:
                 series.in_flight += count
         if self._stalled:
             _add_stalled(report, self._stalled)
-            self._stalled = []
+            self._stalled = [request._replace(is_new=False) for request in self._stalled]
         for counts, _, target in self._tallies.values():
             endpoint = target.endpoint
             if endpoint and reachable is not None:
@@ -192,15 +203,13 @@ class RequestAggregator:
         for key, count in held.items():
             namespace, service = backend_service(key)
             report.held.add(namespace=namespace, service=service, count=count)
-        if self._tallies:
-            self._tallies.clear()
-            self._log.trim()
+        self._tallies.clear()
         return report
 
     def _start_tally(self, token: bytes) -> _TargetTally:
         target = self._target_of(token)
-        ring = self._log.ring_of(target.owner) if target.owner else deque(maxlen=0)
-        tally = self._tallies[token] = _TargetTally(defaultdict(int), ring, target)
+        route = logged_route(target.owner) if target.owner else None
+        tally = self._tallies[token] = _TargetTally(defaultdict(int), route, target)
         return tally
 
 
@@ -240,8 +249,8 @@ def _add_counts(
         series.by_status_class[status_class] += count
         series.by_duration_ms[round_up_ms(duration_ms)] += count
         series.duration_sum_ms += duration_ms * count
-        if status == b"0":
-            continue  # A TLS connection is not a request.
+        if status == b"0" or outcome.endswith(_MAINTENANCE):
+            continue  # A TLS connection or the maintenance page neither succeeds nor fails.
         is_stream = b"+" in stream
         ending = classify(status_class, termination, duration_ms, is_stream=is_stream)
         is_long_poll = ending is RequestEnding.ABANDONED and waiting.is_long_poll(

@@ -1,7 +1,8 @@
 """Reads the lines that the proxy's workers write to the log socket.
 
 A worker buffers its lines, and never waits for the agent. So the receiver pauses after each batch,
-which saves most of the event loop's wakeups.
+which saves most of the event loop's wakeups. A new connection ends the pause, and keeps the next
+ones short: it announces a held request, or a new worker, whose predecessor will soon exit.
 
 HAProxy 3 keeps a connection that the agent has closed, and loses the next line in it. The receiver
 therefore leaves the last byte of a batch in the socket. Linux then resets the connection when the
@@ -21,6 +22,12 @@ from holdfast.gateway.haproxy.directory import socket_address
 
 BATCH_BYTES_MAX = 256 * 1024
 PAUSE_S = 0.005
+"""The pause while lines are urgent, or while a worker may have more than its socket took."""
+_LONG_PAUSE_S = PAUSE_S
+"""The usual pause. It delays a "hold" line that no new connection announces."""
+_URGENT_S = 1.0
+_FULL_BATCH_BYTES = 96 * 1024
+"""The least that a full socket holds after large writes. After small ones, it is a small batch."""
 _SMALL_BATCH_BYTES = 16 * 1024
 """A larger batch is read completely. One byte of it could pin enough memory to block the worker."""
 
@@ -39,24 +46,23 @@ class LineReceiver:
         self._arrivals = select.epoll()
         """Edge-triggered, so that such a byte does not wake the event loop."""
         self._timer: asyncio.TimerHandle | None = None
+        self._buffer = memoryview(bytearray(BATCH_BYTES_MAX))
+        self._batch_bytes = 0
+        self._urgent_until = 0.0
         self._watch()
 
     def drain(self) -> bool:
         """Pass on the lines that have arrived, and return whether there were any."""
-        with contextlib.suppress(OSError):
-            connection, _ = self._listener.accept()
-            connection.setblocking(False)
-            self._partial_lines[connection] = b""
-            self._arrivals.register(connection, select.EPOLLIN | select.EPOLLRDHUP | select.EPOLLET)
-            self._pause()
+        self._accept()
+        return self._read_batch()
+
+    def _read_batch(self) -> bool:
         ended = {fd for fd, events in self._arrivals.poll(0) if events & select.EPOLLRDHUP}
         for fd in ended:  # Report it again until it has been read to its end.
             self._arrivals.modify(fd, select.EPOLLRDHUP)
-        lines = [
-            line
-            for peer in list(self._partial_lines)
-            for line in self._read(peer, has_ended=peer.fileno() in ended)
-        ]
+        lines: list[bytes] = []
+        for peer in list(self._partial_lines):
+            lines += self._read(peer, has_ended=peer.fileno() in ended)
         if lines:
             self._on_lines(lines)
         return bool(lines)
@@ -64,51 +70,75 @@ class LineReceiver:
     def stop(self) -> None:
         """Stop reading, and close the connections."""
         self._unwatch()
+        self._loop.remove_reader(self._listener.fileno())
         self._arrivals.close()
         for connection in self._partial_lines:
             connection.close()
 
+    def _accept(self) -> None:
+        try:
+            connection, _ = self._listener.accept()
+        except BlockingIOError:
+            return
+        except OSError:  # Without a free descriptor, the listener would stay readable.
+            self._loop.remove_reader(self._listener.fileno())
+        else:
+            connection.setblocking(False)
+            self._partial_lines[connection] = b""
+            self._arrivals.register(connection, select.EPOLLIN | select.EPOLLRDHUP | select.EPOLLET)
+            self._loop.add_reader(self._listener.fileno(), self._accept)
+        self._urgent_until = self._loop.time() + _URGENT_S
+        self._on_arrival()
+
     def _read(self, connection: socket.socket, *, has_ended: bool) -> list[bytes]:
-        start = int(connection in self._peeked)
+        start, buffer = int(connection in self._peeked), self._buffer
         self._peeked.discard(connection)
         try:
-            data = connection.recv(BATCH_BYTES_MAX, socket.MSG_PEEK)
-            leaves_byte = not has_ended and 0 < len(data) <= _SMALL_BATCH_BYTES
-            connection.recv(len(data) - leaves_byte)
-            if leaves_byte:
+            size = connection.recv_into(buffer, _SMALL_BATCH_BYTES + 1, socket.MSG_PEEK)
+            if not has_ended and 0 < size <= _SMALL_BATCH_BYTES:
+                connection.recv(size - 1)
                 self._peeked.add(connection)
+            else:
+                size = connection.recv_into(buffer)
         except BlockingIOError:
             return []
         except OSError:
-            data = b""
-        lines = (self._partial_lines[connection] + data[start:]).split(b"\n")
+            size = 0
+        self._batch_bytes += size
+        lines = (self._partial_lines[connection] + buffer[start:size]).split(b"\n")
         self._partial_lines[connection] = lines.pop()
-        if not data:
+        if not size:
             self._arrivals.unregister(connection)
             del self._partial_lines[connection]
             connection.close()
         return lines
 
     def _watch(self) -> None:
-        for source in (self._listener.fileno(), self._arrivals.fileno()):
-            self._loop.add_reader(source, self._pause)
+        self._loop.add_reader(self._listener.fileno(), self._accept)
+        self._loop.add_reader(self._arrivals.fileno(), self._on_arrival)
 
     def _unwatch(self) -> None:
-        for source in (self._listener.fileno(), self._arrivals.fileno()):
-            self._loop.remove_reader(source)
+        self._loop.remove_reader(self._arrivals.fileno())
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
 
-    def _pause(self) -> None:
+    def _on_arrival(self) -> None:
         self._unwatch()
-        self._timer = self._loop.call_later(PAUSE_S, self._on_timer)
+        self._pause(is_behind=False)
 
-    def _on_timer(self) -> None:
+    def _pause(self, *, is_behind: bool) -> None:
+        is_short = is_behind or self._loop.time() < self._urgent_until
+        pause_s = PAUSE_S if is_short else _LONG_PAUSE_S
+        full_bytes = _FULL_BATCH_BYTES if is_short else _SMALL_BATCH_BYTES
+        self._batch_bytes = 0
+        self._timer = self._loop.call_later(pause_s, self._on_timer, full_bytes)
+
+    def _on_timer(self, full_bytes: int) -> None:
         self._timer = None
-        if self.drain():
-            self._pause()
-        elif self._timer is None:
+        if self._read_batch():
+            self._pause(is_behind=self._batch_bytes > full_bytes)
+        else:
             self._watch()
 
 

@@ -16,10 +16,14 @@ from typing import TYPE_CHECKING, Any
 import grpc.aio
 
 from holdfast.api.client.leader_stream import follow_leader
+from holdfast.api.concurrency import cancel_and_wait, in_background
 from holdfast.api.rpc.v1 import traffic_pb2_grpc
-from holdfast.api.rpc.v1.traffic_pb2 import TrafficMessage, TrafficReport
+from holdfast.api.rpc.v1.traffic_pb2 import AccessLogQuery, TrafficMessage, TrafficReport
+from holdfast.api.side_work import log_failure
 from holdfast.gateway.metrics.access_log import AccessLog
 from holdfast.gateway.metrics.aggregator import RequestAggregator
+from holdfast.gateway.metrics.log_files import AccessLogFiles
+from holdfast.gateway.metrics.log_store import AccessLogStore
 from holdfast.gateway.metrics.receiver import LineReceiver, receive_lines
 from holdfast.gateway.metrics.spans import RequestSpans
 
@@ -27,7 +31,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from holdfast.api.client import Client
-    from holdfast.gateway.dataplane import DataPlane
+    from holdfast.gateway.dataplane import DataPlane, RequestTarget
 
 INTERVAL_S = 1.0
 INTERVAL_MIN_S = 0.02
@@ -36,6 +40,13 @@ OUTBOX_MESSAGES_MAX = 8
 PROBES_MAX = 64
 """The most endpoints that are tried for one report."""
 PROBE_TIMEOUT_S = 0.25
+_LOG_DIRECTORY = "access-logs"
+_EARLY_LINES_MAX = 20_000
+_QUERIES_MAX = 32
+"""The most queries that wait for their turn. Further ones get no answer."""
+_LISTED_PER_S = 800
+_LISTING_INTERVAL_S_MAX = 10.0
+"""Listing the requests in flight costs time for each, so many are listed less often."""
 
 
 class TrafficReporter:
@@ -47,50 +58,78 @@ class TrafficReporter:
         self._log = AccessLog(plane.target_of)
         self._aggregator = RequestAggregator(plane.target_of, self._log)
         self._spans = RequestSpans(plane.target_of)
-        self._time_us = 0
+        self._store = AccessLogStore(self._log, AccessLogFiles(log_socket.parent / _LOG_DIRECTORY))
+        self._early_lines: list[bytes] | None = []  # None once the plane has read its table
+        self._in_flight: list[tuple[RequestTarget, int]] = []
+        self._list_at = 0.0
+        self._held_keys: set[str] = set()
         self._report_due = asyncio.Event()
         self._outbox: asyncio.Queue[TrafficMessage] | None = None  # None without a stream
 
     async def run(self) -> None:
         """Read the proxy's lines and produce reports, until cancelled."""
-        clock = asyncio.get_running_loop().time
-        with receive_lines(self._log_socket, self._on_lines) as receiver:
-            started_at, was_busy = clock(), False
-            while True:
-                await asyncio.sleep(INTERVAL_MIN_S)
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout_at(started_at + INTERVAL_S):
-                        await self._report_due.wait()
-                self._report_due.clear()
-                report, now = await self._measure(receiver), clock()
-                report.period_ms, started_at = round((now - started_at) * 1000), now
-                is_busy = bool(report.series or report.held or report.lost)
-                if (is_busy or was_busy) and self._outbox is not None and not self._outbox.full():
-                    self._outbox.put_nowait(TrafficMessage(report=report))
-                    was_busy = is_busy
-                else:
-                    self._spans.dropped += len(report.spans) + report.dropped_spans
+        async with in_background(self._store.run()):
+            with receive_lines(self._log_socket, self._on_lines) as receiver:
+                try:
+                    await self._report(receiver)
+                finally:
+                    receiver.drain()
 
     async def serve(self, client: Client) -> None:
         """Send the reports over this client, until cancelled."""
         await follow_leader(client, "traffic", self._run_stream)
 
+    async def _report(self, receiver: LineReceiver) -> None:
+        clock = asyncio.get_running_loop().time
+        started_at, was_busy = clock(), False
+        while True:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout_at(started_at + INTERVAL_S):
+                    await self._report_due.wait()
+                    await asyncio.sleep(started_at + INTERVAL_MIN_S - clock())
+            self._report_due.clear()
+            report, now = await self._measure(receiver), clock()
+            report.period_ms, started_at = round((now - started_at) * 1000), now
+            is_busy = bool(report.series or report.held or report.lost)
+            if (is_busy or was_busy) and self._outbox is not None and not self._outbox.full():
+                self._outbox.put_nowait(TrafficMessage(report=report))
+                was_busy = is_busy
+            else:
+                self._spans.dropped += len(report.spans) + report.dropped_spans
+
     async def _measure(self, receiver: LineReceiver) -> TrafficReport:
         # In the order that a request passes through, so that none is missed between two states.
-        held = await self._plane.held()
-        in_flight = await self._plane.in_flight()
-        self._aggregator.set_waiting(self._plane.waiting(), asyncio.get_running_loop().time())
-        receiver.drain()
+        held, clock = await self._plane.held(), asyncio.get_running_loop().time
+        released, self._held_keys = self._held_keys - held.keys(), set(held)
+        if released or clock() >= self._list_at:
+            self._in_flight = list(await self._plane.in_flight())
+            waiting = self._plane.waiting()
+            self._aggregator.set_waiting(waiting, clock())
+            # Requests that pile up before a pod must not delay the news of it.
+            answered = sum(count for _, count in self._in_flight) - len(waiting)
+            self._list_at = clock() + min(answered / _LISTED_PER_S, _LISTING_INTERVAL_S_MAX)
+        if not receiver.drain():
+            self._on_lines([])  # Earlier lines may be waiting for the table or the disk.
         reachable = await find_reachable(self._aggregator.unconnected_endpoints())
-        report = self._aggregator.take_report(in_flight, held, reachable)
+        report = self._aggregator.take_report(self._in_flight, held, reachable)
         self._spans.move_to(report)
         return report
 
     def _on_lines(self, lines: list[bytes]) -> None:
-        # The time always increases, because it is the position from which a log is followed.
-        self._time_us = max(self._time_us + 1, time.time_ns() // 1000)
-        if self._aggregator.add(lines, self._time_us):
+        if self._early_lines is not None:
+            # A worker sends its buffered lines at once, but only the table knows their routes.
+            self._early_lines += lines
+            status = self._plane.status
+            if not (
+                status.listening_ports
+                or status.problem
+                or len(self._early_lines) > _EARLY_LINES_MAX
+            ):
+                return
+            lines, self._early_lines = self._early_lines, None
+        if self._aggregator.add(lines, time.time_ns() // 1000):
             self._report_due.set()
+        self._store.poll()
         if self._plane.is_tracing:
             self._spans.add(lines)
 
@@ -99,19 +138,29 @@ class TrafficReporter:
         stream = stub.Report(metadata=client.metadata())
         outbox = self._outbox = asyncio.Queue(OUTBOX_MESSAGES_MAX)
         self._report_due.set()  # A new leader must learn of held requests at once.
+        queries: asyncio.Queue[AccessLogQuery] = asyncio.Queue(_QUERIES_MAX)
         sender = asyncio.create_task(_send(outbox, stream))
+        searcher = asyncio.create_task(self._answer(queries, outbox))
         try:
             while (query := await stream.read()) is not grpc.aio.EOF:
                 if query.HasField("tracing"):
                     is_on = query.tracing.HasField("ratio")
                     await self._plane.set_trace_ratio(query.tracing.ratio if is_on else None)
-                else:
-                    await outbox.put(TrafficMessage(page=self._log.read(query)))
+                elif not queries.full():
+                    queries.put_nowait(query)
         finally:
             self._outbox = None
-            sender.cancel()
             stream.cancel()
-            await asyncio.gather(sender, return_exceptions=True)
+            await cancel_and_wait(sender, searcher)
+
+    async def _answer(
+        self, queries: asyncio.Queue[AccessLogQuery], outbox: asyncio.Queue[TrafficMessage]
+    ) -> None:
+        while True:
+            query = await queries.get()
+            with log_failure("cannot read an access log"):
+                await outbox.put(TrafficMessage(page=await self._store.read(query)))
+            await outbox.join()  # Pages must leave room for reports.
 
 
 async def _send(outbox: asyncio.Queue[TrafficMessage], stream: Any) -> None:
@@ -121,6 +170,7 @@ async def _send(outbox: asyncio.Queue[TrafficMessage], stream: Any) -> None:
         # from it by a full outbox.
         with contextlib.suppress(grpc.aio.AioRpcError, asyncio.InvalidStateError):
             await stream.write(message)
+        outbox.task_done()
 
 
 async def find_reachable(endpoints: Iterable[tuple[str, int]]) -> set[tuple[str, int]]:

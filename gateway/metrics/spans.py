@@ -11,6 +11,7 @@ import contextlib
 from typing import TYPE_CHECKING
 
 from holdfast.api.features.tracing.otlp_spans import ExportedSpan
+from holdfast.gateway.metrics.access_log import MAINTENANCE_MARK
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -38,7 +39,7 @@ class RequestSpans:
         for line in lines:
             if b"+http" not in line:
                 continue
-            fields = line.decode(errors="replace").split(" ", 8)
+            fields = line.decode(errors="replace").split(" ", 9)[:9]
             if len(fields) < 9 or "+" not in fields[7]:
                 continue
             if len(self._spans) >= SPANS_MAX:
@@ -76,7 +77,7 @@ def _span(fields: list[str], target: RequestTarget) -> ExportedSpan:
     error = ""
     if status.isdecimal() and termination not in _ABANDONED:
         attributes["http.response.status_code"] = int(status)
-        if int(status) >= 500:
+        if int(status) >= 500 and not outcome.endswith(MAINTENANCE_MARK):
             attributes["error.type"], error = status, f"status {status}"
     return ExportedSpan(
         trace_id,

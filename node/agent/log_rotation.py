@@ -16,8 +16,8 @@ from pathlib import Path
 import structlog
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.log_retention import ArchiveBudget
 from holdfast.node.logs.archive import LogArchive, describe_pod
-from holdfast.node.logs.retention import ArchiveBudget
 from holdfast.node.machine.containers import ContainerStage
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.specs import builder, logpaths

@@ -20,12 +20,12 @@ from typing import TYPE_CHECKING, BinaryIO, NamedTuple
 
 import structlog
 
-from holdfast.api import atomic_files
+from holdfast.api import atomic_files, log_retention
 from holdfast.api.atomic_files import ORDINARY_MODE, Durability
+from holdfast.api.log_retention import ArchiveBudget, ArchivedFile
 from holdfast.api.objects.owners import workload_of
 from holdfast.node.directories import PRIVATE_MODE
-from holdfast.node.logs import retention, segments
-from holdfast.node.logs.retention import ArchiveBudget, ArchivedFile
+from holdfast.node.logs import segments
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -213,7 +213,7 @@ class LogArchive:
                 with contextlib.suppress(OSError):
                     status = path.stat()
                     files.append(ArchivedFile(status.st_mtime, path, status.st_size, *group))
-        self._delete(retention.select_excess(files, self._budget, now))
+        self._delete(log_retention.select_excess(files, self._budget, now))
 
     def clear(self) -> None:
         """Delete all archived logs, because the disk is nearly full."""

@@ -7,19 +7,18 @@ keeps its key and its offsets, so a reader that remembers both neither skips nor
     RUN.FIRST_NS.log           in the archive, not compressed yet
     RUN.FIRST_NS.SIZE.zst      in the archive; SIZE is the uncompressed size
 
-A compressed segment is an ordinary zstd file with one frame per block of whole records. A skippable
-frame before each block holds its time range and sizes.
+`api.log_blocks` describes a compressed segment.
 """
 
 from __future__ import annotations
 
 import os
 import re
-import struct
 from typing import TYPE_CHECKING, BinaryIO, NamedTuple
 
 from holdfast.api import atomic_files
 from holdfast.api.atomic_files import Durability
+from holdfast.api.log_blocks import LogBlock, block_header, compressed_blocks
 from holdfast.node.logs.matching import LINE_BYTES_MAX, find_time_ns
 
 if TYPE_CHECKING:
@@ -33,8 +32,6 @@ END_OF_TIME_NS = (1 << 63) - 1
 TEMPORARY_SUFFIX = ".tmp"  # of the unfinished files that earlier releases may have left
 
 _HEAD_BYTES = 256
-_HEADER = struct.Struct("<IIqqII")
-_SKIPPABLE_MAGIC = 0x184D2A50
 _LIVE_NAME = re.compile(r"(\d+)\.log(?:\.\d+)?")
 _ARCHIVED_NAME = re.compile(r"(\d+)\.(\d+)\.(?:log|(\d+)\.zst)")
 
@@ -58,17 +55,6 @@ class LogSegment(NamedTuple):
     written_ns: int
 
 
-class LogBlock(NamedTuple):
-    """A range of whole records in a segment."""
-
-    offset: int
-    size_bytes: int
-    first_ns: int
-    last_ns: int
-    frame: tuple[int, int] | None = None
-    """The position and size of the zstd frame, if the segment is compressed."""
-
-
 def describe(path: Path) -> LogSegment | None:
     """Return the segment in a file, or None if it is empty or not a log. Raises OSError."""
     if archived := _ARCHIVED_NAME.fullmatch(path.name):
@@ -87,7 +73,7 @@ def describe(path: Path) -> LogSegment | None:
 def list_blocks(file: BinaryIO, segment: LogSegment, start: int, end: int) -> list[LogBlock]:
     """Return the blocks that overlap a range of offsets. Raises OSError."""
     if segment.path.suffix == ".zst":
-        return _compressed_blocks(file, start, end)
+        return list(compressed_blocks(file, start, end))
     blocks = []
     file.seek(start)
     first_ns = find_time_ns(file.read(_HEAD_BYTES))
@@ -98,41 +84,6 @@ def list_blocks(file: BinaryIO, segment: LogSegment, start: int, end: int) -> li
         blocks.append(LogBlock(start, boundary - start, first_ns or 0, next_ns or END_OF_TIME_NS))
         start, first_ns = boundary, next_ns
     return blocks
-
-
-def _compressed_blocks(file: BinaryIO, start: int, end: int) -> list[LogBlock]:
-    blocks = []
-    offset = position = 0
-    while offset < end:
-        header = os.pread(file.fileno(), _HEADER.size, position).ljust(_HEADER.size, b"\0")
-        magic, _, first_ns, last_ns, size_bytes, frame_bytes = _HEADER.unpack(header)
-        if magic != _SKIPPABLE_MAGIC or max(size_bytes, frame_bytes) > 2 * LINE_BYTES_MAX:
-            raise OSError("the file is damaged")
-        position += _HEADER.size
-        if offset + size_bytes > start:
-            blocks.append(LogBlock(offset, size_bytes, first_ns, last_ns, (position, frame_bytes)))
-        offset, position = offset + size_bytes, position + frame_bytes
-    return blocks
-
-
-class BlockReader:
-    """Reads blocks, with one decompressor for all of them. Use it in one thread at a time."""
-
-    def __init__(self) -> None:
-        import zstandard  # An agent that never searches or archives does not load it.
-
-        self._decompress = zstandard.ZstdDecompressor().decompress
-        self._zstd_error = zstandard.ZstdError
-
-    def read(self, file: BinaryIO, block: LogBlock) -> bytes:
-        """Return a block's records. Raises OSError."""
-        if block.frame is None:
-            return os.pread(file.fileno(), block.size_bytes, block.offset)
-        position, frame_bytes = block.frame
-        try:
-            return self._decompress(os.pread(file.fileno(), frame_bytes, position))
-        except self._zstd_error:
-            raise OSError("the file is damaged") from None
 
 
 def compress(segment: LogSegment, should_stop: Callable[[], bool]) -> None:
@@ -154,5 +105,5 @@ def compress(segment: LogSegment, should_stop: Callable[[], bool]) -> None:
             last_record = records[records.rfind(b"\n", 0, -1) + 1 :]
             times = block.first_ns, find_time_ns(last_record) or END_OF_TIME_NS
             sizes = len(records), len(frame)
-            output.write(_HEADER.pack(_SKIPPABLE_MAGIC, _HEADER.size - 8, *times, *sizes))
+            output.write(block_header(*times, *sizes))
             output.write(frame)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from holdfast.api.rpc.v1.gateways_pb2 import BackendEndpoint, BackendReference, RouteOwner
-from holdfast.api.rpc.v1.traffic_pb2 import AccessLogQuery, HeldRequests
+from holdfast.api.rpc.v1.traffic_pb2 import HeldRequests
 from holdfast.gateway.dataplane import RequestTarget
 from holdfast.gateway.metrics import access_log, aggregator
 from holdfast.gateway.metrics.access_log import AccessLog
@@ -26,7 +26,7 @@ def target_of(token: bytes) -> RequestTarget:
 
 
 def line(token: str = "web/a1", status: int = 200, ms: int = 3, path: bytes = b"/") -> bytes:
-    return f"{token} {status} {ms} 12 192.0.2.7 GET shop.example ab ".encode() + path + b"\n"
+    return f"{token} {status} {ms} 12 192.0.2.7 GET shop.example ab ".encode() + path
 
 
 def parts() -> tuple[RequestAggregator, AccessLog]:
@@ -71,26 +71,21 @@ def test_the_requests_of_too_many_series_count_as_lost() -> None:
     assert (len(report.series), report.lost) == (aggregator.SERIES_MAX, 3)
 
 
-def test_a_log_is_read_from_a_position_and_stays_text() -> None:
-    subject, log = parts()
-    subject.add([line(path=b"/old"), line("other/a1")], 1)
-    subject.add([line(path=b"/\x1b[2J\r\x9b\xff x")], 2)
-    page = log.read(AccessLogQuery(route=owner("web"), tail_lines=1))
-    assert [item.text for item in page.lines] == [
-        r"192.0.2.7 GET shop.example/\x1b[2J\r\x9b\xff x 200 3ms 12B service=web pod=a1 trace=ab"
-    ]
-    assert len(log.read(AccessLogQuery(route=owner("web"))).lines) == 2
-    assert not log.read(AccessLogQuery(route=owner("web"), after_us=page.until_us)).lines
-
-
-def test_busy_routes_do_not_displace_the_log_of_a_quiet_one() -> None:
+def test_busy_routes_do_not_displace_a_quiet_one_while_the_disk_is_slow() -> None:
     subject, log = parts()
     subject.add([line("quiet/a")], 1)
-    for number in range(20):
+    for number in range(12):
         subject.add([line(f"r{number}/a")] * 3000, 2)
-    subject.take_report([], {})
-    assert len(log.ring_of(owner("quiet"))) == 1
-    assert 0 < len(log.ring_of(owner("r0"))) <= access_log.LINES_MAX // 20
+    assert 0 < log.line_count <= access_log.LINES_MAX
+    assert log.take()["shop", "Ingress", "quiet"].count() == 1
+
+
+def test_a_request_stalls_once_and_hangs_until_the_next_listing() -> None:
+    (subject, _), target = parts(), target_of(b"web/a1")
+    for now in (0, 6):
+        subject.set_waiting({"request": target}, now)
+    reports = [subject.take_report([(target, 1)], {}).series[0] for _ in range(2)]
+    assert [(series.stalled, series.hanging) for series in reports] == [(1, 1), (0, 1)]
 
 
 @pytest.mark.parametrize(
@@ -110,6 +105,7 @@ def test_busy_routes_do_not_displace_the_log_of_a_quiet_one() -> None:
         ("-1:CH:- 700", {}, 1),
         ("504:sH:- 60000", {}, 1),
         ("101:SD:1+0+2+9 90000", {12: 1}, 0),
+        ("503:LR:maintenance 0", {}, 0),
         ("0 90000", {}, 0),
     ],
 )

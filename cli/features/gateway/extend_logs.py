@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+import click
+
 from holdfast.cli import session
 from holdfast.cli.commands import logs
 from holdfast.cli.extensions import ExtensibleCommand
@@ -14,7 +16,8 @@ def register(command: ExtensibleCommand) -> None:
     """Accept routes in place of pods."""
     command.add_help(
         "For ingress/NAME, httproute/NAME, grpcroute/NAME, tlsroute/NAME and tcproute/NAME, print "
-        "the recent requests from all gateways."
+        "the recent requests from all gateways. --grep, --search, --since and --tail cover all "
+        "stored requests."
     )
     command.variants.append(_print_access_log)
 
@@ -27,6 +30,8 @@ def _print_access_log(target: ClusterTarget, opts: dict[str, Any]) -> bool:
     route = route_logs.parse_route(opts["word"], target.namespace)
     if route is None:
         return False
+    if opts["ignore_case"] and opts["grep"] is None:
+        raise click.UsageError("--ignore-case needs --grep")
     logs.require_one_source(opts["word"], opts["selector"])
     logs.normalize_options(opts["container_word"], opts)
     session.run(target, lambda client: route_logs.print_log(client, route, opts))

@@ -47,12 +47,20 @@ async def print_log(client: Client, route: RouteOwner, opts: dict[str, Any]) -> 
         follow=opts["follow"],
         tail_lines=None if opts["tail"] is None else min(opts["tail"], _INT64_MAX),
         after_us=max(int(since * 1e6), 0),
+        search=opts["search"] or opts["grep"] is not None,
+        pattern=opts["grep"] or "",
+        ignore_case=opts["ignore_case"],
     )
     output, bytes_left = terminal.LogWriter(sys.stdout), opts["limit_bytes"] or _INT64_MAX
     await client.find_leader()
     call = traffic_pb2_grpc.RoutesStub(client.channel).Logs(request, metadata=client.metadata())
+    is_empty = True
     try:
         async for chunk in call:
+            if chunk.lines and request.pattern and not chunk.is_filtered:
+                message = f"the control node at {client.address} is too old to search access logs"
+                raise ApiError(Reason.METHOD_NOT_ALLOWED, message)
+            is_empty = is_empty and not chunk.lines
             for warning in chunk.warnings:
                 click.echo(f"Warning: {warning}", err=True)
             data = "".join(_format(line, opts) for line in chunk.lines).encode()[:bytes_left]
@@ -67,6 +75,8 @@ async def print_log(client: Client, route: RouteOwner, opts: dict[str, Any]) -> 
         raise grpc_status.from_rpc_error(error) from None
     finally:
         call.cancel()
+    if is_empty and request.search:
+        click.echo("No matching lines found.", err=True)
 
 
 def _format(line: AccessLogLine, opts: dict[str, Any]) -> str:

@@ -36,7 +36,7 @@ def register(command: ExtensibleCommand) -> None:
         "else the whole namespace. Each line is prefixed with its pod, and -f also follows new "
         "pods."
     )
-    command.variants.append(_search)
+    command.variants.insert(0, _search)  # It is asked last, because it takes any TYPE/NAME.
 
 
 def _search(target: ClusterTarget, opts: dict[str, Any]) -> bool:

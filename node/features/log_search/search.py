@@ -18,6 +18,7 @@ from operator import itemgetter
 from typing import BinaryIO
 
 from holdfast.api import selectors
+from holdfast.api.log_blocks import BlockReader, LogBlock
 from holdfast.api.rpc.v1 import log_search_pb2 as wire
 from holdfast.node.logs import matching, segments
 from holdfast.node.logs.archive import LogArchive, LoggedPod
@@ -25,8 +26,6 @@ from holdfast.node.logs.matching import LineJoiner, LineMatcher
 from holdfast.node.logs.segments import (
     DISORDER_NS,
     END_OF_TIME_NS,
-    BlockReader,
-    LogBlock,
     LogSegment,
     SegmentKey,
 )

@@ -12,13 +12,13 @@ from holdfast.api.identity import for_gateway, for_node
 from holdfast.api.rpc.v1.gateways_pb2 import GatewayReport
 from holdfast.api.rpc.v1.traffic_pb2 import AccessLogRequest, RouteUsageRequest, TrafficReport
 from holdfast.cli.features.gateway.extend_top import route_table
+from holdfast.control.features.gateway.traffic.log_reader import AccessLogReader
 from holdfast.control.features.gateway.traffic.series import (
     IDLE_S,
     SERIES_MAX,
     SeriesTable,
     route_usage,
 )
-from holdfast.control.features.gateway.traffic.service import AccessLogReader
 from holdfast.control.loop_lag import LoopLag
 from holdfast.control.metrics import ControlCollector
 from tests.async_waiting import until

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
+import os
+import signal
 from collections.abc import Iterator
 
 import pytest
 
-from tests.machines.light.clusters import Cluster, cluster, node_address
+from tests.machines.light.clusters import Cluster, cluster, haproxy_pids, node_address
 from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
@@ -94,3 +97,11 @@ def test_load_scales_only_its_own_deployment_and_is_shown(lab: Cluster) -> None:
     lines = lab.holdfast("logs", "ingress/busy", "--tail=5", "--timestamps", "--since=1h")
     assert [line.split()[2:4] for line in lines.splitlines()] == [["GET", "busy.example/"]] * 5
     assert "not found" in lab.refused("logs", "ingress/nothing")
+    assert "RE2" in lab.refused("logs", "ingress/busy", "--grep=(")
+    search = ("logs", "ingress/quiet", "--since=1h", "-i", "--grep= 200 .* pod=QUIET-")
+    (found,) = lab.holdfast(*search).splitlines()
+    for pid in (*lab.pids("holdfast.gateway"), *haproxy_pids(lab.data_dir)):
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGKILL)
+    lab.holdfast("delete", "deployment", "quiet")
+    until(lambda: lab.holdfast(*search).splitlines() == [found], "the stored line", 120)

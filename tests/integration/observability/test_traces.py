@@ -226,4 +226,4 @@ def test_the_gateway_makes_the_span_between_caller_and_backend(lab: TraceLab) ->
     unsampled = f"00-{secrets.token_hex(16)}-{secrets.token_hex(8)}-00"
     assert gateway_span(lab, {"traceparent": unsampled}).parent_span_id.hex() in unsampled
     until(lambda: request(lab, {"traceparent": "invalid"}) == "invalid", "a response", WAIT_S)
-    assert f"trace={caller.split('-')[1]}\n" in local.holdfast("logs", "ingress/web")
+    assert f"trace={caller.split('-')[1]}" in local.holdfast("logs", "ingress/web").split()

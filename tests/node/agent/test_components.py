@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.log_retention import ArchiveBudget
 from holdfast.node import host, nodestatus
 from holdfast.node.__main__ import parse_config
 from holdfast.node.agent import cni, log_rotation
 from holdfast.node.cgroups import CgroupManager, shares_to_weight
 from holdfast.node.logs.archive import LogArchive
-from holdfast.node.logs.retention import ArchiveBudget
 from holdfast.node.nodestatus import NodeDescription, NodeHealth, NodeTaint
 from holdfast.node.prober import probes
 from holdfast.node.specs import slices

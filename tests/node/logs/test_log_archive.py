@@ -10,12 +10,13 @@ from pathlib import Path
 import pytest
 import zstandard
 
+from holdfast.api import log_retention
+from holdfast.api.log_retention import ArchiveBudget, ArchivedFile
 from holdfast.api.rpc.v1 import log_search_pb2 as wire
 from holdfast.node.features.log_search.search import NodeSearch
-from holdfast.node.logs import retention, segments
+from holdfast.node.logs import segments
 from holdfast.node.logs.archive import LogArchive, LoggedPod
 from holdfast.node.logs.matching import LineMatcher
-from holdfast.node.logs.retention import ArchiveBudget, ArchivedFile
 
 START_S = 1_700_000_000
 WEB = LoggedPod("shop", "web-5d-a", "u1", 100, 7, {"pod-template-hash": "5d"}, "ReplicaSet/web-5d")
@@ -194,5 +195,5 @@ def test_a_chatty_workload_displaces_only_its_own_logs():
 
     quiet = [file(1, "a", "quiet"), file(2, "b", "other")]
     chatty = [file(written_at, "a", "chatty") for written_at in range(10, 20)]
-    excess = retention.select_excess(quiet + chatty, ArchiveBudget(5 << 20), 20)
+    excess = log_retention.select_excess(quiet + chatty, ArchiveBudget(5 << 20), 20)
     assert excess == [entry.path for entry in chatty[:7]]

@@ -5,7 +5,7 @@
 - `monitor` serves the gateways' streams, and answers the autoscalers' questions.
 - `finished` converts reports for the controllers that count requests, and `histograms` gives them
   the requests that pods have measured themselves.
-- `service` reads a route's log from all gateways.
+- `log_reader` reads a route's log from all gateways, and `service` has the gRPC methods.
 
 Nothing here is stored: a new leader starts from nothing. `control.features.usage` keeps a day of
 counts.
