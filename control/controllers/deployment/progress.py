@@ -1,7 +1,7 @@
 """Computes a Deployment's status: its counts, its conditions and whether the rollout is stuck.
 
 - Available says whether enough pods are available.
-- ReplicaFailure says that pod writes are being rejected.
+- ReplicaFailure says that pod writes are being rejected, except new pods of a replaced template.
 - Progressing says whether the rollout has started, is advancing, has finished or has timed out. Its
   `lastUpdateTime` is the time of the last progress.
 
@@ -93,7 +93,8 @@ def compute_status(
         status.updatedReplicas == status.replicas == status.availableReplicas == desired.replicas
         and not any(old.message.spec.replicas for old in old_sets)
     )
-    _copy_failure_condition(status, [*([new] if new else []), *old_sets], now)
+    relevant = (old for old in old_sets if not _has_obsolete_failure(deployment, old, supervision))
+    _copy_failure_condition(status, [*([new] if new else []), *relevant], now)
     set_rollout_condition(status, supervision.condition, now)
     if held := _held_progressing(deployment, supervision, complete):
         readiness.set_condition(status.conditions, PROGRESSING, held.status, now, *held[1:])
@@ -251,6 +252,16 @@ def _was_created_since(new: CacheEntry, existing: Any, deployment: apps.Deployme
     return not deployment.status.observedGeneration and bool(
         replica_set_created_at >= deployment_created_at
     )
+
+
+def _has_obsolete_failure(
+    deployment: apps.Deployment, old: CacheEntry, supervision: Supervision
+) -> bool:
+    """Return whether an old ReplicaSet cannot create pods that the rollout would only replace."""
+    if deployment.spec.paused or (old is supervision.stable and supervision.new_pods is not None):
+        return False
+    failure = readiness.condition(old.message.status.conditions, FAILURE)
+    return failure is not None and failure.reason == "FailedCreate"
 
 
 def _copy_failure_condition(

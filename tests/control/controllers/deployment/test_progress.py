@@ -11,6 +11,7 @@ from holdfast.api.objects import readiness
 from holdfast.control.cache import CacheEntry
 from holdfast.control.controllers.deployment import progress
 from holdfast.control.controllers.deployment.sizes import DesiredScale
+from holdfast.control.controllers.supervision import Supervision
 from holdfast.control.store.commands import Key
 
 NOW = 1_800_000_000
@@ -294,6 +295,23 @@ def test_replica_failure_of_the_new_replicaset_takes_precedence() -> None:
     deployment.status.CopyFrom(status)
     next_status = compute_progress(deployment, STUCK, (ALL,)).status
     assert readiness.condition(next_status.conditions, "ReplicaFailure") is None
+
+
+@pytest.mark.parametrize(
+    ("state", "is_reported"),
+    [("rolling", False), ("waiting", False), ("paused", True), ("rolled back", True)],
+)
+def test_rejected_pods_of_an_old_template_count_only_while_it_is_wanted(
+    state: str, is_reported: bool
+) -> None:
+    deployment, old = make_deployment(None, None, (STUCK,)), entry("old0", STUCK)
+    old.message.status.conditions.add(type="ReplicaFailure", status="True", reason="FailedCreate")
+    deployment.spec.paused = state == "paused"
+    supervision = Supervision(
+        stable=old, new_pods=0 if state == "rolled back" else None, is_waiting=state == "waiting"
+    )
+    status = progress.compute_status(deployment, None, [old], DESIRED, NOW, "", supervision).status
+    assert readiness.is_true(status.conditions, "ReplicaFailure") == is_reported
 
 
 def test_deadline_restarts_on_progress_but_not_on_a_spec_change() -> None:
