@@ -19,6 +19,8 @@ from holdfast.node import checkpoints, userns
 from holdfast.node.agent import log_rotation
 from holdfast.node.dependencies import ContainerOwner, NodeDependencies
 from holdfast.node.directories import PRIVATE_MODE
+from holdfast.node.images import ImagePuller
+from holdfast.node.images.image_volumes import referenced_images
 from holdfast.node.machine import adoption, events
 from holdfast.node.machine.containers import STATUS_UNKNOWN, UNKNOWN_CODE, StartCheckpoint
 from holdfast.node.machine.events import Event
@@ -61,6 +63,7 @@ async def start(
     *,
     once: bool = False,
     additional_ips: tuple[str, ...] = (),
+    images: ImagePuller | None = None,
 ) -> Event:
     """Start a container and return ContainerStarted or ContainerFailed.
 
@@ -104,6 +107,7 @@ async def start(
         ):
             return event
         container_id = await _create(deps.runtime, instruction.sandbox_id, spec, sandbox)
+        await _check_origins(images, pod, instruction.container)
         created = StartCheckpoint(attempt, container_id)
         await asyncio.to_thread(
             log_rotation.create_log_symlink, deps.node_context, pod, name, attempt, container_id
@@ -118,6 +122,13 @@ async def start(
     finally:
         if sub_paths:  # The container has its own bind mounts by now.
             await asyncio.to_thread(subpaths.release, sub_paths)
+
+
+async def _check_origins(
+    images: ImagePuller | None, pod: core.Pod, container: core.Container
+) -> None:
+    if images is not None:
+        await images.check_origins({container.image, *referenced_images(pod)})
 
 
 async def _start_created(

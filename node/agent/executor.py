@@ -274,6 +274,7 @@ class InstructionExecutor:
                 machine.ip,
                 instruction,
                 once=runs_once,
+                images=self.images,
                 additional_ips=machine.additional_ips,
             )
         finally:

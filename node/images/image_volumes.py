@@ -8,6 +8,7 @@ can derive it from the pod's directory.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from pathlib import Path
 
 from holdfast.api.core.v1 import core_pb2 as core
@@ -54,7 +55,10 @@ async def mount(
             image_on_node(pod.metadata.namespace, source.reference),
             _key(pod.metadata.uid, volume.name),
         )
+        await images.check_origins([source.reference])
     except ContainerRuntimeError as failure:
+        with contextlib.suppress(ContainerRuntimeError):  # The next attempt would reuse the view.
+            await runtime.release_image(_key(pod.metadata.uid, volume.name))
         raise VolumeError(failure.message) from None
     await asyncio.to_thread(mountpoints.mount_image, path, image_mount)
 

@@ -25,6 +25,8 @@ FILE = "image-pulls.json"
 """The name of the records in the agent's data directory."""
 PUBLIC = "public"
 """The credential ID that every pod has. It marks an image that was pulled anonymously."""
+SALTED = "salted"
+"""Marks a namespace's image whose ID exists only on this node. No pod has this credential ID."""
 CREDENTIAL_IDS_MAX = 100
 """The limit per image and repository. The oldest ID is dropped, and its pods pull again."""
 INTENTS_MAX = 1000
@@ -91,6 +93,20 @@ class PullRecords:
         is_public = all(PUBLIC in ids for ids in granted.values())
         return is_public or any(
             credential_id in accepted for credential_id in (PUBLIC, *pod_credential_ids)
+        )
+
+    def may_have_salted(self) -> bool:
+        """Return False if `is_salted` holds for no image."""
+        return bool(self._intents) or any(
+            SALTED in ids for granted in self._granted.values() for ids in granted.values()
+        )
+
+    def is_salted(self, image: RuntimeImage) -> bool:
+        """Return whether an image is marked `SALTED`, or will be when its pull ends."""
+        if granted := self._granted.get(image.id):
+            return any(SALTED in ids for ids in granted.values())
+        return any(
+            tag.startswith(names.STORED_IMAGES) for tag in image.tags if tag in self._intents
         )
 
     def was_pulled(self, image: RuntimeImage) -> bool:

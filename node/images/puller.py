@@ -12,15 +12,17 @@ from __future__ import annotations
 import asyncio
 import re
 import time
-from collections.abc import Awaitable, Callable, Coroutine
+from collections import deque
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
+from weakref import WeakValueDictionary
 
 from holdfast.api.concurrency import shield
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
-from holdfast.api.names import STORED_IMAGES, image_on_node
+from holdfast.api.names import STORED_IMAGES, image_name, image_on_node
 from holdfast.api.times import duration_text
 from holdfast.node.dependencies import StoredImageSource
 from holdfast.node.images import keyring, pull_records
@@ -33,9 +35,11 @@ from holdfast.runtime.interface import (
     RegistryCredentials,
     Runtime,
     RuntimeErrorCode,
+    RuntimeImage,
 )
 
 PULLS_MAX = 3
+_IMPOSTORS_MAX = 1000
 _INVALID_IMAGE_NAME = re.compile(
     r"invalid reference format|parse reference|repository name must be"
 )
@@ -67,6 +71,9 @@ class ImagePuller:
         self._stored = stored
         self._records = PullRecords(records)
         self._pull_slots = asyncio.Semaphore(PULLS_MAX)
+        # One name is pulled once at a time, so that each image that it has meant is checked.
+        self._name_locks = WeakValueDictionary[str, asyncio.Lock]()
+        self._impostors = deque[str](maxlen=_IMPOSTORS_MAX)
         self.pulled = 0  # Pulls and imports since the agent started.
         self._pulling: dict[
             tuple[str, tuple[RegistryCredentials, ...]], asyncio.Task[PullResult]
@@ -127,6 +134,24 @@ class ImagePuller:
             name, _success_message(image, pulled, time.monotonic() - started_at), True
         )
 
+    async def check_origins(self, images: Iterable[str]) -> None:
+        """Raise ContainerRuntimeError if a registry has answered a name with a namespace's image.
+
+        It needs only the ID that a pod's status shows. Call this after the runtime has resolved the
+        names for a container or volume, because another pod's pull can move a tag at any time.
+        """
+        for image in images if self._impostors or self._records.may_have_salted() else ():
+            if not image.startswith(STORED_IMAGES):
+                self._check_origin(image, await self._runtime.image_status(image))
+
+    def _check_origin(self, image: str, status: RuntimeImage | None) -> None:
+        name = image_name(image)
+        if status and self._records.is_salted(status) and name not in self._impostors:
+            self._impostors.append(name)
+        if name in self._impostors:
+            message = f"{image} has the ID of an image that belongs to a namespace"
+            raise ContainerRuntimeError(RuntimeErrorCode.FAILED, message)
+
     async def _secrets(self, pod: core.Pod, report: RecordEvent) -> list[core.Secret]:
         """Return the pod's imagePullSecrets, and record a warning about missing ones."""
         secrets, missing = [], []
@@ -178,12 +203,11 @@ class ImagePuller:
                 await self._records.abandon(image)
                 raise
             self.pulled += 1
-            if status is None or self._records.is_imported(status):
-                await self._records.abandon(image)  # A team's copy must not make it private.
+            if status is None or (not owner and self._records.is_imported(status)):
+                await self._records.abandon(image)
             else:
-                await self._records.grant(
-                    status.id, image, owner or [pull_records.PUBLIC], intended=True
-                )
+                ids = [*owner, pull_records.SALTED] if owner else [pull_records.PUBLIC]
+                await self._records.grant(status.id, image, ids, intended=True)
             return PullResult(time.monotonic() - started_at, status.size_bytes if status else 0)
 
     async def _share(
@@ -201,7 +225,7 @@ class ImagePuller:
     async def _pull_once(
         self, image: str, credentials: tuple[RegistryCredentials, ...], secrets: list[core.Secret]
     ) -> PullResult:
-        async with self._pull_slots:
+        async with self._name_locks.setdefault(image_name(image), asyncio.Lock()), self._pull_slots:
             started_at = time.monotonic()
             await self._records.forget_removed(self._runtime)
             if credentials:
@@ -217,6 +241,12 @@ class ImagePuller:
                 raise
             self.pulled += 1
             status = await self._runtime.image_status(image)
+            try:
+                self._check_origin(image, status)
+            except ContainerRuntimeError:
+                if credentials:
+                    await self._records.abandon(image)
+                raise
             if status is not None:
                 credential_ids = (
                     pull_records.credential_ids(image, secrets, accepted)

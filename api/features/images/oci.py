@@ -18,6 +18,7 @@ from holdfast.api.images.v1.images_pb2 import ImageBlob
 MANIFEST = "application/vnd.oci.image.manifest.v1+json"
 CONFIG = "application/vnd.oci.image.config.v1+json"
 GZIP_LAYER = "application/vnd.oci.image.layer.v1.tar+gzip"
+GZIP_MAGIC, ZSTD_MAGIC = b"\x1f\x8b", b"\x28\xb5\x2f\xfd"
 INDEX_TYPES = (
     "application/vnd.oci.image.index.v1+json",
     "application/vnd.docker.distribution.manifest.list.v2+json",
@@ -97,14 +98,17 @@ def tar_padding(size: int) -> bytes:
     return bytes(-size % tarfile.BLOCKSIZE)
 
 
+def tar_file(path: str, data: bytes) -> bytes:
+    """Return a whole file of an archive."""
+    return tar_header(path, len(data)) + data + tar_padding(len(data))
+
+
 def archive_start(image: str, manifest: ImageBlob) -> bytes:
-    """Return the files of an image's archive that precede its blobs."""
+    """Return the files of an image's archive other than its blobs."""
     entry = descriptor(manifest.mediaType, manifest)
     entry["annotations"] = {FULL_NAME: image, REFERENCE: "image"}
     files = {
         "oci-layout": orjson.dumps({"imageLayoutVersion": "1.0.0"}),
         "index.json": orjson.dumps({"schemaVersion": 2, "manifests": [entry]}),
     }
-    return b"".join(
-        tar_header(path, len(data)) + data + tar_padding(len(data)) for path, data in files.items()
-    )
+    return b"".join(tar_file(path, data) for path, data in files.items())

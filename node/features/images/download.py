@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import hashlib
+import tarfile
 from collections.abc import AsyncIterator, Sequence
 from typing import TYPE_CHECKING
 
@@ -16,6 +17,8 @@ from holdfast.api.features.images import images, oci
 from holdfast.api.images.v1.images_pb2 import ImageBlob, StoredImage
 from holdfast.api.package_files import own_architecture
 from holdfast.api.rpc.v1.image_store_pb2 import BlobChunk, PodImageRequest
+from holdfast.node.features.images import salts as layer_salts
+from holdfast.node.features.images.salts import LayerSalter, LayerSalts, SaltedLayer
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Pod
@@ -30,12 +33,16 @@ LISTED_S = 30.0
 class ImageDownload:
     """One pull for one pod. Its methods raise ApiError or ContainerRuntimeError."""
 
-    def __init__(self, deps: NodeDependencies, pod: Pod, image: str) -> None:
+    def __init__(
+        self, deps: NodeDependencies, pod: Pod, image: str, salts: LayerSalts | None = None
+    ) -> None:
+        self._salts = salts or LayerSalts(deps.node_context.data / layer_salts.FILE)
         self._objects, self._runtime = deps.objects, deps.runtime
         namespace = pod.metadata.namespace
         self._request = PodImageRequest(namespace=namespace, pod=pod.metadata.name, image=image)
         self._name = names.image_name(names.image_on_node(namespace, image))
         self._stored = StoredImage()
+        self._image_id = ""
 
     async def resolve(self) -> None:
         """Find the image."""
@@ -46,17 +53,16 @@ class ImageDownload:
     async def run(self) -> None:
         """Import the image that `resolve` has found."""
         manifest, (config, *layers) = await self._select_manifest()
-        cached = await self._runtime.cached_blobs([layer.digest for layer in layers])
-        needed = {blob.digest: blob for blob in (manifest, config, *layers)}
-        for digest in cached:
-            # Knowing the digest of another team's layer must not be enough to get it.
-            await self._read_chunk(digest, needed.pop(digest).size)
-        await self._runtime.import_images(self._archive(manifest, list(needed.values())))
+        if self._name.startswith(names.STORED_IMAGES):
+            archive = self._salted_archive(config, layers)
+        else:  # An administrator has imported it for all namespaces.
+            archive = self._archive(manifest, config, layers)
+        await self._runtime.import_images(archive)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(LISTED_S):
                 while True:  # CRI learns of an import from an event.
                     status = await self._runtime.image_status(self._name)
-                    if status is not None and config.digest.endswith(status.id):
+                    if status is not None and self._image_id.endswith(status.id):
                         return
                     await asyncio.sleep(0.02)
         raise ApiError(Reason.INTERNAL, "the runtime has imported it, but does not list it")
@@ -80,15 +86,62 @@ class ImageDownload:
         raise ApiError(Reason.BAD_REQUEST, message)
 
     async def _archive(
-        self, manifest: ImageBlob, blobs: Sequence[ImageBlob]
+        self, manifest: ImageBlob, config: ImageBlob, layers: Sequence[ImageBlob]
     ) -> AsyncIterator[bytes]:
+        self._image_id = config.digest
+        cached = await self._runtime.cached_blobs([layer.digest for layer in layers])
+        blobs = {
+            blob.digest: blob for blob in (manifest, config, *layers) if blob.digest not in cached
+        }
         yield oci.archive_start(self._name, manifest)
-        for blob in blobs:
+        for blob in blobs.values():
             yield oci.tar_header(oci.blob_path(blob.digest), blob.size)
             async for chunk in self._read(blob):
                 yield chunk
             yield oci.tar_padding(blob.size)
         yield oci.TAR_END
+
+    async def _salted_archive(
+        self, config: ImageBlob, layers: Sequence[ImageBlob]
+    ) -> AsyncIterator[bytes]:
+        salted: dict[str, SaltedLayer] = {}
+        for digest, layer in {layer.digest: layer for layer in layers}.items():
+            known = self._salts.get(digest)
+            if known and await self._runtime.cached_blobs([known.digest]):
+                # Knowing the digest of another team's layer must not be enough to get it.
+                await self._read_chunk(digest, layer.size)
+                salted[digest] = known
+            else:
+                async for chunk in self._salted_file(layer, salted):
+                    yield chunk
+        await self._salts.remember(salted)
+        own_config, manifest = layer_salts.describe_image(
+            await self._read_json(config), [salted[layer.digest] for layer in layers]
+        )
+        self._image_id = oci.digest_of(own_config)
+        for data in (own_config, manifest):
+            yield oci.tar_file(oci.blob_path(oci.digest_of(data)), data)
+        top = ImageBlob(digest=oci.digest_of(manifest), size=len(manifest), mediaType=oci.MANIFEST)
+        yield oci.archive_start(self._name, top) + oci.TAR_END
+
+    async def _salted_file(
+        self, layer: ImageBlob, salted: dict[str, SaltedLayer]
+    ) -> AsyncIterator[bytes]:
+        """Yield a layer's part of the archive, and add it to `salted`."""
+        chunks, salt = self._read(layer), self._salts.salt(layer.digest)
+        chunk = await anext(chunks, b"")
+        salter = LayerSalter(chunk, salt)
+        # The runtime resumes an interrupted file by its path, which must thus tell the contents.
+        path = hashlib.sha256(salter.trailer).hexdigest()
+        yield oci.tar_header(path, layer.size + len(salter.trailer))
+        while chunk:
+            yield chunk
+            await asyncio.to_thread(salter.update, chunk)
+            chunk = await anext(chunks, b"")
+        result = salted[layer.digest] = salter.finish()
+        link = tarfile.TarInfo(oci.blob_path(result.digest))  # skopeo finds a blob by this name.
+        link.type, link.linkname = tarfile.LNKTYPE, path
+        yield salter.trailer + oci.tar_padding(result.size) + link.tobuf(tarfile.GNU_FORMAT)
 
     async def _read_json(self, blob: ImageBlob) -> bytes:
         if blob.size > oci.JSON_BYTES_MAX:

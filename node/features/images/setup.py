@@ -9,6 +9,7 @@ from holdfast.node.extensions import AgentParts, NodeHooks
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Pod
+    from holdfast.node.features.images.salts import LayerSalts
 
 
 def register(hooks: NodeHooks) -> None:
@@ -17,10 +18,15 @@ def register(hooks: NodeHooks) -> None:
 
 
 def _attach(agent: AgentParts) -> None:
+    salts: LayerSalts | None = None
+
     async def find(pod: Pod, image: str) -> Callable[[], Awaitable[None]]:
         from holdfast.node.features.images.download import ImageDownload
+        from holdfast.node.features.images.salts import FILE, LayerSalts
 
-        download = ImageDownload(agent.deps, pod, image)
+        nonlocal salts
+        salts = salts or LayerSalts(agent.deps.node_context.data / FILE)
+        download = ImageDownload(agent.deps, pod, image, salts)
         await download.resolve()
         return download.run
 

@@ -13,11 +13,12 @@ import pytest
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.node.images import ImagePuller
+from holdfast.node.images.pull_records import SALTED, PullRecords
 from holdfast.node.machine import events
 from holdfast.node.timers import SteadyClock
 from holdfast.runtime.hollow import INSTANT, HollowMachine, consecutive_addresses
 from holdfast.runtime.hollow_runtime import HollowRuntime
-from holdfast.runtime.interface import RegistryCredentials
+from holdfast.runtime.interface import ContainerRuntimeError, RegistryCredentials
 from tests.node.agent.harness import FakeObjectCache
 from tests.node.images.test_keyring import secret
 
@@ -132,3 +133,20 @@ async def test_a_container_restarts_while_its_secret_cannot_be_read(puller: Pull
 async def test_an_imported_image_is_available_to_every_pod(puller: PullerHarness) -> None:
     await puller.runtime.pull_image(PRIVATE, PULLER)
     assert not (await puller.ensure(pod())).pulled
+
+
+async def test_a_name_that_has_meant_a_salted_image_is_refused_after_it_moves_on(
+    tmp_path: Path,
+) -> None:
+    first = PullerHarness()
+    await first.ensure(pod("right"))
+    await first.images.check_origins([PRIVATE])
+    status = await first.runtime.image_status(PRIVATE)
+    assert status is not None
+    records = PullRecords(tmp_path / "records")
+    await records.grant(status.id, "holdfast.internal/shop/web:1", [SALTED], intended=False)
+    images = ImagePuller(first.runtime, first.objects, tmp_path / "records")
+    for _ in range(2):
+        with pytest.raises(ContainerRuntimeError, match="belongs to a namespace"):
+            await images.check_origins([PRIVATE])
+        await first.runtime.remove_image(status.id)
