@@ -1,4 +1,4 @@
-"""Build the images of a project with buildah, podman or docker, and save them as archives.
+"""Decide which services of a project keep their built images, and how to build the others.
 
 A built image is named after its ID, so a workload changes exactly when its image does, and an
 import never replaces an image that other pods use. Values of build arguments and secrets reach the
@@ -7,16 +7,18 @@ builder in its environment, because any user can read a process's arguments.
 
 from __future__ import annotations
 
-import asyncio
 import re
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
-from holdfast.cli.features.compose import containers, names
-from holdfast.cli.features.compose.errors import invalid, located
+from holdfast.cli.features.compose import containers, names, shared_pods
+from holdfast.cli.features.compose.context import ServiceBuild
+from holdfast.cli.features.compose.errors import invalid
+from holdfast.cli.features.compose.inventory import ProjectObject
 from holdfast.cli.features.compose.projects import ComposeProject
 from holdfast.cli.features.images import builders
+from holdfast.cli.features.images.publisher import BuildRequest
 
 BUILDERS = builders.BUILDERS
 _BUILDER_VARIABLE = re.compile(
@@ -26,18 +28,41 @@ _BUILDER_VARIABLE = re.compile(
 """The variables that configure the builder itself, which a build argument must not overwrite."""
 
 
-class BuildCommand(NamedTuple):
-    """The arguments of a builder, and the variables to add to its environment."""
+def deployed(project: ComposeProject, live: Sequence[ProjectObject]) -> dict[str, ServiceBuild]:
+    """Return the built image that each service with a `build` runs, if it does."""
+    found = {}
+    for item in (item for item in live if item.is_workload):
+        template = item.message.spec.template
+        entries = item.message.metadata.annotations.get(names.BUILT_AS_ANNOTATION, "").split(",")
+        built_as = dict(entry.partition("=")[::2] for entry in entries)
+        architecture = template.spec.nodeSelector.get(containers.ARCHITECTURE_LABEL, "")
+        for service, container in shared_pods.containers_of(template).items():
+            if container.image.startswith((names.BUILT_IMAGE_PREFIX, names.PUSHED_IMAGE_PREFIX)):
+                found[service] = ServiceBuild(
+                    container.image, built_as.get(service, ""), architecture
+                )
+    return {
+        name: found[names.label_value(name)]
+        for name, service in project.services.items()
+        if "build" in service and names.label_value(name) in found
+    }
 
-    arguments: list[str]
-    environment: dict[str, str]
+
+def is_current(project: ComposeProject, name: str, build: ServiceBuild, *, no_build: bool) -> bool:
+    """Return whether a deployed build still stands for a service's `image` and `platform`."""
+    service = project.services[name]
+    if no_build and "image" in service:
+        return build.built_as == service["image"] and service.get("pull_policy") != "always"
+    return no_build or (
+        build.built_as in ("", containers.image_name(project, name))
+        and containers.architecture_of(service) in ("", build.architecture)
+    )
 
 
-class BuiltImage(NamedTuple):
-    """The result of a build."""
-
-    name: str
-    archive: Path
+def choose_platform(platforms: Sequence[str], previous: ServiceBuild | None) -> str:
+    """Return the nodes' first platform, or that of the last build, where its volumes may be."""
+    before = f"linux/{previous.architecture}" if previous else ""
+    return before if before in platforms else next(iter(platforms), "")
 
 
 def find_builder(preferred: str | None, services: Sequence[str]) -> str:
@@ -45,16 +70,13 @@ def find_builder(preferred: str | None, services: Sequence[str]) -> str:
     return builders.find(preferred, ", ".join(services), "--no-build")
 
 
-def build_command(builder: str, project: ComposeProject, name: str, scratch: Path) -> BuildCommand:
-    """Return the command that builds a service, and writes the image's ID to `scratch`/id."""
+def request_of(builder: str, project: ComposeProject, name: str, platform: str) -> BuildRequest:
+    """Return how to build a service, for `platform` unless it has its own. Raises ApiError."""
     build: dict[str, Any] = project.services[name]["build"]
-    arguments = builders.build_arguments(builder, scratch)
-    if "dockerfile_inline" in build:
-        arguments.append(f"--file={scratch / 'Dockerfile'}")
-    elif build["context"].startswith("/"):
-        arguments.append(f"--file={Path(build['context'], build['dockerfile'])}")
-    else:
-        arguments.append(f"--file={build['dockerfile']}")
+    arguments = []
+    if "dockerfile_inline" not in build:
+        folder = build["context"] if build["context"].startswith("/") else ""
+        arguments.append(f"--file={Path(folder, build['dockerfile'])}")
     values = {
         "tag": [containers.image_name(project, name), *build.get("tags", ())],
         "label": [f"{key}={value}" for key, value in build.get("labels", {}).items()],
@@ -64,7 +86,6 @@ def build_command(builder: str, project: ComposeProject, name: str, scratch: Pat
         "target": [build.get("target")],
         "network": [build.get("network")],
         "shm-size": [build.get("shm_size")],
-        "platform": [project.services[name].get("platform")],
     }
     arguments += [f"--{flag}={value}" for flag in values for value in values[flag] if value]
     arguments += ["--no-cache"] if build.get("no_cache") else []
@@ -89,25 +110,14 @@ def build_command(builder: str, project: ComposeProject, name: str, scratch: Pat
         else:
             raise invalid(f"secrets.{secret['source']}", "a build needs a file or a set variable")
         arguments.append(f"--secret=id={secret.get('target', secret['source'])},{source}")
-    return BuildCommand([*arguments, "--", build["context"]], environment)
+    platform = project.services[name].get("platform") or platform
+    return BuildRequest(
+        build["context"], arguments, platform, environment, build.get("dockerfile_inline")
+    )
 
 
-async def build_image(
-    builder: str, project: ComposeProject, name: str, scratch: Path
-) -> BuiltImage:
-    """Build a service's image, and save it in the new directory `scratch`. Raises ApiError."""
-    key, build = f"services.{name}.build", project.services[name]["build"]
-    await asyncio.to_thread(_prepare, key, build, scratch)
-    command = build_command(builder, project, name, scratch)
-    repository = names.BUILT_IMAGE_PREFIX + names.object_name(project.name, name)
-    with located(key):
-        await builders.run(*command)
-        return BuiltImage(*await builders.save(builder, scratch, repository))
-
-
-def _prepare(key: str, build: dict[str, Any], scratch: Path) -> None:
-    if build["context"].startswith("/") and not Path(build["context"]).is_dir():
-        raise invalid(f"{key}.context", f"{build['context']} is not a directory")
-    scratch.mkdir()
-    if "dockerfile_inline" in build:
-        (scratch / "Dockerfile").write_text(build["dockerfile_inline"], encoding="utf-8")
+def check_context(project: ComposeProject, name: str) -> None:
+    """Raise ApiError if the folder of a service's build is missing."""
+    context = project.services[name]["build"]["context"]
+    if context.startswith("/") and not Path(context).is_dir():
+        raise invalid(f"services.{name}.build.context", f"{context} is not a directory")

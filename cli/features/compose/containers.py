@@ -19,6 +19,7 @@ SAFE_SYSCTLS = re.compile(
     r"|tcp_keepalive_(intvl|probes|time)|tcp_[rw]mem|tcp_syncookies)"
 )
 """The sysctls that nodes allow. A pod with any other one fails."""
+ARCHITECTURE_LABEL = "kubernetes.io/arch"
 _ID = "(?:1?[0-9]|20)?[0-9]{1,8}"
 _NUMERIC_USER = re.compile(rf"({_ID}|root)?(?::({_ID}|root)?)?")
 _COUNT_MAX = 2**31 - 1
@@ -119,14 +120,19 @@ def _image(pod: PodDraft) -> Tree:
     return {"image": image, "imagePullPolicy": _PULL_POLICIES.get(policy, "IfNotPresent")}
 
 
+def architecture_of(service: Tree) -> str:
+    """Return the architecture of a service's `platform` as nodes name it, or ""."""
+    match = _PLATFORM.fullmatch(service.get("platform", "linux").lower())
+    architecture = (match[1] or match[2] or "") if match else ""
+    return {"x86_64": "amd64", "aarch64": "arm64"}.get(architecture, architecture)
+
+
 def _platform(pod: PodDraft) -> Tree:
-    match = _PLATFORM.fullmatch(pod.service.get("platform", "linux").lower())
-    if match is None:
+    if not _PLATFORM.fullmatch(pod.service.get("platform", "linux").lower()):
         pod.warn("platform", "ignored: it must be one Linux platform, such as linux/arm64")
-        return {}
-    architecture = match[1] or match[2]
-    architecture = {"x86_64": "amd64", "aarch64": "arm64"}.get(architecture, architecture)
-    return compact({"kubernetes.io/arch": architecture})
+    build = pod.conversion.options.builds.get(pod.name)
+    architecture = architecture_of(pod.service) or (build.architecture if build else "")
+    return compact({ARCHITECTURE_LABEL: architecture})
 
 
 def _seconds(duration: str) -> int:

@@ -18,6 +18,17 @@ Tree = dict[str, Any]
 
 
 @dataclass(frozen=True, slots=True)
+class ServiceBuild:
+    """An image that `up` has built."""
+
+    image: str
+    built_as: str
+    """The name that the project gave it then, or "" if that was not recorded."""
+    architecture: str
+    """The architecture to which its pods are tied, or "" if they need not be."""
+
+
+@dataclass(frozen=True, slots=True)
 class ConvertOptions:
     """What a conversion needs to know about the cluster."""
 
@@ -42,6 +53,8 @@ class ConvertOptions:
     """The class of each ReadWriteMany claim that the project already has."""
     compression: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     """The compression annotation or "" of each live Ingress, by its service's label and name."""
+    builds: Mapping[str, ServiceBuild] = field(default_factory=dict)
+    """The build behind each of `images`."""
 
 
 @dataclass(slots=True)

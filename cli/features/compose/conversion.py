@@ -173,6 +173,12 @@ def _add_workload(pod: PodDraft, guests: Sequence[PodDraft], selected: Sequence[
     annotations = _annotations(pod, "deploy.labels", deploy.get("labels", {}))
     needed = dict.fromkeys(item for each in members for item in _dependencies(each, selected))
     annotations |= compact({DEPENDS_ON: ", ".join(needed)})
+    built_as = ",".join(
+        f"{names.label_value(each.name)}={build.built_as}"
+        for each in members
+        if (build := conversion.options.builds.get(each.name)) and build.built_as
+    )
+    annotations |= compact({names.BUILT_AS_ANNOTATION: built_as})
     if is_job(conversion.project, pod.name):
         kind, workload_spec = "Job", _job_spec(pod, template)
         annotations[names.DIGEST_ANNOTATION] = names.digest(json.dumps(workload_spec))

@@ -8,6 +8,8 @@ from __future__ import annotations
 import hashlib
 import re
 
+from holdfast.api.names import STORED_IMAGES
+
 PROJECT_LABEL = "compose.holdfast.dev/project"
 SERVICE_LABEL = "compose.holdfast.dev/service"
 NETWORK_LABEL_PREFIX = "network.compose.holdfast.dev/"
@@ -16,6 +18,9 @@ DIGEST_ANNOTATION = "compose.holdfast.dev/digest"
 """On a Job, the digest of its spec. On a pod template, that of the services it restarts with."""
 PORTS_ANNOTATION = "compose.holdfast.dev/ports"
 """On a Deployment, the TCP ports of `expose` and `ports`, for `holdfast expose`."""
+BUILT_AS_ANNOTATION = "compose.holdfast.dev/built-as"
+"""On a workload, SERVICE=IMAGE for each built image and the name that it stands for."""
+PUSHED_IMAGE_PREFIX = f"{STORED_IMAGES}compose/"
 BUILT_IMAGE_PREFIX = "localhost/compose/"
 NAME_MAX = 52
 """The longest object name, which leaves room for the suffixes of pods and ReplicaSets."""

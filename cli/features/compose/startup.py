@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import re
-import tempfile
-from collections.abc import Callable, Sequence
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -19,7 +19,6 @@ import click
 from holdfast.api import codec
 from holdfast.api.bulk import lookups
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.api.names import STORED_IMAGES
 from holdfast.api.objects.storage import claims, replicated
 from holdfast.cli.apply.runner import ApplyOptions, run_apply
 from holdfast.cli.commands import image
@@ -35,12 +34,18 @@ from holdfast.cli.features.compose import (
     volumes,
 )
 from holdfast.cli.features.compose.bind_nodes import BindNodes
-from holdfast.cli.features.compose.context import ComposeConversion, ConvertOptions, Tree
+from holdfast.cli.features.compose.context import (
+    ComposeConversion,
+    ConvertOptions,
+    ServiceBuild,
+    Tree,
+)
 from holdfast.cli.features.compose.errors import invalid, located
 from holdfast.cli.features.compose.files import LocalFiles
 from holdfast.cli.features.compose.inventory import ProjectObject
 from holdfast.cli.features.compose.lifecycle import POLL_S, ProjectClient
 from holdfast.cli.features.compose.projects import ComposeProject
+from holdfast.cli.features.images import publisher
 from holdfast.cli.input.manifests import ObjectManifest
 from holdfast.cli.progress import StatusLine
 
@@ -50,7 +55,6 @@ if TYPE_CHECKING:
 TOOLS_IMAGE = "localhost/holdfast-demo:1"
 """The built-in image with a static busybox, which every node has."""
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
-_PUSHED_PREFIX = f"{STORED_IMAGES}compose/"
 _LOOKUP_SCRIPT = """
 uid=`$TOOLS awk -F: -v n="$1" '$1 == n || $3 == n {print $3 ":" $4; exit}' /etc/passwd`
 gid=`$TOOLS awk -F: -v n="$2" '$1 == n {print $3; exit}' /etc/group`
@@ -113,7 +117,8 @@ class ProjectStartup:
         draft = self._convert(target)
         await self._check_ownership(_manifests(draft))
         self._check_nodes("--bind-node", options.bind_nodes)
-        target = replace(target, images=await self._images(live))
+        built = await self._builds(live)
+        target = replace(target, builds=built, images={name: built[name].image for name in built})
         await self._create_namespace()
         target = replace(
             target, users=await self._users(target), nodes=await self._bind_nodes(draft)
@@ -221,68 +226,72 @@ class ProjectStartup:
         with tolerating(Reason.ALREADY_EXISTS, Reason.FORBIDDEN):
             await self._client.create("namespaces", message)
 
-    async def _images(self, live: Sequence[ProjectObject]) -> dict[str, str]:
-        """Build and push what is needed, and return the built image of each service."""
-        services, options = self._project.services, self._options
-        deployed = {
-            service: container.image
-            for item in live
-            if item.is_workload
-            for service, container in shared_pods.containers_of(item.message.spec.template).items()
+    async def _builds(self, live: Sequence[ProjectObject]) -> dict[str, ServiceBuild]:
+        """Build and push what is needed, and return the build of each service that has one."""
+        project, services, options = self._project, self._project.services, self._options
+        previous = builds.deployed(project, live)
+        built = {
+            name: build
+            for name, build in previous.items()
+            if builds.is_current(project, name, build, no_build=options.no_build)
         }
-        images, missing = {}, []
-        for name in (name for name in services if "build" in services[name]):
-            current = deployed.get(names.label_value(name), "")
-            if current.startswith((names.BUILT_IMAGE_PREFIX, _PUSHED_PREFIX)):
-                images[name] = current
-            is_forced = options.build or services[name].get("pull_policy") == "build"
-            may_build = name in self._selected and not options.no_build
-            if may_build and (is_forced or name not in images):
-                missing.append(name)
+        missing = [
+            name
+            for name in sorted(self._selected)
+            if "build" in services[name] and not options.no_build
+            if options.build or services[name].get("pull_policy") == "build" or name not in built
+        ]
         if missing:
-            images |= await self._build(sorted(missing))
+            built |= await self._build(missing, previous)
         # A service without a build can name the image that another one builds.
-        by_name = {containers.image_name(self._project, name): images[name] for name in images}
+        by_name = {containers.image_name(project, name): built[name] for name in built}
         return {
             name: by_name[service["image"]]
             for name, service in services.items()
             if service.get("image") in by_name
-        } | images
+        } | built
 
-    async def _build(self, services: Sequence[str]) -> dict[str, str]:
-        builder = builds.find_builder(self._options.builder, services)
-        with tempfile.TemporaryDirectory(prefix="holdfast-compose-") as scratch:
-            built = {
-                name: await builds.build_image(
-                    builder, self._project, name, Path(scratch, str(index))
-                )
-                for index, name in enumerate(services)
-            }
-            await self._create_namespace()
-            return {name: await self._deliver(name, result) for name, result in built.items()}
+    async def _build(
+        self, services: Sequence[str], previous: Mapping[str, ServiceBuild]
+    ) -> dict[str, ServiceBuild]:
+        """Build and push the images, or import them if the cluster keeps none."""
+        from holdfast.cli.features.images import push
 
-    async def _deliver(self, service: str, built: builds.BuiltImage) -> str:
-        """Push an image, or import it if the cluster keeps none, and return its name for pods."""
-        from holdfast.cli.features.images import archives, push
-
-        key, name = (
-            f"services.{service}.build",
-            built.name.replace(names.BUILT_IMAGE_PREFIX, _PUSHED_PREFIX),
-        )
+        project, builder = self._project, builds.find_builder(self._options.builder, services)
+        for name in services:
+            builds.check_context(project, name)
+        await self._create_namespace()
         pusher = push.ImagePusher(self._client, self._cluster.namespace)
-        with (
-            located(key),
-            tolerating(*push.UNSUPPORTED if self._nodes else ()),
-            archives.open_archive(built.archive) as archive,
-        ):
-            click.echo(await pusher.push(archive, archive.images, name))
-            return name
+        counts = Counter(node.status.nodeInfo.architecture for node in self._nodes)
+        platforms, imports = [f"linux/{name}" for name, _ in counts.most_common() if name], True
+        with tolerating(*push.UNSUPPORTED if self._nodes else ()):
+            platforms, imports = await pusher.platforms(), False
+        prefix, results = names.BUILT_IMAGE_PREFIX if imports else names.PUSHED_IMAGE_PREFIX, {}
+        for name in services:
+            platform = builds.choose_platform(platforms, previous.get(name))
+            request = builds.request_of(builder, project, name, platform)
+            repository = prefix + names.object_name(project.name, name)
+            with located(f"services.{name}.build"):
+                async with publisher.build(
+                    builder, request, repository, for_import=imports
+                ) as built:
+                    if imports:
+                        await self._import(built)
+                    else:
+                        click.echo(await built.push(pusher))
+            # Where all nodes are alike, a new node selector would only replace the pods.
+            chosen = platform.removeprefix("linux/") if len(platforms) > 1 else ""
+            architecture = containers.architecture_of(project.services[name]) or chosen
+            results[name] = ServiceBuild(
+                built.image, containers.image_name(project, name), architecture
+            )
+        return results
+
+    async def _import(self, built: publisher.FinishedBuild) -> None:
         nodes = [node.metadata.name for node in self._nodes]
-        if await image.import_everywhere(self._client, built.name, built.archive, nodes) == len(
-            nodes
-        ):
-            raise invalid(key, "no node has imported the image")
-        return built.name
+        failed = await image.import_everywhere(self._client, built.image, built.path, nodes)
+        if failed == len(nodes):
+            raise invalid("", "no node has imported the image")
 
     async def _users(self, target: ConvertOptions) -> dict[str, str]:
         return {

@@ -34,13 +34,19 @@ class ImageArchive:
     def __init__(self, tar: tarfile.TarFile) -> None:
         self._tar = tar
         self._members = {posixpath.normpath(member.name): member for member in tar}
-        if "index.json" in self._members and "manifest.json" not in self._members:
-            self.images = list(self._oci_images("index.json", [], depth=3))
-        else:
-            self.images = [
-                self._image(item.get("RepoTags") or [], item["Config"], item["Layers"] or [])
-                for item in self._json("manifest.json")
-            ]
+        # Only the index has all platforms, and only Docker's list has an image that has no name.
+        by_config: dict[bytes, ArchivedImage] = {}
+        if "index.json" in self._members:
+            for image in self._oci_images("index.json", [], depth=3):
+                names = [*by_config.get(image.config, image).names, *image.names]
+                by_config[image.config] = image._replace(names=list(dict.fromkeys(names)))
+        for item in self._json("manifest.json") if "manifest.json" in self._members else ():
+            image = self._image(item.get("RepoTags") or [], item["Config"], item["Layers"] or [])
+            names = by_config.get(image.config, image).names or image.names
+            by_config[image.config] = image._replace(names=names)
+        if not by_config:
+            raise ValueError("no image")
+        self.images = list(by_config.values())
 
     def open(self, path: str) -> IO[bytes]:
         """Open a file of the archive."""
@@ -69,8 +75,12 @@ class ImageArchive:
             config, *layers = (
                 oci.blob_path(x["digest"]) for x in (tree["config"], *tree["layers"])
             )
-            yield self._image(names, config, layers)
-        for item in tree.get("manifests", ()) if depth else ():
+            # Docker saves only the platforms that it has. An attestation is no image.
+            if self._members.keys() >= {config, *layers} and "rootfs" in self._json(config):
+                image = self._image(names, config, layers)
+                if image.platform != "unknown/unknown":
+                    yield image
+        for item in (tree.get("manifests") or ()) if depth else ():
             annotations = item.get("annotations") or {}
             name = annotations.get(oci.FULL_NAME) or annotations.get(oci.REFERENCE, "")
             own = [name] if ":" in name or "/" in name else []  # Anything else is only a tag.

@@ -1,17 +1,23 @@
-"""Runs the user's own buildah, podman or docker. All functions raise ApiError."""
+"""Runs the user's own buildah, podman or docker. All functions raise ApiError.
+
+Docker is given no temporary file, because its snap has a temporary directory of its own.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import os
 import shutil
 import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
+from typing import IO
 
 from holdfast.api.errors import ApiError, Reason
 
 BUILDERS = ("buildah", "podman", "docker")
+_PIPE_BYTES = 1 << 20
 
 
 def find(preferred: str | None, subject: str, alternative: str) -> str:
@@ -26,37 +32,92 @@ def find(preferred: str | None, subject: str, alternative: str) -> str:
 
 def build_arguments(builder: str, scratch: Path) -> list[str]:
     """Return the start of the command that builds an image for `save`."""
+    if builder == "docker":
+        return [builder, "build", f"--tag={_temporary_name(scratch)}"]
     cache = ["--layers"] if builder == "buildah" else []  # Without a cache, every ID is new.
     return [builder, "build", f"--iidfile={scratch / 'id'}", *cache]
 
 
-async def save(builder: str, scratch: Path, repository: str) -> tuple[str, Path]:
-    """Save the image that was built, with its ID as the tag. Return its name and its archive."""
+async def save(
+    builder: str, scratch: Path, repository: str, *, for_import: bool = True
+) -> tuple[str, Path]:
+    """Save the image that was built, and return its name and its archive.
+
+    The tag comes from the digest of the configuration. `for_import` makes sure that the archive
+    has that name, which with Docker takes a second pass.
+    """
+    archive = scratch / "image.tar"
+    if builder == "docker":
+        return await _save_from_docker(
+            _temporary_name(scratch), repository, archive, for_import
+        ), archive
     image_id = (await asyncio.to_thread((scratch / "id").read_text)).strip().removeprefix("sha256:")
-    image, archive = f"{repository}:{image_id[:12]}", scratch / "image.tar"
+    image = f"{repository}:{image_id[:12]}"
     if builder == "buildah":
         await run([builder, "push", "--quiet", image_id, f"docker-archive:{archive}:{image}"])
     else:
-        await run([builder, "tag", image_id, image])
-        await run([builder, "save", f"--output={archive}", image])
-        await run([builder, "rmi", image])  # The tag of the build keeps the image.
+        await _save_as(builder, image_id, image, archive)
     return image, archive
 
 
-async def run(arguments: Sequence[str], environment: Mapping[str, str] | None = None) -> None:
-    """Run a builder with its output on standard error."""
+def _temporary_name(scratch: Path) -> str:
+    """Return a name that no concurrent build moves to its own image."""
+    return f"localhost/holdfast-build:{hashlib.sha256(bytes(scratch)).hexdigest()[:12]}"
+
+
+async def _save_from_docker(source: str, repository: str, path: Path, for_import: bool) -> str:
+    """Docker's own ID may cover a provenance record, which differs in each build."""
+    from holdfast.cli.features.images.archives import open_archive
+
+    try:
+        await _export("docker", source, path)
+        with open_archive(path) as archive:
+            image = f"{repository}:{hashlib.sha256(archive.images[0].config).hexdigest()[:12]}"
+        if for_import:
+            await _save_as("docker", source, image, path)
+    finally:
+        await run(["docker", "rmi", source])
+    return image
+
+
+async def _save_as(builder: str, source: str, image: str, path: Path) -> None:
+    await run([builder, "tag", source, image])
+    await _export(builder, image, path)
+    await run([builder, "rmi", image])  # The tag of the build keeps the image.
+
+
+async def _export(builder: str, image: str, path: Path) -> None:
+    if builder != "docker":
+        await run([builder, "save", f"--output={path}", image])
+        return
+    with path.open("wb") as file:
+        await run([builder, "save", image], stdout=file)
+
+
+async def run(
+    arguments: Sequence[str],
+    environment: Mapping[str, str] | None = None,
+    *,
+    stdin: str | None = None,
+    stdout: IO[bytes] | None = None,
+) -> None:
+    """Run a builder with its output on standard error, or copied through a pipe to `stdout`."""
     process = await asyncio.create_subprocess_exec(
         *arguments,
         env={**os.environ, **(environment or {})},
-        stdin=asyncio.subprocess.DEVNULL,
-        stdout=sys.__stderr__,
+        stdin=asyncio.subprocess.DEVNULL if stdin is None else asyncio.subprocess.PIPE,
+        stdout=asyncio.subprocess.PIPE if stdout else sys.__stderr__,
+        limit=_PIPE_BYTES,
     )
     try:
-        code = await process.wait()
+        while stdout and process.stdout and (data := await process.stdout.read(_PIPE_BYTES)):
+            stdout.write(data)
+        await process.communicate(None if stdin is None else stdin.encode())
+        code = process.returncode
     finally:
         if process.returncode is None:
             process.terminate()
-            await process.wait()
+            await process.communicate()
     if code:
         raise ApiError(
             Reason.BAD_REQUEST, f"`{' '.join(arguments[:2])}` failed with exit code {code}"

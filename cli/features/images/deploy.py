@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import tempfile
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -22,9 +21,8 @@ from holdfast.cli.apply.options import ApplyOptions
 from holdfast.cli.commands.apply import MANAGER
 from holdfast.cli.failures import ErrorCollector
 from holdfast.cli.features.gateway import exposed_hosts
-from holdfast.cli.features.images import _redeploy, builders
+from holdfast.cli.features.images import _redeploy, builders, publisher
 from holdfast.cli.features.images import site as sites
-from holdfast.cli.features.images.archives import open_archive
 from holdfast.cli.features.images.push import ImagePusher
 from holdfast.cli.features.images.site import Site
 from holdfast.cli.input import data_sources
@@ -200,24 +198,16 @@ def _require_port(site: Site) -> Site:
 async def _build(client: Client, site: Site, dockerfile: Path, opts: dict[str, Any]) -> Site:
     builder = builders.find(opts["builder"], site.name, "--image")
     pusher, repository = ImagePusher(client, site.namespace), names.STORED_IMAGES + site.name
-    platforms = await pusher.platforms()
-    with tempfile.TemporaryDirectory(prefix="holdfast-deploy-") as scratch:
-        arguments = builders.build_arguments(builder, Path(scratch))
-        arguments += [f"--platform={platform}" for platform in platforms[:1]]
-        await builders.run(
-            [*arguments, f"--file={dockerfile}", f"--tag={repository}", str(dockerfile.parent)]
-        )
-        image, path = await builders.save(builder, Path(scratch), repository)
-        with open_archive(path) as archive:
-            # A port that the user has chosen stays, even if a base image exposes another.
-            port = site.port or sites.exposed_port(archive.images[0].config)
-            site = _require_port(replace(site, image=image, port=port))
-            if opts["dry_run"] == "none":
-                click.echo(
-                    await pusher.push(archive, archive.images, image), err=not opts["output"].table
-                )
-    architecture = platforms[0].removeprefix("linux/") if platforms else ""
-    return replace(site, architecture=architecture)
+    platform = next(iter(await pusher.platforms()), "")
+    flags = f"--file={dockerfile}", f"--tag={repository}"
+    request = publisher.BuildRequest(str(dockerfile.parent), flags, platform)
+    async with publisher.build(builder, request, repository) as built:
+        # A port that the user has chosen stays, even if a base image exposes another.
+        port = site.port or sites.exposed_port(built.archive.images[0].config)
+        site = _require_port(replace(site, image=built.image, port=port))
+        if opts["dry_run"] == "none":
+            click.echo(await built.push(pusher), err=not opts["output"].table)
+    return replace(site, architecture=platform.removeprefix("linux/"))
 
 
 async def _await_site(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
@@ -11,11 +12,12 @@ from urllib.parse import urlsplit
 import click
 
 from holdfast.api import atomic_files, kubeconfig, names
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.images import images
 from holdfast.api.recovery_steps import shell_line
 from holdfast.cli import session
 from holdfast.cli.commands import image as image_command
+from holdfast.cli.features.images import _docker_login
 from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
@@ -93,16 +95,37 @@ def login(target: ClusterTarget, tool: str) -> None:
             atomic_files.write(directory / name, data, atomic_files.Durability.NEW)
         else:
             (directory / name).unlink(missing_ok=True)
-    if tool == "docker":
-        click.echo(
-            "Docker's daemon must read these certificates. Restart Docker Desktop, or on Linux run:"
-            f"\n  {shell_line('sudo', 'cp', '-r', str(directory.parent), '/etc/docker/')}",
-            err=True,
-        )
-    if endpoint.token:
+    if endpoint.token and tool == "docker":
+        session.run(target, lambda client: _check_token(client, target.namespace))
+        _docker_login.store_token(program, host, endpoint.token)
+    elif endpoint.token:
         argv = program, "login", "--username=token", "--password-stdin", host
         if subprocess.run(argv, input=endpoint.token.encode(), check=False).returncode:
             raise ApiError(Reason.UNAUTHORIZED, f"`{tool} login` failed")
+    if step := _remaining_step(tool, program, directory):
+        click.echo(step, err=True)
     click.echo(
         f"Push to {host}/{target.namespace}/NAME:TAG, and run {names.STORED_IMAGES}NAME:TAG."
     )
+
+
+async def _check_token(client: Client, namespace: str) -> None:
+    with tolerating(Reason.FORBIDDEN, Reason.NOT_FOUND):
+        await client.get("namespaces", namespace)
+
+
+def _remaining_step(tool: str, program: str, directory: Path) -> str:
+    """Return how to get the certificates to the daemon or virtual machine that pushes, if any."""
+    if tool == "docker":
+        copy = "sudo", "cp", "-r", str(directory.parent), _docker_login.daemon_directory(program)
+        return (
+            "Docker's daemon must read these certificates. Restart Docker Desktop, or on Linux run:"
+            f"\n  {shell_line(*copy)}"
+        )
+    if (tool, sys.platform) == ("podman", "darwin"):
+        pack = "tar", "-cf", "-", "-C", str(Path.home()), str(directory.relative_to(Path.home()))
+        return (
+            "Podman's virtual machine must have these certificates. Run:"
+            f"\n  COPYFILE_DISABLE=1 {shell_line(*pack)} | podman machine ssh 'tar -xf -'"
+        )
+    return ""

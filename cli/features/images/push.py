@@ -33,7 +33,6 @@ if TYPE_CHECKING:
 UNSUPPORTED = (Reason.METHOD_NOT_ALLOWED, Reason.NOT_BUILT)
 """The reasons with which a cluster says that it cannot keep images."""
 BAR_CHARACTERS = 20
-_GZIP, _ZSTD = b"\x1f\x8b", b"\x28\xb5\x2f\xfd"
 
 
 class ImagePusher:
@@ -171,9 +170,9 @@ def _as_gzip(file: IO[bytes], diff_id: str) -> Iterator[tuple[bytes, int]]:
 
     import zstandard
 
-    magic, position = file.read(len(_ZSTD)), file.seek(0)
-    source: Any = gzip.GzipFile(fileobj=file) if magic.startswith(_GZIP) else file
-    if magic == _ZSTD:
+    magic, position = file.read(len(oci.ZSTD_MAGIC)), file.seek(0)
+    source: Any = gzip.GzipFile(fileobj=file) if magic.startswith(oci.GZIP_MAGIC) else file
+    if magic == oci.ZSTD_MAGIC:
         source = zstandard.ZstdDecompressor().stream_reader(file, read_across_frames=True)
     compressor, checksum = zlib.compressobj(1, wbits=zlib.MAX_WBITS | 16), hashlib.sha256()
     with contextlib.suppress(OSError, EOFError, zlib.error, zstandard.ZstdError):

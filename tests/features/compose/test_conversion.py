@@ -210,10 +210,10 @@ def test_build_arguments_and_secrets_stay_out_of_the_command(tmp_path: Path, bui
         "services: {web: {build: {args: [TOKEN, PATH=/x], secrets: [s], target: dev}}}\n"
         "secrets: {s: {environment: TOKEN}}"
     )
-    command = builds.build_command(builder, corpus.load(tmp_path), "web", tmp_path)
-    assert "hidden" not in " ".join(command.arguments)
+    command = builds.request_of(builder, corpus.load(tmp_path), "web", "")
+    assert "hidden" not in " ".join(command.flags)
     assert command.environment == {"TOKEN": "hidden", "COMPOSE_SECRET_0": "hidden"}
-    assert {"--build-arg=TOKEN", "--build-arg=PATH=/x", "--target=dev"} <= {*command.arguments}
+    assert {"--build-arg=TOKEN", "--build-arg=PATH=/x", "--target=dev"} <= {*command.flags}
 
 
 _EXISTS = {"claim_sizes": {"p-files": "3Gi"}}

@@ -4,16 +4,13 @@ Docker is tested only where it is installed, because its package starts a daemon
 """
 
 import contextlib
-import json
 import re
 import shlex
-import shutil
-import subprocess
 
 import pytest
 
 from tests.machines.light.clusters import HOLDFAST, cluster
-from tests.waiting import until
+from tests.machines.light.docker_daemons import docker_daemon
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 
@@ -30,38 +27,15 @@ def lab():
         yield running
 
 
-@contextlib.contextmanager
-def docker_daemon(lab, directory):
-    """Run a daemon in the cluster's network, with `directory` as its /etc/docker."""
-    directory.mkdir()
-    settings = {
-        "hosts": [f"unix://{directory}/socket"],
-        "data-root": f"{directory}/data",
-        "storage-driver": "vfs",
-        "bridge": "none",
-        "iptables": False,
-    }
-    (directory / "daemon.json").write_text(json.dumps(settings))
-    script = 'mount --bind "$0" /etc/docker && mount -t tmpfs run /run && exec dockerd'
-    argv = *lab.home.entering, "unshare", "--mount", "sh", "-c", script, directory
-    with subprocess.Popen(argv) as daemon:
-        try:
-            until(lambda: not lab.attempt("docker", "info").returncode, "Docker serves", 120)
-            yield
-        finally:
-            daemon.terminate()
-
-
 @pytest.fixture(params=["buildah", "podman", "docker"])
 def tool(request, lab, folder, tmp_path, monkeypatch):
     is_docker = request.param == "docker"
-    if is_docker and not shutil.which("dockerd"):
-        pytest.skip("Docker is not installed")
     monkeypatch.setenv("HOME", str(tmp_path))
     (tmp_path / "auth").write_text("{}")
     monkeypatch.setenv("REGISTRY_AUTH_FILE", str(tmp_path / "auth"))
     monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/docker/socket")
-    with docker_daemon(lab, tmp_path / "docker") if is_docker else contextlib.nullcontext():
+    daemon = docker_daemon(tmp_path / "docker", lab.home.entering)
+    with daemon if is_docker else contextlib.nullcontext():
         yield request.param
 
 
@@ -87,12 +61,13 @@ def test_what_a_tool_builds_or_pushes_runs(lab, tool, folder, tmp_path):
     if tool == "docker":
         advice = re.search(r"sudo (cp .*) /etc/docker/", login.stderr)[1]
         lab.run(*shlex.split(advice), str(tmp_path / "docker"))
-        login = lab.attempt(*developer, "image", "login", tool)
     assert login.returncode == 0, login.stderr
     remote = re.search(r"Push to (\S+)NAME:TAG", login.stdout)[1] + "web:3"
     assert not remote.startswith("127.")
     (folder / "start").write_text(START % "three")
-    lab.run(tool, "build", f"--tag={remote}", str(folder))
+    with (folder / "Dockerfile").open("a") as file:  # Docker sends all layers at once.
+        file.writelines(f"COPY start /{number}\n" for number in range(24 * (tool == "docker")))
+    lab.run(tool, "build", f"--tag={remote}", str(folder), timeout_s=600)
     lab.run(tool, "push", remote)
     deploy("--image=holdfast.internal/web:3")
     assert page() == "three"

@@ -1,0 +1,88 @@
+"""Compose builds with each real builder, for simulated nodes of two architectures."""
+
+import json
+import os
+import shutil
+
+import pytest
+
+from holdfast.cli.features.images import builders
+from holdfast.cli.features.images.archives import open_archive
+from tests.cli import harness
+from tests.machines.light.docker_daemons import docker_daemon
+
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+
+SNAP = """#!/bin/sh
+exec unshare --mount sh -c 'mount -t tmpfs private "$0" && exec "$@"' %s %s "$@"
+"""
+"""Like Docker's snap, this client has a temporary directory of its own."""
+
+
+@pytest.fixture(scope="module")
+def mixed(tmp_path_factory):
+    with harness.cluster(tmp_path_factory.mktemp("builds")) as cluster:
+        for name in "abc":
+            node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}}
+            cluster.run("create", "-f", "-", stdin=json.dumps(node))
+            status = json.dumps({"status": {"nodeInfo": {"architecture": "s390x"}}})
+            cluster.run("patch", "node", name, "--subresource=status", "-p", status)
+        yield cluster
+
+
+@pytest.fixture(params=builders.BUILDERS)
+def builder(request, folder, tmp_path, monkeypatch):
+    if request.param != "docker":
+        yield request.param
+        return
+    with docker_daemon(tmp_path / "d") as host:
+        (hidden := tmp_path / "hidden").mkdir()
+        (tmp_path / "docker").write_text(SNAP % (hidden, shutil.which("docker")))
+        (tmp_path / "docker").chmod(0o755)
+        monkeypatch.setattr("tempfile.tempdir", str(hidden))
+        monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+        monkeypatch.setenv("DOCKER_HOST", host)
+        yield request.param
+
+
+def up(cluster, folder, project, *flags, **keys):
+    """Apply a project of one service without pods, and return its pod template's spec."""
+    build = {"dockerfile_inline": "FROM scratch\nCOPY start /\n"}
+    file = folder / "compose.yaml"
+    file.write_text(json.dumps({"services": {"web": {"build": build, "scale": 0, **keys}}}))
+    cluster.run("compose", "-p", project, "-f", str(file), "up", "-d", *flags)
+    deployment = json.loads(cluster.run("get", "deployment/web", "-n", project, "-o=json"))
+    return deployment["spec"]["template"]["spec"]
+
+
+def test_a_build_is_for_the_nodes_and_changes_only_with_its_files(mixed, builder, folder):
+    arguments = mixed, folder, builder, f"--builder={builder}"
+    (folder / "start").write_text("one")
+    first = up(*arguments)
+    assert up(*arguments, "--build") == first
+    assert first["nodeSelector"] == {"kubernetes.io/arch": "s390x"}
+    assert up(*arguments) == first
+    (folder / "start").write_text("second")
+    assert up(*arguments, "--build") != first
+
+
+async def test_an_archive_for_an_import_has_the_name_of_its_image(builder, folder, tmp_path):
+    (folder / "start").write_text("one")
+    await builders.run([*builders.build_arguments(builder, tmp_path), "--tag=web", str(folder)])
+    image, path = await builders.save(builder, tmp_path, "localhost/compose/web")
+    with open_archive(path) as archive:
+        assert [each.names for each in archive.images] == [[image]]
+
+
+def test_a_build_stands_only_for_the_image_name_that_it_was_made_for(mixed, folder):
+    def image(*flags, **keys):
+        return up(mixed, folder, "renamed", *flags, **keys)["containers"][0]["image"]
+
+    (folder / "start").write_text("one")
+    built = image()
+    assert image("--no-build") == built
+    assert image("--no-build", image="web:1") == "web:1"
+    assert image(image="web:1") == image("--no-build", image="web:1") == built
+    (folder / "start").write_text("second")
+    assert image(image="web:2") not in (built, "web:2")
+    assert image("--no-build", image="web:2", pull_policy="always") == "web:2"
