@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import math
-import re
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
@@ -17,26 +16,18 @@ import grpc
 from holdfast.api import kinds, names
 from holdfast.api.client.needed_images import NAMES_MAX, SERVICE
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.kinds.table import declarations
 from holdfast.api.rpc.v1.sessions_pb2 import ImageNames
+from holdfast.control.registry.image_references import RESOURCES, images_of
 from holdfast.control.rpc.interceptors import Authenticate, leader_only, unary
 from holdfast.control.timeslice import Slices
 
 if TYPE_CHECKING:
-    from holdfast.api.core.v1.core_pb2 import PodSpec
     from holdfast.api.identity import Identity
-    from holdfast.control.cache import Cache, CacheEntry
+    from holdfast.control.cache import Cache
     from holdfast.control.verbs.verbs import RequireLeader
 
 FRESH_S = 10.0
 """How long the result of one pass over the cache answers the requests of all nodes."""
-_REVISIONS = "controllerrevisions.apps"
-_TEMPLATES = {
-    "podtemplates": lambda message: message.template,
-    **{kind.resource: kind.pod_template for kind in declarations() if kind.pod_template},
-}
-_IMAGE_FIELD = re.compile(rb'(?:[iI]mage|[iI]mageName|"reference)"\s*:\s*"([\w./:@-]{1,512})"')
-"""Finds the images in JSON whose schema is not known."""
 
 
 class NeededImagesService:
@@ -74,28 +65,8 @@ async def scan(cache: Cache) -> set[tuple[str, str]]:
     custom = filter(kinds.is_custom, cache.resources())
     slices = Slices()
     needed: set[tuple[str, str]] = set()
-    for resource in (*_TEMPLATES, _REVISIONS, "pods", *custom):
+    for resource in (*RESOURCES, *custom):
         for entry in cache.list(resource):
-            needed.update((entry.key.namespace, image) for image in _images_of(entry) if image)
+            needed.update((entry.key.namespace, image) for image in images_of(entry) if image)
             await slices.pause()
     return needed
-
-
-def _images_of(entry: CacheEntry) -> list[str]:
-    resource, message = entry.key.resource, entry.message
-    if resource == "pods":
-        has_finished = message.status.phase in ("Succeeded", "Failed")
-        return [] if has_finished else images_in(message.spec)
-    if resource in _TEMPLATES:
-        return images_in(_TEMPLATES[resource](message).spec)
-    text = message.data.raw if resource == _REVISIONS else message.json
-    return [image.decode() for image in _IMAGE_FIELD.findall(text)]
-
-
-def images_in(spec: PodSpec) -> list[str]:
-    """Return the images of a pod's containers and volumes, and "" for other volumes."""
-    return [
-        *(item.ephemeralContainerCommon.image for item in spec.ephemeralContainers),
-        *(container.image for container in (*spec.initContainers, *spec.containers)),
-        *(volume.volumeSource.image.reference for volume in spec.volumes),
-    ]

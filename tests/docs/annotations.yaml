@@ -48,6 +48,7 @@ sections:
       sidecars: CSIDriver | The [sidecars](../guides/storage.md) that the driver brings, or `none`.
       backup-repository: Namespace | The repository to which its team [can take backups](../guides/users.md#letting-a-team-take-backups).
       image-quota image-retention: Namespace | The [limits of its images](../guides/images.md#copies-quota-and-retention).
+      delete-in-use: StoredImage | `true` lets you [delete it](../guides/images.md#deleting-an-image) although an object names it.
       source-namespace: StoredImage | The namespace whose backups have its layers. A restore sets it.
       source-claim: Claim | The claim in a backup to [restore](../guides/restore.md), as `NAMESPACE/NAME`.
 
@@ -165,6 +166,7 @@ sections:
       batch.kubernetes.io/cronjob-scheduled-timestamp: Job | The time for which it was scheduled.
       batch.kubernetes.io/job-completion-index batch.kubernetes.io/job-index-failure-count batch.kubernetes.io/job-index-ignored-failure-count: Pod | Its index in a Job, and that index's earlier failures.
       compose.holdfast.dev/ports: Deployment | The ports of a Compose service, for `expose --host`.
+      compose.holdfast.dev/built-as: Deployment, Job | The name in the Compose file for which each built image stands.
       compose.holdfast.dev/digest: Job, pod template | The digest of the Compose definitions with which it restarts.
       control-plane.alpha.kubernetes.io/leader endpoints.kubernetes.io/over-capacity: Endpoints | It serves a leader election, or it is truncated.
       csi.alpha.kubernetes.io/node-id: VolumeAttachment | The driver's name for the node.

@@ -24,6 +24,7 @@ QUOTA = "holdfast.dev/image-quota"
 QUOTA_DEFAULT = "20Gi"
 RETENTION = "holdfast.dev/image-retention"
 RETENTION_DEFAULT = "168h"
+DELETE_IN_USE = "holdfast.dev/delete-in-use"
 SOURCE_NAMESPACE = "holdfast.dev/source-namespace"
 """On a restored copy, the namespace whose backups have its layers."""
 

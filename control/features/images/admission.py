@@ -48,6 +48,22 @@ class StoredImageStrategy(Strategy):
         if source and (old is None or source != before or new.spec != old.spec):
             policy.require(view, caller, "get", source)
 
+    def check_delete(self, old: StoredImage, context: RequestContext) -> None:
+        """Keep an image that an object names, unless it is lost or the user has confirmed."""
+        meta, is_lost = old.metadata, old.status.message and not old.status.copies
+        is_confirmed = meta.annotations.get(images.DELETE_IN_USE) == "true"
+        if is_lost or is_confirmed or context.caller.is_controller:
+            return
+        if user := policy.find_user(context.view, old):
+            is_own = user.namespace == meta.namespace
+            subject = f"{user.resource}/{user.name}" if is_own else "another namespace"
+            command = f"holdfast annotate storedimage {meta.name} -n {meta.namespace}"
+            message = (
+                f"{old.spec.image} is used by {subject}: to delete it anyway, first run"
+                f" `{command} {images.DELETE_IN_USE}=true`"
+            )
+            raise ApiError(Reason.FORBIDDEN, message, images.RESOURCE, meta.name)
+
 
 def _validate_namespace(new: Namespace, _old: Namespace | None, _context: RequestContext) -> None:
     errors = FieldErrors()

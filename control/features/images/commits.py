@@ -62,6 +62,7 @@ def _writes(manager: ControlManager, stored: StoredImage, caller: Identity) -> l
     updated, before = entry.copy_message(), entry.message.spec.blobs
     updated.spec.CopyFrom(stored.spec)
     updated.metadata.annotations.pop(images.SOURCE_NAMESPACE, None)
+    updated.metadata.annotations.pop(images.DELETE_IN_USE, None)
     writes = [Intent.update_of(entry, updated)]
     if before[0].digest != stored.spec.blobs[0].digest:
         policy.require(cache, caller, "update", namespace)

@@ -59,7 +59,8 @@ async def serve(
         namespace, repository, part, reference = _parse(request.path)
         is_read = request.method in ("GET", "HEAD") and part != "blobs/uploads"
         await deps.verbs.barrier()
-        policy.require(cache, caller, "get" if is_read else "create", namespace)
+        verb = "get" if is_read else "create"
+        policy.require(cache, caller, verb, namespace)
         blobs, leader = await component.blobs(), deps.leader.as_caller(credentials)
         call = _RepositoryCall(cache, blobs, leader, request, read, namespace, repository)
         handlers: dict[str, Callable[[str], Awaitable[RestResponse]]] = {
@@ -68,8 +69,12 @@ async def serve(
             "manifests": call.manifest,
             "tags": call.tags,
         }
+        # Docker sends all layers at once, and retries a 429 only a few times without a pause.
+        await blobs.store.wait_for_place(namespace)
         with contextlib.ExitStack() as stack:
             stack.enter_context(blobs.store.transfer(namespace))
+            # Access may have been revoked during the wait.
+            policy.require(cache, await deps.authenticate(credentials), verb, namespace)
             response = await handlers[part](reference)
             response.close = stack.pop_all().close
             return response

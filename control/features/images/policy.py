@@ -7,10 +7,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+import holdfast.control.registry.image_references as image_references
 from holdfast.api import names, quantity, times
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.images import images
 from holdfast.control.access.authorization import authorize
+from holdfast.control.cache import served_kinds
 from holdfast.control.store import formats
 
 if TYPE_CHECKING:
@@ -18,6 +20,7 @@ if TYPE_CHECKING:
     from holdfast.api.identity import Identity
     from holdfast.api.images.v1.images_pb2 import ImageBlob, StoredImage
     from holdfast.control.controllers.reconcile import ClusterView
+    from holdfast.control.store.commands import Key
 
 
 def require(view: ClusterView, caller: Identity, verb: str, namespace: str) -> None:
@@ -44,6 +47,26 @@ def find(view: ClusterView, namespace: str, image: str) -> tuple[StoredImage, Im
                 return entry.message, blob
     message = f'{image} was not found in the namespace "{namespace}": push it there'
     raise ApiError(Reason.NOT_FOUND, message)
+
+
+def find_user(view: ClusterView, stored: StoredImage) -> Key | None:
+    """Return a workload, revision, pod or custom resource that names an image."""
+    full_names = set(images.names_of(stored))
+    namespace = (
+        stored.metadata.namespace if stored.spec.image.startswith(names.STORED_IMAGES) else ""
+    )
+    # Every spelling of a name contains one of these, so most objects need not be decoded.
+    last_part = stored.spec.image.rpartition("/")[2].removesuffix(":latest").encode()
+    digests = [name.partition("@")[2].encode() for name in full_names if "@" in name]
+    custom = (resource for resource, _ in served_kinds.established_crds(view))
+    for resource in (*image_references.RESOURCES, *custom):
+        for entry in view.list(resource, namespace):
+            data = entry.data
+            if last_part in data or (b"@sha256:" in data and any(d in data for d in digests)):
+                named = map(names.image_name, image_references.images_of(entry))
+                if not entry.is_deleting and not full_names.isdisjoint(named):
+                    return entry.key
+    return None
 
 
 def digests_in(view: ClusterView, namespace: str) -> list[str]:

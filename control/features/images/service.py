@@ -16,7 +16,7 @@ from holdfast.api.identity import MEMBERS, Identity
 from holdfast.api.images.v1.images_pb2 import StoredImage
 from holdfast.api.rpc.v1 import image_store_pb2 as wire
 from holdfast.control.features.images import policy
-from holdfast.control.rpc import needed_images
+from holdfast.control.registry import image_references
 from holdfast.control.rpc.interceptors import Context, bidirectional_handler, leader_only, unary
 
 if TYPE_CHECKING:
@@ -92,7 +92,7 @@ class ImageStoreService:
             not caller.node
             or entry is None
             or entry.message.spec.nodeName != caller.node
-            or request.image not in needed_images.images_in(entry.message.spec)
+            or request.image not in image_references.images_in(entry.message.spec)
         ):
             raise ApiError(Reason.FORBIDDEN, "a node may read only the images of its own pods")
         home = images.home_of(request.namespace, request.image)

@@ -9,8 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import shutil
-from collections import Counter
-from collections.abc import AsyncGenerator, AsyncIterable, Iterable, Iterator
+from collections.abc import AsyncGenerator, AsyncIterable, Iterable
 from typing import TYPE_CHECKING
 
 import structlog
@@ -19,6 +18,7 @@ from holdfast.api.errors import ApiError, Reason, not_found, tolerating
 from holdfast.api.features.images import images
 from holdfast.api.phrases import size_text
 from holdfast.control.features.images import policy
+from holdfast.control.features.images._transfers import TransferLimiter
 from holdfast.control.features.images.engine import NO_SUCH_BLOB, ContentEngine
 from holdfast.control.features.images.verification import BlobVerifier
 
@@ -51,7 +51,7 @@ class BlobStore:
         self._random_bytes = manager.random_bytes
         self._leased_at: dict[tuple[str, str], float] = {}  # by scope, and digest or upload
         self._used_bytes: dict[str, int] = {}  # by scope
-        self._transfers = Counter[str]()
+        self._transfers = TransferLimiter(TRANSFERS_MAX, NAMESPACE_TRANSFERS_MAX)
         self._verifier = BlobVerifier()
 
     def new_upload(self) -> str:
@@ -62,20 +62,13 @@ class BlobStore:
         """Return a namespace's scope in the engine."""
         return self._namespace(namespace).metadata.uid
 
-    @contextlib.contextmanager
-    def transfer(self, namespace: str) -> Iterator[None]:
+    def transfer(self, namespace: str) -> contextlib.AbstractContextManager[None]:
         """Count a user's request, which holds a few megabytes."""
-        if (
-            self._transfers[namespace] >= NAMESPACE_TRANSFERS_MAX
-            or self._transfers.total() >= TRANSFERS_MAX
-        ):
-            message = "too many layers are being transferred: try again"
-            raise ApiError(Reason.TOO_MANY_REQUESTS, message, retry_after_s=1)
-        self._transfers[namespace] += 1
-        try:
-            yield
-        finally:
-            self._transfers -= Counter([namespace])
+        return self._transfers.hold(namespace)
+
+    async def wait_for_place(self, namespace: str) -> None:
+        """Wait until `transfer` succeeds. Call it only for a request whose body is still unread."""
+        await self._transfers.wait(namespace)
 
     async def size(self, namespace: str, digest: str) -> int | None:
         """Return the size of a blob and lease it, or return None if it is absent."""

@@ -261,3 +261,58 @@ def test_a_damaged_layer_is_replaced_by_the_next_push(admin, team, tmp_path, acc
     for user in (owner, other):
         assert "(3.0Mi sent" in user.run("image", "push", path)
         assert digest_of(send(user, "GET", f"/v2/{user.namespace}/web/blobs/{digest}")[1]) == digest
+
+
+def test_more_uploads_than_places_wait_and_delay_no_other_team(team):
+    user, other = team("parallel"), team("parallel-other")
+    with contextlib.ExitStack() as stack:
+        uploads = []
+        for number in range(30):
+            path = f"/v2/parallel/web/blobs/uploads/?digest={digest_of(b'%02d.' % number)}"
+            begun = request(user, "POST", path, b"%02d" % number, {"Content-Length": 3})
+            uploads.append(stack.enter_context(begun))
+        assert send(other, "GET", "/v2/parallel-other/web/tags/list")[0] == 200
+        for connection in uploads:
+            connection.send(b".")
+        assert {connection.getresponse().status for connection in uploads} == {201}
+
+
+def test_an_image_in_use_is_deleted_only_on_purpose(admin, team, tmp_path):
+    user = team("used")
+    for tag in ("latest", "2", "20", "4"):
+        push(user, tmp_path, tag)
+    digest = stored(user)["web:4"]["spec"]["blobs"][0]["digest"]
+    user.run("create", "deployment", "web", "--image=holdfast.internal/web", "--replicas=0")
+    user.eventually("web-", "get", "replicasets")
+    user.run("set", "image", "deployment/web", "*=holdfast.internal/web:20")
+    user.run("run", "pinned", f"--image=holdfast.internal/web@{digest}")
+    admin.run("run", "elsewhere", "--image=holdfast.internal/web:2")
+    errors = user.attempt("delete", "storedimages", "--all").err
+    assert stored(user).keys() == {"web:latest", "web:20", "web:4"}
+    advice = re.search(r"web:20 is used by deployments.apps/web.*`holdfast (.*)`", errors)[1]
+    user.run(*advice.split())
+    user.attempt("delete", "storedimages", "--all")
+    assert stored(user).keys() == {"web:latest", "web:4"}
+    admin.run("delete", "namespace", "used")
+
+
+@pytest.mark.parametrize("helper", ["", "keychain"])
+def test_docker_gets_a_token_before_its_daemon_has_the_ca(team, tmp_path, monkeypatch, helper):
+    user = team(f"login{helper}")
+    for name, script in (("docker", "exit 1"), ("docker-credential-keychain", 'cat >"$HOME/$1"')):
+        (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
+        (tmp_path / name).chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
+    (config := tmp_path / "config.json").write_text("[]")
+    assert "config.json is not" in user.refused("image", "login", "docker")
+    config.write_text(json.dumps({"auths": {"other": {}}, "credsStore": helper}))
+    user.run("image", "login", "docker")
+    host, token = f"127.0.0.1:{user.port - 1}", kubeconfig.load((user.kubeconfig,)).token
+    entry = {} if helper else {"auth": base64.b64encode(f"token:{token}".encode()).decode()}
+    auths = {"other": {}, host: entry}
+    assert json.loads(config.read_text()) == {"auths": auths, "credsStore": helper}
+    if helper:
+        sent = json.loads((tmp_path / "store").read_text())
+        assert sent == {"ServerURL": host, "Username": "token", "Secret": token}
