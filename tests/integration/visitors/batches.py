@@ -30,7 +30,8 @@ from tests.integration.visitors.proxies import (
 from tests.integration.visitors.visits import WARM_UP_PATH, Visit
 
 _THREADS = (1, 4)
-_CASES_MAX = 120
+_CASES_MAX = 100
+_HANDSHAKES_MAX = 25
 _SHORT_TIMEOUTS_S = (3, 9, 27)
 _LONG_TIMEOUT_S = 300
 _TICK_S = 0.05
@@ -81,7 +82,10 @@ class _Batch:
             await stack.enter_async_context(nginx(directory, directives))
             for threads in _THREADS:
                 await self._add_gateway(IngressGateway(directory / str(threads), threads))
-            await asyncio.gather(*(visitor.prepare() for visitor in self._visitors))
+            # A few at a time, and the unused connections last, so that no proxy times one out.
+            for step in (Visitor.warm_up, Visitor.preconnect):
+                for start in range(0, len(self._visitors), _HANDSHAKES_MAX):
+                    await asyncio.gather(*map(step, self._visitors[start:][:_HANDSHAKES_MAX]))
             await self._visit()
             return [
                 Comparison(
@@ -106,6 +110,8 @@ class _Batch:
         items = passthrough_host() if self._change == "passthrough-removed" else []
         for pod in pods:
             items += self._route(pod.visit, pod.visit.name), backend(pod.visit.name, pod.ports[0])
+            if self._change == "route-changed":  # Adding so many later would cause a reload.
+                items.append(backend(f"new-{pod.visit.name}", pod.ports[1]))
         await self._stack.enter_async_context(gateway.serving(*items))
 
     def _route(self, visit: Visit, service: str) -> RoutingItem:
@@ -155,7 +161,6 @@ class _Batch:
                 await gateway.put(*(backend(pod.visit.name, pod.ports[1]) for pod in pods))
             case "route-changed":
                 await gateway.put(
-                    *(backend(f"new-{pod.visit.name}", pod.ports[1]) for pod in pods),
                     *(self._route(pod.visit, f"new-{pod.visit.name}") for pod in pods),
                     removed=[backend(pod.visit.name).key for pod in pods],
                 )

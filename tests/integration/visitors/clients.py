@@ -186,9 +186,11 @@ class Visitor:
             if not (writer := self._connections.pop().writer).is_closing():
                 writer.transport.abort()
 
-    async def prepare(self) -> None:
-        """Open the connection, and fill the proxy's pool as the case requires."""
-        await asyncio.gather(*(self._warm_up() for _ in range(self._visit.idle_connections)))
+    async def warm_up(self) -> None:
+        """Use a connection, and fill the proxy's pool, if the case requires that."""
+        await asyncio.gather(*(self._load_page() for _ in range(self._visit.idle_connections)))
+
+    async def preconnect(self) -> None:
         if self._case.connection == "new":
             await self._connect()
 
@@ -219,7 +221,7 @@ class Visitor:
         self._connections.append(connection)
         return connection
 
-    async def _warm_up(self) -> None:
+    async def _load_page(self) -> None:
         connection, response = await self._connect(), _Response()
         connection.begin("GET", self._visit.host, WARM_UP_PATH, {})
         await connection.receive(response)

@@ -63,7 +63,8 @@ async def nginx(directory: Path, directives: str) -> AsyncIterator[None]:
         await until((directory / "pid").exists, "nginx listens")
         yield
     finally:
-        child.kill()
+        with contextlib.suppress(ProcessLookupError):
+            child.kill()
         await child.wait()
 
 
