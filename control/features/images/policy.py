@@ -12,7 +12,7 @@ from holdfast.api import names, quantity, times
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.images import images
 from holdfast.control.access.authorization import authorize
-from holdfast.control.cache import served_kinds
+from holdfast.control.cache.served_kinds import established_crds
 from holdfast.control.store import formats
 
 if TYPE_CHECKING:
@@ -58,7 +58,7 @@ def find_user(view: ClusterView, stored: StoredImage) -> Key | None:
     # Every spelling of a name contains one of these, so most objects need not be decoded.
     last_part = stored.spec.image.rpartition("/")[2].removesuffix(":latest").encode()
     digests = [name.partition("@")[2].encode() for name in full_names if "@" in name]
-    custom = (resource for resource, _ in served_kinds.established_crds(view))
+    custom = (resource for resource, _ in established_crds(view))
     for resource in (*image_references.RESOURCES, *custom):
         for entry in view.list(resource, namespace):
             data = entry.data
