@@ -21,6 +21,9 @@ LEAVING = "holdfast.dev/leaving"
 The pod is deleted once its replacement is ready.
 """
 
+COMPOSE_PROJECT = "compose.holdfast.dev/project"
+"""The label of a Compose project's objects and pods."""
+
 GATEWAY_NODE_LABEL = "holdfast.dev/gateway"
 """The label, with the value "true", of the nodes that may run a gateway. A node cannot set it."""
 GATEWAY_SWITCH_ANNOTATION = "holdfast.dev/gateway"

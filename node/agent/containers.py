@@ -258,6 +258,8 @@ def _prepare(
     directory.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
     ensure_hosts_file(deps, pod, ips)
     termination_log.prepare(mounts.termination_file(directory, name, instruction.attempt))
+    if instruction.attempt and pod.spec.restartPolicy != "Never":
+        mounter.renew_tmpfs(pod, instruction.container, directory)
     subpaths.bind(sub_paths)
 
 

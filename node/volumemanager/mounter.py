@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 from holdfast.api import quantity
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.objects.labels import COMPOSE_PROJECT
 from holdfast.api.objects.storage import claims, directories, inline_volumes, tokens
 from holdfast.node.csi import layout
 from holdfast.node.csi.publisher import CsiPublisher
@@ -121,6 +122,25 @@ async def remount_missing(pod: core.Pod, directory: Path, volume_sources: Volume
                 await _mount_claim(pod, volume, directory, volume_sources)
         except (VolumeError, OSError, ApiError) as error:
             raise _failure(volume, error) from None
+
+
+def renew_tmpfs(pod: core.Pod, container: core.Container, directory: Path) -> None:
+    """Give a Compose service that restarts empty tmpfs mounts, as Docker does. Raises OSError.
+
+    Their files count against its memory limit, so it might otherwise never start again. A volume
+    that another container mounts stays as it is. This blocks.
+    """
+    if COMPOSE_PROJECT not in pod.metadata.labels:
+        return
+    own = {mount.name for mount in container.volumeMounts}
+    for other in (*pod.spec.initContainers, *pod.spec.containers):
+        if other.name != container.name:
+            own -= {mount.name for mount in other.volumeMounts}
+    for volume in pod.spec.volumes:
+        if volume.name in own and volume.volumeSource.emptyDir.medium == "Memory":
+            path = paths(pod, directory)[volume.name]
+            mountpoints.unmount_and_remove(path)
+            _empty_dir(path, volume.volumeSource.emptyDir, pod)
 
 
 def _failure(volume: core.Volume, error: Exception) -> VolumeError:

@@ -9,8 +9,9 @@ import hashlib
 import re
 
 from holdfast.api.names import STORED_IMAGES
+from holdfast.api.objects.labels import COMPOSE_PROJECT
 
-PROJECT_LABEL = "compose.holdfast.dev/project"
+PROJECT_LABEL = COMPOSE_PROJECT
 SERVICE_LABEL = "compose.holdfast.dev/service"
 NETWORK_LABEL_PREFIX = "network.compose.holdfast.dev/"
 ALIAS_LABEL_PREFIX = "alias.compose.holdfast.dev/"
