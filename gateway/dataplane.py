@@ -12,13 +12,15 @@ was cut, and if an older agent has started the worker.
 STATUS is 0 for a TLS connection, and otherwise "CODE:TERMINATION:STREAM". TERMINATION is HAProxy's
 termination state of two characters. If the response is a stream, STREAM is a sum of milliseconds
 such as "0+1+12": the time until its headers arrived. For the maintenance page, it is "maintenance".
-A worker that an older agent has started sends only CODE.
+A worker that an older agent has started sends only CODE. HAProxy 3 adds ":ERRORS:TIMEOUT_MS", where
+ERRORS is "00" unless the client has reset its stream or its connection.
 
 For a traced request, TRACE_ID is "TRACE_ID+SPAN_IDS+START+SCHEME". SPAN_IDS is the ID of its span,
 followed by the caller's, if there is one, and START is in Unix microseconds.
 
 When the first request begins to wait for a backend without endpoints, the proxy sends the line
-"hold BACKEND_KEY". After its buffer was full, it sends "COUNT events dropped".
+"hold BACKEND_KEY", and briefly opens another connection to the socket, which wakes the agent.
+After its buffer was full, it sends "COUNT events dropped".
 
 Pure module: no I/O, clock or randomness.
 """

@@ -82,12 +82,18 @@ GATE = (
     _short(
         "deploys",
         3,
-        "a folder's way to HTTPS, a release with a volume, and the gateway beside nginx",
+        "a folder's way to HTTPS, and a release with a volume",
         tests=(
             "deploys/test_deploy.py",
-            "deploys/test_like_nginx.py",
             "cluster/test_daily_path.py",
         ),
+    ),
+    _short(
+        "visitors",
+        2,
+        "a sample of the generated requests beside nginx, and of the real programs",
+        tests=("visitors",),
+        sample=3,
     ),
     _short(
         "applications",
@@ -202,6 +208,7 @@ PROMISES = {
     "conformance": (10,),
     "gateway": (6,),
     "deploys": (15,),
+    "visitors": (19,),
     "chaos": (1, 2, 3, 4, 5, 6, 7, 8, 9, 11, 12),
     "drills": (16, 17),
     "storage-faults": (5,),

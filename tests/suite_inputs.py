@@ -23,7 +23,7 @@ BY_FEATURE = {
     "dependencies": "applications",
     "enrollment": "lifecycle ansible drills",
     "federation": "federation seeds mcs",
-    "gateway": "gateway deploys chaos gateway-api",
+    "gateway": "gateway visitors deploys chaos gateway-api",
     "images": "deploys applications",
     "log_search": "observability deploys",
     "machines": "lifecycle ansible drills used-machines year-installed",

@@ -21,7 +21,7 @@ MACHINE_PACKAGES = (
     "ssh:openssh-client",
 )
 """What booted machines (tests/machines) need, in the format of `LongSuite.packages`."""
-PACKAGE_TOOLS = ("patchelf:patchelf", "readelf:binutils")
+PACKAGE_TOOLS = ("readelf:binutils",)
 """What building the Debian package needs."""
 CEPH_PACKAGES = (
     "rbd:ceph-common",
@@ -330,16 +330,29 @@ SUITES = (
     LongSuite(
         "deploys",
         17,
-        "a folder's way to HTTPS, OCI's tests of the registry, and the gateway beside nginx",
+        "a folder's way to HTTPS, and OCI's tests of the registry",
         tests=("tests/integration/deploys",),
         packages=(
             *MACHINE_PACKAGES,
             *PACKAGE_TOOLS,
             "buildah:buildah",
             "podman:podman",
-            "nginx:nginx",
         ),
         needs_go=True,
+    ),
+    LongSuite(
+        "visitors",
+        8,
+        "generated requests beside nginx, and real gunicorn, Node and Chromium",
+        tests=("tests/integration/visitors",),
+        packages=(
+            "/usr/sbin/haproxy:haproxy",
+            "nginx:nginx",
+            "gunicorn:gunicorn",
+            "node:nodejs",
+            "chromium:chromium",
+            "curl:curl",
+        ),
     ),
     LongSuite(
         "observability",

@@ -21,19 +21,21 @@ from bench.gateway_servers import BACKENDS
 from bench.programs import cpu_s, enter_new_network_namespace, run_ip
 from bench.results import emit, format_table, format_value
 from bench.visitors import browsers
-from bench.visitors.application import CHUNKED, FILE, PAGE, SMALL
+from bench.visitors.application import CHUNKED, FILE, PAGE, PHOTO, SMALL
 from bench.visitors.browsers import SiteVisit
 from bench.visitors.proxies import SiteProxy, running_proxies
 from holdfast.api.outside_programs import INSTALL_COMMAND
 
 _VISITS = {
     "small": SiteVisit("/", SMALL, 10_000),
+    "unsized": SiteVisit("/unsized", SMALL, 10_000),
     "chunked": SiteVisit("/chunked", CHUNKED, 6000, is_compressed=True),
     "page": SiteVisit("/page", PAGE, 2000, is_compressed=True),
     "post": SiteVisit("/", SMALL, 4000, body=SMALL),
     "new_tls": SiteVisit("/", SMALL, 400, connections=0),
-    "download": SiteVisit("/file", FILE, 20, connections=2, streams=1),
-    "upload": SiteVisit("/", SMALL, 20, body=FILE, connections=2, streams=1),
+    "download": SiteVisit("/file", FILE, 10, connections=2, streams=1),
+    "upload": SiteVisit("/", SMALL, 10, body=FILE, connections=2, streams=1),
+    "photo": SiteVisit("/photo", SMALL, 20, body=PHOTO, connections=2, streams=1),
 }
 _STREAMS = ("websockets", "event_streams")
 _CADDY_SHARE = 0.25
@@ -71,8 +73,8 @@ def _measure_visit(proxies: Sequence[SiteProxy], row: str, rounds: int, scale: f
         browsers.send_load(proxy, visit, math.ceil(counts[proxy.name] / 10), size_bytes)  # warm-up
         if visit.is_compressed:
             emit(f"gateway.visitors.{row}.size.{proxy.name}", size_bytes, "bytes")
-    is_transfer = FILE in (visit.body, visit.response)
-    factor, unit = (1e9 / len(FILE), "s/GB") if is_transfer else (1e6, "µs")
+    body_bytes = max(len(visit.body or b""), len(visit.response))
+    factor, unit = (1e9 / body_bytes, "s/GB") if body_bytes >= len(PHOTO) else (1e6, "µs")
     for _ in range(rounds):
         # The clocks run for the whole round, so they include the work that the agent defers.
         before_s = _cpu_times_s(proxies)

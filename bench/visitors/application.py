@@ -21,8 +21,10 @@ _HTML = b"".join(
     for number in range(400)
 )
 SMALL, CHUNKED, PAGE = _HTML[:1000], _HTML[:1100], _HTML[:16_000]
-"""Only the first is too short to be compressed."""
-FILE = _RANDOM.randbytes(10_000_000)
+"""The first is served as an image, which no proxy compresses."""
+FILE = _RANDOM.randbytes(20_000_000)
+PHOTO = FILE[:4_000_000]
+"""Small enough for the gateway to collect it."""
 GREETING = b"data: hello\n\n"
 """The only message of a WebSocket or an event stream."""
 
@@ -50,7 +52,9 @@ def _upgrade(head: bytes) -> bytes:
 
 
 _RESPONSES = {
-    b"/": _whole(SMALL),
+    b"/": _whole(SMALL, b"image/png"),
+    b"/photo": _whole(SMALL, b"image/png"),
+    b"/unsized": _first_chunk(SMALL, b"content-type: image/png") + b"0\r\n\r\n",
     b"/page": _whole(PAGE),
     b"/file": _whole(FILE, b"application/octet-stream"),
     b"/chunked": _first_chunk(CHUNKED, b"content-type: text/html") + b"0\r\n\r\n",

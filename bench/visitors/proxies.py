@@ -48,7 +48,7 @@ http {{
     access_log nginx.log timed buffer=64k flush=1s;
     client_body_temp_path temp; proxy_temp_path temp;
     fastcgi_temp_path temp; uwsgi_temp_path temp; scgi_temp_path temp;
-    # Like the others, it writes no body to the disk.
+    # It keeps only the bodies that the gateway collects too.
     client_max_body_size 0; proxy_request_buffering off; proxy_max_temp_file_size 0;
     keepalive_requests 1000000;
     gzip on; gzip_comp_level 1; gzip_min_length 1024; gzip_vary on;
@@ -77,6 +77,7 @@ http {{
             proxy_set_header x-request-id $id;
             proxy_set_header traceparent 00-$request_id-$span-01;
             proxy_set_header b3 $request_id-$span;
+            location /photo {{ proxy_pass http://site; proxy_request_buffering on; }}
         }}
     }}
 }}

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.gateway.haproxy import config, process, trust
 from holdfast.gateway.haproxy.config import FrontendPort
 from holdfast.gateway.haproxy.directory import HaproxyError, write_private
+from holdfast.gateway.haproxy.stages.router import SHORTCUTS_FILE
 from holdfast.gateway.haproxy.targets import digest
 from holdfast.gateway.haproxy.trust_store import TrustStore
 
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
     from holdfast.gateway.haproxy.certificate_store import CertificateStore
     from holdfast.gateway.haproxy.table import ProxyTable
 
-_BOUND = re.compile(r"^ +bind unix@(\S+)", re.MULTILINE)
+_BOUND = re.compile(r"(?:^ +bind |,)unix@([^\s,]+)", re.MULTILINE)
 _LAYOUT_FILE = "layout.json"
 _TRACE_RATIO_FILE = "trace-ratio"
 """Exists while the worker traces requests, so that the next agent adopts it without a reload."""
@@ -131,7 +132,7 @@ class ProxyLoader:
         (self._directory / "lua").mkdir(mode=0o700, exist_ok=True)
         files = {f"lua/{name}": text for name, text in self._router.items()}
         files["table.data"] = "\n".join(table.records.values())
-        files[config.SHORTCUTS_FILE] = ""
+        files[SHORTCUTS_FILE] = ""
         files[process.CONFIG_FILE] = table.features.render(
             self._host,
             load,

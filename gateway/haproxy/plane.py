@@ -29,6 +29,7 @@ from holdfast.gateway.haproxy.loader import ProxyLayout, ProxyLoader
 from holdfast.gateway.haproxy.passwords import serve_passwords
 from holdfast.gateway.haproxy.pool import BackendPool
 from holdfast.gateway.haproxy.questions import serve_questions
+from holdfast.gateway.haproxy.replaced_log import ReplacedWorkerLogs
 from holdfast.gateway.haproxy.table import ProxyChange, ProxyTable
 from holdfast.gateway.haproxy.worker import (
     IN_FLIGHT_COMMANDS,
@@ -76,6 +77,7 @@ class HaproxyDataPlane:
         self._certificates = CertificateStore(directory, self._table.certificates)
         self._lock = asyncio.Lock()
         """Held while the table or HAProxy is being changed."""
+        self._replaced_logs = ReplacedWorkerLogs()
         self._is_open = False
         self._worker: ProxyWorker | None = None
         self._is_synced = False
@@ -95,7 +97,7 @@ class HaproxyDataPlane:
 
     async def run(self) -> None:
         """Adopt the running HAProxy, or start one with the saved table, and keep it running."""
-        async with in_background(self._poll_worker()):
+        async with contextlib.aclosing(self._replaced_logs), in_background(self._poll_worker()):
             await self._keep_running()
 
     async def _keep_running(self) -> None:
@@ -284,6 +286,7 @@ class HaproxyDataPlane:
 
     async def _load(self, layout: ProxyLayout) -> None:
         """Replace the worker by one that has the table. Raises HaproxyError or OSError."""
+        await self._replaced_logs.follow(self._loader.admin)
         await self._loader.load(layout, self._table, self._certificates)
         self._worker = ProxyWorker(self._loader.admin)
         await self._certificates.sync(self._worker.admin, layout.terminators(self._table))

@@ -1,7 +1,8 @@
 """Assigns Services to HAProxy's backends, and endpoints to its servers.
 
 HAProxy cannot add a backend at run time, so the configuration has a pool of empty ones, called
-slots: "h0", "h1", … for HTTP and "t0", "t1", … for TCP.
+slots: "h0", "h1", … for HTTP and "t0", "t1", … for TCP. HAProxy also cannot turn compression on
+for single requests, so each HTTP slot has a twin with the same servers that compresses: "z0", ….
 
 Pure module: no I/O, clock or randomness.
 """
@@ -21,25 +22,26 @@ if TYPE_CHECKING:
 
     from holdfast.api.rpc.v1.gateways_pb2 import BackendEndpoint
 
-HTTP, TCP = "h", "t"
+HTTP, TCP, COMPRESSING = "h", "t", "z"
+REUSE_VARIABLE = "HTTP1_REUSE"
+"""The variable of haproxy.cfg with the options of HTTP/1 servers that depend on its version."""
+REUSE_OPTIONS = f'"${{{REUSE_VARIABLE}[*]}}"'
 VERIFIER = "verifier"
 """The backend of the second stage that backend_names.py describes."""
 _INITIAL_SIZES = {HTTP: 64, TCP: 16}
 _GROWTH_MAX = 1024
-"""A slot takes about 20 KB, so a large pool grows in steps instead of quadrupling."""
+"""A slot and its twin take about 40 KB, so a large pool grows in steps instead of quadrupling."""
 _SPARE_SLOTS_MAX = 48
 
 _SERVER_OPTIONS = {
-    # Without TLS the name is not sent, but only requests with the same name share connections.
-    # HAProxy 2.6 lacks `pool-conn-name`, which is meant for that.
-    BackendReference.HTTP1: " sni var(txn.connection_key)",
+    BackendReference.HTTP1: f" {REUSE_OPTIONS}",
     BackendReference.H2C: " proto h2",
-    BackendReference.HTTPS: " ssl verify none alpn http/1.1",
+    BackendReference.HTTPS: f" ssl verify none alpn http/1.1 {REUSE_OPTIONS}",
     BackendReference.H2_TLS: " ssl verify none alpn h2",
 }
 _ALPN = {
-    BackendReference.HTTP1: " alpn http/1.1",
-    BackendReference.HTTPS: " alpn http/1.1",
+    BackendReference.HTTP1: f" alpn http/1.1 {REUSE_OPTIONS}",
+    BackendReference.HTTPS: f" alpn http/1.1 {REUSE_OPTIONS}",
     BackendReference.H2C: " alpn h2",
     BackendReference.H2_TLS: " alpn h2",
 }
@@ -111,6 +113,12 @@ def server_stages(server: PoolServer, reference: BackendReference) -> list[PoolS
         server._replace(slot=VERIFIER, options=f"{server.options} weight 0"),
         server._replace(address=f"unix@{VERIFIER}.sock", options=options),
     ]
+
+
+def with_twins(servers: Collection[PoolServer]) -> list[PoolServer]:
+    """Return servers, followed by their copies in the slots that compress."""
+    http = (server for server in servers if server.slot.startswith(HTTP))
+    return [*servers, *(server._replace(slot=COMPRESSING + server.slot[1:]) for server in http)]
 
 
 class BackendPool:

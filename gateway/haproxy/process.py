@@ -34,6 +34,9 @@ _OWN_PID_FILE = "haproxy.pid"
 _PROGRAM_FILE = "master.program"
 """The master's ID and the path that started it. A script's path is not in the master's argv[0]."""
 _LOAD_TIMEOUT_S = 120
+_DESCRIPTORS_MIN = 65536
+_BYTES_PER_DESCRIPTOR = 64 << 10
+"""Of the machine's memory. HAProxy's tables grow with its limit, even while it is idle."""
 _REPLACED_CODE = re.compile(rb" r-xp .* /(?!memfd:|dev/).* \(deleted\)$", re.MULTILINE)
 _MASTER = re.compile(r"^(\d+)\s+master\s+(\d+)\s+\[failed: (\d+)\]", re.MULTILINE)
 _ADMIN_SOCKET = re.compile(r"^unix@(\S+) admin", re.MULTILINE)
@@ -50,6 +53,9 @@ def inspect_host() -> ProxyHost:
                 account = (user.pw_uid, user.pw_gid)
     has_ipv6 = not bind_error(socket.AF_INET6, 0)
     _, descriptor_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    memory_bytes = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+    affordable = max(memory_bytes // _BYTES_PER_DESCRIPTOR, _DESCRIPTORS_MIN)
+    descriptor_limit = min(descriptor_limit, affordable)
     return ProxyHost(account, has_ipv6, descriptor_limit, len(os.sched_getaffinity(0)))
 
 

@@ -36,7 +36,7 @@ def item_record(item: RoutingItem) -> str:
     owner = item.tls_host.owner if kind == "tls_host" else item.route.owner
     value = _fields(getattr(item, kind), owner)
     if kind == "route":
-        value["target"] = target_token(owner, None)
+        value.update(target=target_token(owner, None), namespace=owner.namespace)
     return _encode({"key": item.key, "kind": kind, "value": value}) + "!"
 
 

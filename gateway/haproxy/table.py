@@ -14,7 +14,13 @@ from holdfast.gateway.dataplane import RequestTarget
 from holdfast.gateway.haproxy import records, trust
 from holdfast.gateway.haproxy.certificates import CertificateIndex
 from holdfast.gateway.haproxy.config import FrontendPort, ProxyFeatures
-from holdfast.gateway.haproxy.pool import ServerGroup, pool_server, server_stages, slot_kind
+from holdfast.gateway.haproxy.pool import (
+    ServerGroup,
+    pool_server,
+    server_stages,
+    slot_kind,
+    with_twins,
+)
 from holdfast.gateway.haproxy.targets import TokenRegistry, item_targets
 
 if TYPE_CHECKING:
@@ -49,6 +55,10 @@ class ProxyTable:
         self.frontends: dict[str, FrontendPort] = {}
         self._header_bytes: dict[str, int] = {}  # by item key
         self._tcp_ports: dict[str, int] = {}  # by frontend key
+        self._gateway_api_frontends: set[str] = set()
+        # The frontend, by the key of a TLS host that is not served as HTTP, or has no hostname.
+        self._forwarded_hosts: dict[str, str] = {}
+        self._default_hosts: dict[str, str] = {}
         self._trust_files: dict[str, list[trust.TrustFile]] = {}  # by item key
         # The frontend, the validation's ID and the bind options, by the key of a TLS host.
         self._validations: dict[str, tuple[str, str, str]] = {}
@@ -79,7 +89,15 @@ class ProxyTable:
             tcp_ports=sorted(self._tcp_ports.values()),
             terminators=sorted(terminators),
             files=sorted(files),
+            inspected_ports=self._tls_ports(self._forwarded_hosts.values()),
+            strict_ports=self._tls_ports(
+                self._gateway_api_frontends.difference(self._default_hosts.values())
+            ),
         )
+
+    def _tls_ports(self, frontend_keys: Iterable[str]) -> list[int]:
+        frontends = map(self.frontends.get, frontend_keys)
+        return sorted({frontend.port for frontend in frontends if frontend and frontend.tls})
 
     def difference(self, update: RoutingUpdate) -> dict[str, bytes | None]:
         """Return the items that an update changes, with None for the removed ones."""
@@ -110,6 +128,7 @@ class ProxyTable:
                 self.problems[key] = str(error)
                 item, record = RoutingItem(), None
             self._note_configuration(key, item)
+            self._note_handshakes(key, item)
             self.certificates.replace(key, item)
             self.targets.replace(key, item_targets(item))
             change.records.append(record or records.removal_record(key))
@@ -155,6 +174,19 @@ class ProxyTable:
         if item.frontend.tcp:
             self._tcp_ports[key] = item.frontend.port
 
+    def _note_handshakes(self, key: str, item: RoutingItem) -> None:
+        self._gateway_api_frontends.discard(key)
+        self._forwarded_hosts.pop(key, None)
+        self._default_hosts.pop(key, None)
+        if item.HasField("frontend") and not item.frontend.ingress:
+            self._gateway_api_frontends.add(key)
+        elif item.HasField("tls_host"):
+            host = item.tls_host
+            if host.forwards_tcp or not host.certificates:
+                self._forwarded_hosts[key] = host.frontend
+            if not host.hostname:
+                self._default_hosts[key] = host.frontend
+
     def _assign_files(self, key: str, item: RoutingItem, rejected: Mapping[str, str]) -> None:
         """Note an item's files. If one is rejected, change the item so that it fails closed."""
         self._trust_files.pop(key, None)
@@ -186,7 +218,9 @@ class ProxyTable:
             change.outdates_shortcuts = True
         old = set(self.servers.pop(key, ()))
         reference = item.backend.reference
-        stages = [stage for server in servers for stage in server_stages(server, reference)]
+        stages = with_twins(
+            [stage for server in servers for stage in server_stages(server, reference)]
+        )
         slots = {server.slot for server in stages}
         if not item.HasField("backend") or any(server.slot not in slots for server in old):
             change.outdates_shortcuts = True

@@ -8,14 +8,14 @@ from collections import Counter
 from typing import TYPE_CHECKING
 from urllib.parse import unquote
 
-from holdfast.gateway.haproxy.config import SHORTCUTS_FILE
 from holdfast.gateway.haproxy.directory import (
     COMMAND_BYTES_MAX,
     HaproxyError,
     send_command,
     send_commands,
 )
-from holdfast.gateway.haproxy.pool import VERIFIER
+from holdfast.gateway.haproxy.pool import COMPRESSING, HTTP, REUSE_OPTIONS, REUSE_VARIABLE, VERIFIER
+from holdfast.gateway.haproxy.stages.router import SHORTCUTS_FILE
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -27,14 +27,12 @@ if TYPE_CHECKING:
 IN_FLIGHT_COMMANDS = ("show table in_flight data.conn_cur gt 0", "show sess")
 _CLEAR_SHORTCUTS = ("holdfast suspend", f"clear map {SHORTCUTS_FILE}", "holdfast resume")
 _CHUNK_BYTES = COMMAND_BYTES_MAX - 100
-_REUSE_OPTIONS = "pool-max-conn -1 pool-purge-delay 5s"
-"""HAProxy's defaults, which 2.6 omits for an added server. It would keep no idle connections."""
 _HTTP_STREAM = re.compile(
-    r"^(\w+): \S+ \S+ fe=(?!subrequests)\S+ be=h\d+ srv=(\w+) .*?epoch=(\w+) "
+    r"^(\w+): \S+ \S+ fe=(?!subrequests)\S+ be=[hz]\d+ srv=(\w+) .*?epoch=(\w+) "
     r".*? rp\[f=\w+,i=\d+,an=([0-9a-f]+)h",
     re.MULTILINE,
 )
-_SERVER_PATH = re.compile(rf"^((?:[ht]\d+|{VERIFIER})/\w+) ", re.MULTILINE)
+_SERVER_PATH = re.compile(rf"^((?:[htz]\d+|{VERIFIER})/\w+) ", re.MULTILINE)
 _AN_RES_WAIT_HTTP = 0x00400000
 """HAProxy's analyzer that runs from the connection to a server until its response headers."""
 _DELETIONS_MAX = 100
@@ -52,6 +50,7 @@ class ProxyWorker:
         """Whether this agent has applied a change, so that `rejected` is known."""
         self._draining: dict[str, None] = {}
         """The paths of the disabled servers, which can be deleted once they have no connections."""
+        self._reuse_options = ""
 
     async def generation(self) -> int:
         """Return the generation of the last change that was applied completely."""
@@ -72,7 +71,8 @@ class ProxyWorker:
 
     def draining_slots(self) -> set[str]:
         """Return the slots that have disabled servers."""
-        return {path.partition("/")[0] for path in self._draining} - {VERIFIER}
+        backends = {path.partition("/")[0] for path in self._draining} - {VERIFIER}
+        return {name.replace(COMPRESSING, HTTP) for name in backends}
 
     def keep(self, servers: Iterable[PoolServer]) -> None:
         """Note the servers of an adopted worker that are in use."""
@@ -87,7 +87,7 @@ class ProxyWorker:
             if server.path in self._draining:
                 del self._draining[server.path]
             else:
-                options = f"{server.options} {_REUSE_OPTIONS}"
+                options = server.options.replace(REUSE_OPTIONS, await self._read_reuse_options())
                 commands.append(f"add server {server.path} {server.address}{options}")
                 new_servers += 1
             commands.append(f"enable server {server.path}")
@@ -106,6 +106,13 @@ class ProxyWorker:
             raise HaproxyError(f"HAProxy did not apply a change: {response.strip()[:300]!r}")
         self.is_stamped = True
         self.rejected = [unquote(key) for key in re.findall(r"\nrejected (\S+)", response)]
+
+    async def _read_reuse_options(self) -> str:
+        """Return the value of REUSE_VARIABLE, which admin commands do not expand."""
+        if not self._reuse_options:
+            response = await send_command(self.admin, f"show env {REUSE_VARIABLE}")
+            self._reuse_options = response.partition("=")[2].strip()
+        return self._reuse_options
 
     async def clear_shortcuts(self) -> None:
         """Make room for the shortcuts of current traffic. shortcuts.lua describes them."""
@@ -156,4 +163,4 @@ def parse_in_flight(response: str) -> tuple[Counter[str], Counter[str]]:
     by_target: Counter[str] = Counter()
     for token, count in re.findall(r" key=(\w+) .* conn_cur=(\d+)", response):
         by_target[token] += int(count)
-    return by_target, Counter(re.findall(r" fe=(?!subrequests)\S+ be=[ht]\d+ srv=(\w+)", response))
+    return by_target, Counter(re.findall(r" fe=(?!subrequests)\S+ be=[htz]\d+ srv=(\w+)", response))

@@ -23,7 +23,7 @@ LINES_MAX = 30_000
 """The most lines that wait for the disk. The longest logs are shortened first."""
 TEXT_CHARACTERS_MAX = 1200
 MAINTENANCE_MARK = ":maintenance"
-"""The end of the status field of a request that got the maintenance page."""
+"""A part of the status field of a request that got the maintenance page."""
 
 _PLAIN_BYTES = bytes(range(0x20, 0x7F)).translate(None, b'\\"')
 _MISSING_FIELDS = ["-"] * 11
@@ -111,7 +111,7 @@ def format_line(line: bytes, kind: str, destinations: Mapping[str, str]) -> str:
         request = f"{method} {host}{path} {outcome.partition(':')[0]}"
     destination = destinations.get(token, "service=- pod=-")
     text = f"{client} {request} {duration}ms {size}B {destination} trace={trace.partition('+')[0]}"
-    if outcome.endswith(MAINTENANCE_MARK):
+    if MAINTENANCE_MARK in outcome:
         text += " maintenance=true"
     if referrer not in ("-", ""):
         text += f' referrer="{referrer}"'

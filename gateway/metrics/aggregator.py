@@ -30,6 +30,7 @@ SERIES_MAX = 5000
 EXACT_MS_MAX = 10_000
 """Longer latencies are rounded up to three significant digits, which bounds a report's size."""
 _HOLD = b"hold "
+_CLOCK_TOLERANCE_MS = 5
 _MAINTENANCE = MAINTENANCE_MARK.encode()
 _DROPPED = re.compile(rb"(\d+) events? dropped")
 ABANDONED_MS = 500
@@ -58,8 +59,8 @@ class StalledRequest(NamedTuple):
 class WaitingRequests:
     """The unanswered requests, which HAProxy's connection limit bounds. Times are in seconds.
 
-    HAProxy logs a request only when it ends, and does not notice that an HTTP/1 client has left. A
-    request that hangs would therefore stay invisible until its route's timeout.
+    HAProxy logs a request only when it ends. A request that hangs would therefore stay invisible
+    until its route's timeout.
     """
 
     def __init__(self) -> None:
@@ -242,16 +243,19 @@ def _add_counts(
 ) -> None:
     service = series.service_namespace, series.service
     for (outcome, duration), count in counts.items():
-        status, termination, stream, *_ = (*outcome.split(b":"), b"", b"")
+        status, termination, stream, errors, timeout, *_ = outcome.split(b":") + 4 * [b""]
         # HAProxy writes -1 for a status or a duration that does not exist.
         status_class = int(status) // 100 if status.isdigit() else 0
         duration_ms = int(duration) if duration.isdigit() else 0
         series.by_status_class[status_class] += count
         series.by_duration_ms[round_up_ms(duration_ms)] += count
         series.duration_sum_ms += duration_ms * count
-        if status == b"0" or outcome.endswith(_MAINTENANCE):
+        if outcome == b"0" or _MAINTENANCE in outcome:
             continue  # A TLS connection or the maintenance page neither succeeds nor fails.
         is_stream = b"+" in stream
+        is_late = timeout.isdigit() and duration_ms >= int(timeout) - _CLOCK_TOLERANCE_MS
+        if termination == b"CD" and errors == b"00" and is_late:
+            termination = b"sD"  # HAProxy 3.0.11 blames the client if a pod stalls within a body.
         ending = classify(status_class, termination, duration_ms, is_stream=is_stream)
         is_long_poll = ending is RequestEnding.ABANDONED and waiting.is_long_poll(
             service, duration_ms
@@ -318,7 +322,9 @@ def classify(
         return RequestEnding.CANCELLED
     if status_class != 5:
         # A pod that rejects a request may close the connection without reading its body.
-        is_truncated = termination in (b"SD", b"sD") and status_class == 2 and not is_stream
+        is_truncated = (
+            termination in (b"SD", b"sD", b"PD") and status_class in (0, 2) and not is_stream
+        )
         return RequestEnding.FAILED if is_truncated else RequestEnding.ANSWERED
     if termination == b"SC":
         return RequestEnding.NOT_CONNECTED

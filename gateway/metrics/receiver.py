@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import mmap
 import select
 import socket
 from collections.abc import Callable, Iterator
@@ -23,13 +24,14 @@ from holdfast.gateway.haproxy.directory import socket_address
 BATCH_BYTES_MAX = 256 * 1024
 PAUSE_S = 0.005
 """The pause while lines are urgent, or while a worker may have more than its socket took."""
-_LONG_PAUSE_S = PAUSE_S
+_LONG_PAUSE_S = 0.1
 """The usual pause. It delays a "hold" line that no new connection announces."""
 _URGENT_S = 1.0
 _FULL_BATCH_BYTES = 96 * 1024
 """The least that a full socket holds after large writes. After small ones, it is a small batch."""
 _SMALL_BATCH_BYTES = 16 * 1024
-"""A larger batch is read completely. One byte of it could pin enough memory to block the worker."""
+_PINNED_BYTES_MAX = 32 * 1024 + 2 * mmap.PAGESIZE
+"""What one byte of a larger batch can keep of the worker's buffer. A quarter of it would block."""
 
 
 class LineReceiver:
@@ -47,6 +49,8 @@ class LineReceiver:
         """Edge-triggered, so that such a byte does not wake the event loop."""
         self._timer: asyncio.TimerHandle | None = None
         self._buffer = memoryview(bytearray(BATCH_BYTES_MAX))
+        may_pin = listener.getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF) >= 4 * _PINNED_BYTES_MAX
+        self._peeked_bytes_max = BATCH_BYTES_MAX - 1 if may_pin else _SMALL_BATCH_BYTES
         self._batch_bytes = 0
         self._urgent_until = 0.0
         self._watch()
@@ -94,8 +98,8 @@ class LineReceiver:
         start, buffer = int(connection in self._peeked), self._buffer
         self._peeked.discard(connection)
         try:
-            size = connection.recv_into(buffer, _SMALL_BATCH_BYTES + 1, socket.MSG_PEEK)
-            if not has_ended and 0 < size <= _SMALL_BATCH_BYTES:
+            size = connection.recv_into(buffer, self._peeked_bytes_max + 1, socket.MSG_PEEK)
+            if not has_ended and 0 < size <= self._peeked_bytes_max:
                 connection.recv(size - 1)
                 self._peeked.add(connection)
             else:

@@ -77,7 +77,7 @@ def _span(fields: list[str], target: RequestTarget) -> ExportedSpan:
     error = ""
     if status.isdecimal() and termination not in _ABANDONED:
         attributes["http.response.status_code"] = int(status)
-        if int(status) >= 500 and not outcome.endswith(MAINTENANCE_MARK):
+        if int(status) >= 500 and MAINTENANCE_MARK not in outcome:
             attributes["error.type"], error = status, f"status {status}"
     return ExportedSpan(
         trace_id,

@@ -52,7 +52,7 @@ def is_current(project: ComposeProject, name: str, build: ServiceBuild, *, no_bu
     """Return whether a deployed build still stands for a service's `image` and `platform`."""
     service = project.services[name]
     if no_build and "image" in service:
-        return build.built_as == service["image"] and service.get("pull_policy") != "always"
+        return build.built_as == str(service["image"]) and service.get("pull_policy") != "always"
     return no_build or (
         build.built_as in ("", containers.image_name(project, name))
         and containers.architecture_of(service) in ("", build.architecture)

@@ -78,7 +78,7 @@ local function subrequest(policy, request, slot)
     "x-holdfast-slot: " .. slot,
     "x-original-method: " .. request.method,
     "x-original-uri: " .. target,
-    "x-original-url: " .. request:scheme() .. "://" .. (request:header("host") or "") .. target,
+    "x-original-url: " .. request.scheme .. "://" .. (request:header("host") or "") .. target,
     "x-auth-request-redirect: " .. target,
   }
   for name, values in pairs(request.headers) do
@@ -92,7 +92,7 @@ end
 local function sign_in_url(template, request)
   local values = {
     host = request.host,
-    scheme = request:scheme(),
+    scheme = request.scheme,
     request_uri = request:target(),
     escaped_request_uri = uri.encode_component(request:target()),
   }

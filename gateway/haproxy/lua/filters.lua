@@ -4,18 +4,16 @@
 -- only one state, so these run in stages that call nothing from main.lua.
 
 local BodyCounter = require("body_counter")
-local ResponseGuard = require("response_guard")
+local Collector = require("collector")
 local backend_names = require("backend_names")
 local copies = require("copies")
-local der = require("der")
 
 local function without_arguments(class)
   return class
 end
 
 core.register_filter("count_body", BodyCounter, without_arguments)
-core.register_filter("guard_response", ResponseGuard, without_arguments)
-core.register_fetches("count_intermediates_in_thread", der.count_intermediates)
+core.register_filter("collect_body", Collector, without_arguments)
 core.register_filter("copy_request", copies.Copier, without_arguments)
 core.register_filter("await_verification", backend_names.Gate, without_arguments)
 core.register_action("verify_backend", { "tcp-res" }, backend_names.verify)

@@ -2,6 +2,8 @@
 
 local index = require("index")
 local now = require("clock")
+local result = require("result")
+local sockets = require("sockets")
 local uri = require("uri")
 
 local holding = {}
@@ -35,6 +37,11 @@ local function drop_abandoned(key, time)
   end
 end
 
+-- The agent reads the log in batches, but at once after a new connection.
+local function wake_agent()
+  sockets.exchange("requests.sock", "\n", function() end)
+end
+
 -- Add a waiter to its queue unless it is there. Return the queue, or nil if that is full.
 local function join(txn, key, waiter)
   drop_abandoned(key, waiter.seen_at)
@@ -44,6 +51,7 @@ local function join(txn, key, waiter)
     queues[key] = queue
     if not index.backends[key].servers then
       txn:Info("hold " .. key)
+      core.register_task(wake_agent)
     end
   end
   if not queue.waiters[waiter] then
@@ -88,7 +96,8 @@ local function must_stay(txn, key, time)
   end
   queue.released_at = queue.released_at or time
   local limit = RELEASE_CONNECTIONS * 2 ^ ((time - queue.released_at) / RELEASE_DOUBLING_S)
-  return txn.f:be_conn(backend.slot) >= limit
+  local twin = result.compressing_twin(backend.slot)
+  return txn.f:be_conn(backend.slot) + (twin and txn.f:be_conn(twin) or 0) >= limit
 end
 
 -- Return whether this worker has been replaced by a reload, and gets no more changes.

@@ -7,6 +7,16 @@ local uri = require("uri")
 
 local EXACT, REGULAR_EXPRESSION, CHARACTER_PREFIX = 1, 2, 3
 local NONE = {}
+local PLAIN_FIELDS = {
+  backends = true,
+  body_bytes_max = true,
+  compresses = true,
+  matches = true,
+  redirect = true,
+  redirect_to_https = true,
+  streams_requests = true,
+  timeout_ms = true,
+}
 
 local index = {
   frontends = {}, -- By port, as a string.
@@ -16,6 +26,7 @@ local index = {
   routes = {}, -- By listener key and hostname: a group of matches.
   fallbacks = {}, -- Likewise.
   backends = {}, -- By key.
+  error_pages = {}, -- By namespace.
   settings = NONE,
   rejected = {}, -- The keys of the routes with a regular expression that PCRE2 rejects.
 }
@@ -108,10 +119,10 @@ local function prepare_match(match)
   return prepare_conditions(match)
 end
 
--- Return whether a rule only chooses among backends, which the converter can do by itself.
+-- Return whether a rule needs nothing that lookup.lua cannot put into its result.
 local function is_plain(rule)
   for field in pairs(rule) do
-    if field ~= "matches" and field ~= "backends" and field ~= "timeout_ms" then
+    if not PLAIN_FIELDS[field] then
       return false
     end
   end
@@ -182,6 +193,8 @@ local function change(record, adding)
     change_route(item, adding)
   elseif record.kind == "backend" then
     index.backends[key] = adding and item or nil
+  elseif record.kind == "error_pages" then
+    index.error_pages[item.namespace or ""] = adding and item or nil
   elseif record.kind == "settings" then
     index.settings = adding and item or NONE
   elseif record.kind == "listener" then

@@ -6,6 +6,9 @@ local now = require("clock")
 
 local limits = {}
 
+local RETRY_AFTER_S_MAX = 3600
+local MAINTENANCE_RETRY_AFTER_S = "60"
+
 local buckets = Cache.new(20000) -- By route and client.
 
 local function is_among(request, ranges)
@@ -16,6 +19,20 @@ function limits.check_source(rule, request)
   local allowed = not rule.allowed_sources or is_among(request, rule.allowed_sources)
   if not allowed or rule.denied_sources and is_among(request, rule.denied_sources) then
     request:reply(403)
+  end
+end
+
+function limits.check_maintenance(rule, request)
+  local exempt = rule.maintenance and rule.maintenance.exempt_sources
+  if rule.maintenance and not (exempt and is_among(request, exempt)) then
+    request.txn:set_var("txn.stream", "maintenance") -- For the log, and for pages.lua.
+    request:reply(503, { ["retry-after"] = { MAINTENANCE_RETRY_AFTER_S } })
+  end
+end
+
+function limits.check_headers(request)
+  if request.txn:get_var("txn.has_large_headers") then
+    request:reply(431)
   end
 end
 
@@ -31,7 +48,8 @@ function limits.check_rate(rule, request)
   bucket.time = time
   buckets:put(key, bucket)
   if bucket.tokens < 1 then
-    request:reply(429)
+    local wait_s = math.ceil(math.min((1 - bucket.tokens) / rate, RETRY_AFTER_S_MAX))
+    request:reply(429, { ["retry-after"] = { tostring(wait_s) } })
   end
   bucket.tokens = bucket.tokens - 1
 end

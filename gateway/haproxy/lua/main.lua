@@ -5,6 +5,7 @@
 
 local admin = require("admin")
 local der = require("der")
+local lookup = require("lookup")
 local proxies = require("proxies")
 local requests = require("requests")
 local tls = require("tls")
@@ -13,7 +14,8 @@ local unanswered = require("unanswered")
 admin.load("table.data")
 
 core.register_cli({ "holdfast" }, "holdfast: used by the gateway's agent", admin.command)
-core.register_converters("route", requests.route)
+core.register_converters("route", lookup.route)
+core.register_fetches("error_page", requests.error_page)
 core.register_action("serve", { "http-req" }, requests.serve)
 core.register_action("respond", { "http-res" }, requests.respond)
 core.register_action("reply_unanswered", { "tcp-res" }, unanswered.reply)

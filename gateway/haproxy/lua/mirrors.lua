@@ -21,6 +21,7 @@ function mirrors.choose(rule, weighted, request)
     end
   end
   if slots[1] then
+    request.txn:set_var("txn.next_stage", "copier")
     request.txn:set_var("txn.mirrors", table.concat(slots, " ") .. "|" .. table.concat(names, " "))
   end
 end

@@ -1,27 +1,18 @@
 -- A request in the action `serve`: access to its parts, and the gateway's own responses.
 
+local pages = require("pages")
+local result = require("result")
 local uri = require("uri")
 
 local Request = {}
 Request.__index = Request
 
-local REASONS = {
-  [400] = "Bad Request",
-  [401] = "Unauthorized",
-  [403] = "Forbidden",
-  [404] = "Not Found",
-  [413] = "Content Too Large",
-  [421] = "Misdirected Request",
-  [429] = "Too Many Requests",
-  [500] = "Internal Server Error",
-  [503] = "Service Unavailable",
-}
 local GRPC_STATUSES = { [400] = 13, [401] = 16, [403] = 7, [404] = 12, [413] = 8, [429] = 8 }
 local GRPC_UNAVAILABLE = 14
 
-function Request.new(fields)
-  fields.headers = fields.txn.http:req_get_headers()
-  fields.query = fields.txn.f:query()
+-- `fields` comes from `lookup.parse`.
+function Request.new(txn, fields)
+  fields.txn, fields.headers, fields.query = txn, txn.http:req_get_headers(), txn.f:query()
   return setmetatable(fields, Request)
 end
 
@@ -55,16 +46,6 @@ function Request:is_complete()
   return has_end == true or has_end == 1
 end
 
--- Return the scheme that the client used, which a proxy may have changed.
-function Request:scheme()
-  return self.txn:get_var("txn.scheme") or self.frontend.tls and "https" or "http"
-end
-
--- Return the port to which the client connected.
-function Request:port()
-  return tonumber(self.txn:get_var("txn.port") or "") or self.frontend.public_port
-end
-
 -- Return a path, by default the request's own, followed by the request's query.
 function Request:target(path)
   path = path or self.forwarded_path
@@ -76,8 +57,7 @@ end
 
 -- Record where the request goes, for haproxy.cfg. `target` identifies the route and the Service.
 function Request:set_route(slot, target)
-  local route = ("%s|%s|%s|%s|"):format(self.trace, slot, target, self.host or "")
-  self.txn:set_var("txn.route", route)
+  self.txn:set_var("txn.route", result.format(self, slot, target))
 end
 
 -- Send a response. `headers` has a list of values for each name. This does not return.
@@ -93,12 +73,13 @@ function Request:reply(status, headers, body)
   if status >= 400 and self:is_grpc() then
     headers["content-type"] = { "application/grpc" }
     headers["grpc-status"] = { tostring(GRPC_STATUSES[status] or GRPC_UNAVAILABLE) }
-    headers["grpc-message"] = { REASONS[status] or tostring(status) }
-  elseif body or REASONS[status] then
+    headers["grpc-message"] = { pages.REASONS[status] or tostring(status) }
+  elseif body then
     headers["content-type"] = { "text/plain" }
-    body = body or ("%d %s\n"):format(status, REASONS[status])
+  elseif pages.REASONS[status] then
+    return pages.send(self.txn, status, headers)
   end
-  self.txn:done({ status = status, reason = REASONS[status], headers = headers, body = body })
+  self.txn:done({ status = status, reason = pages.REASONS[status], headers = headers, body = body })
 end
 
 return Request

@@ -1,8 +1,4 @@
--- Takes an HTTP request through the steps of its rule.
---
--- The result is the variable txn.route, "TRACE|SLOT|TARGET|HOST|TIMEOUT_MS". TRACE is empty if the
--- request needs a new trace. SLOT is the HAProxy backend, and TARGET identifies the route and the
--- Service in the request log.
+-- Takes an HTTP request through the steps of its rule, if lookup.lua could not decide by itself.
 
 local Request = require("request")
 local addresses = require("addresses")
@@ -11,74 +7,19 @@ local balancing = require("balancing")
 local client_certificates = require("client_certificates")
 local cors = require("cors")
 local holding = require("holding")
-local index = require("index")
 local limits = require("limits")
-local matching = require("matching")
+local lookup = require("lookup")
 local mirrors = require("mirrors")
+local pages = require("pages")
 local patterns = require("patterns")
 local proxies = require("proxies")
 local rewriting = require("rewriting")
-local shortcuts = require("shortcuts")
-local tracing = require("tracing")
 local uri = require("uri")
 
 local requests = {}
 
--- The variable txn.request: the port, whether the worker is stopping, the method, the server name,
--- the host, the trace headers and the path. No field can contain a newline.
-local SUMMARY = "^(%d+)\n(%d)\n" .. ("([^\n]*)\n"):rep(5) .. "$"
-local TIMEOUT_MS_MAX = 2000000000 -- HAProxy's timers have 31 bits.
 local RELAYED_HEADERS = { "host", "x-real-ip", "x-forwarded-proto", "x-forwarded-port" }
 local NONE = {}
-
-local function timeout_ms(rule)
-  local value = rule.timeout_ms
-  return value and (value < 0 and TIMEOUT_MS_MAX or math.min(value, TIMEOUT_MS_MAX)) or ""
-end
-
-local function find_challenge(frontend, host, path)
-  local by_token = not frontend.tls and index.challenges[host]
-  local list = by_token and by_token[path:match("^/%.well%-known/acme%-challenge/(.*)$")]
-  if list then
-    for _, challenge in ipairs(list) do
-      for _, key in ipairs(challenge.frontends or {}) do
-        if key == frontend.key then
-          return challenge
-        end
-      end
-    end
-  end
-end
-
--- Route a request whose rule only chooses a backend. Other requests get the slot "serve".
-function requests.route(summary)
-  local port, stopping, method, server_name, host, trace_headers, raw_path = summary:match(SUMMARY)
-  local trace = tracing.identify(trace_headers)
-  if stopping == "1" then
-    return trace .. "|relay" .. port .. "|||"
-  end
-  local frontend, path = index.frontends[port], uri.path(raw_path)
-  host = uri.host(host)
-  if frontend and host and path == raw_path and not find_challenge(frontend, host, path) then
-    local match, bytes_read = matching.select(frontend, server_name, host, path, method)
-    local rule = type(match) == "table" and match.rule
-    local is_plain = rule and rule.plain and not client_certificates.validation_of(frontend, host)
-    local weighted = is_plain and balancing.by_weight(rule)
-    local backend = weighted and index.backends[weighted.key]
-    if backend and backend.servers and not backend.starting then
-      local slot, target = balancing.slot(backend), weighted.target
-      local route = trace .. "|" .. slot .. "|" .. target .. "|" .. host .. "|" .. timeout_ms(rule)
-      if trace == "" and not (rule.backends[2] or backend.split) and uri.is_simple(path) then
-        local bytes_unread = math.max(#path + 1 - bytes_read, 0) -- With the final newline.
-        shortcuts.add(summary:sub(1, #summary - bytes_unread), route)
-      end
-      return route
-    elseif weighted and rule.backends[2] then
-      rule.chosen = weighted -- Choosing again in `serve` would distort the shares.
-    end
-  end
-  return trace .. "|serve|||"
-end
 
 local function remove_header(headers, name)
   headers[name] = nil
@@ -91,7 +32,7 @@ end
 
 local function redirect(policy, match, request)
   local headers = { location = { rewriting.location(policy, match, request) } }
-  if policy.scheme == "https" and request:scheme() == "http" and not policy.hostname then
+  if policy.scheme == "https" and request.scheme == "http" and not policy.hostname then
     proxies.note_redirect(match.rule.route, request.txn)
   end
   rewriting.headers(match.rule.response_headers, headers, remove_header, add_header)
@@ -116,11 +57,11 @@ end
 local function admit(match, request)
   local rule = match.rule
   limits.check_source(rule, request)
-  if rule.redirect_to_https and request:scheme() == "http" then
-    redirect({ scheme = "https", status = 308 }, match, request)
-  elseif rule.redirect_to_https and index.settings.hsts then
-    request.txn:set_var("txn.hsts", index.settings.hsts)
+  if rule.redirect_to_https and request.scheme == "http" then
+    redirect(rewriting.TO_HTTPS, match, request)
   end
+  limits.check_headers(request)
+  limits.check_maintenance(rule, request)
   client_certificates.check(rule, request)
   check_paths(rule, request)
   limits.check_rate(rule, request)
@@ -178,12 +119,12 @@ local function forward(match, request)
   end
   rewrite(match, weighted, request)
   request:set_route(balancing.slot(backend, server), weighted.target)
-  txn:set_var("txn.route", txn:get_var("txn.route") .. timeout_ms(rule))
   if rule.mirrors then
     mirrors.choose(rule, weighted, request)
   end
   if request.body_bytes_max then
     txn:set_var("txn.body_bytes_max", request.body_bytes_max)
+    txn:set_var("txn.next_stage", "counter")
   end
   if server then
     txn:set_var("txn.server", server)
@@ -196,7 +137,7 @@ local function forward(match, request)
       server = server,
       cors = request.cors_headers,
       auth_cookies = request.auth_cookies,
-      is_secure = request:scheme() == "https",
+      is_secure = request.scheme == "https",
     })
     txn:set_var("txn.respond", 1)
   end
@@ -210,29 +151,18 @@ end
 
 -- Route any request, or respond to it.
 function requests.serve(txn)
-  local port, _, method, server_name, host, _, raw_path = txn:get_var("txn.request"):match(SUMMARY)
-  local frontend, path, forwarded_path = index.frontends[port], uri.path(raw_path)
-  local request = Request.new({
-    txn = txn,
-    frontend = frontend,
-    method = method,
-    host = uri.host(host),
-    raw_path = raw_path,
-    path = path,
-    forwarded_path = forwarded_path,
-    trace = txn:get_var("txn.route"):match("^[^|]*"),
-  })
+  local request = Request.new(txn, lookup.parse(txn:get_var("txn.request")))
   request:set_route("", "")
-  if not (request.host and path) then
+  if not (request.host and request.path) then
     request:reply(400)
-  elseif not frontend then
+  elseif not request.frontend then
     request:reply(404)
   end
-  local challenge = find_challenge(frontend, request.host, path)
+  local challenge = lookup.challenge(request)
   if challenge then
     request:reply(200, nil, challenge.key_authorization or "")
   end
-  local match = matching.select(frontend, server_name, request.host, path, method, request)
+  local match = lookup.match(request)
   if match == 404 and is_health_check(request) then
     request:reply(200, nil, "ok\n")
   elseif type(match) == "number" then
@@ -241,6 +171,17 @@ function requests.serve(txn)
   request:set_route("", match.rule.route.target)
   admit(match, request)
   forward(match, request)
+end
+
+-- Return the body of an error that HAProxy itself sends, and set txn.page_type.
+function requests.error_page(txn, status)
+  local summary = txn:get_var("txn.request")
+  if summary and not txn:get_var("txn.route") then
+    txn:set_var("txn.route", lookup.route(summary)) -- The route's log must have the request.
+  end
+  local body, content_type = pages.render(txn, tonumber(status))
+  txn:set_var("txn.page_type", content_type)
+  return body
 end
 
 local function affinity_cookie(affinity, server, secure)

@@ -3,7 +3,7 @@
 local patterns = require("patterns")
 local uri = require("uri")
 
-local rewriting = {}
+local rewriting = { TO_HTTPS = { scheme = "https", status = 308 } }
 
 local DEFAULT_PORTS = { http = 80, https = 443 }
 local NONE = {}
@@ -44,20 +44,25 @@ function rewriting.path(change, match, request)
   return path
 end
 
+-- Return the scheme and the authority to which a RequestRedirect leads.
+function rewriting.origin(redirect, request)
+  local scheme = redirect.scheme or request.scheme
+  local port = redirect.port or DEFAULT_PORTS[redirect.scheme] or request.port
+  local authority = redirect.hostname or request.host
+  if port and port ~= 0 and port ~= DEFAULT_PORTS[scheme] then
+    authority = authority .. ":" .. port
+  end
+  return uri.sanitize(scheme .. "://" .. authority)
+end
+
 -- Return the Location of a RequestRedirect.
 function rewriting.location(redirect, match, request)
   if redirect.location then
     return uri.sanitize(redirect.location)
   end
-  local scheme = redirect.scheme or request:scheme()
-  local port = redirect.port or DEFAULT_PORTS[redirect.scheme] or request:port()
-  local authority = redirect.hostname or request.host
-  if port and port ~= DEFAULT_PORTS[scheme] then
-    authority = authority .. ":" .. port
-  end
   local path = rewriting.path(redirect.path, match, request)
   local target = redirect.drops_query and path or request:target(path)
-  return uri.sanitize(scheme .. "://" .. authority .. target)
+  return rewriting.origin(redirect, request) .. uri.sanitize(target)
 end
 
 -- Apply HeaderChanges through functions that remove and add a header of `message`.

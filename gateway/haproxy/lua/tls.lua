@@ -1,6 +1,6 @@
 -- Decides by the server name what happens to a TLS connection.
 --
--- The result is the variable txn.route, as in requests.lua. Without it, the connection is closed.
+-- The result is the variable txn.route, as in result.lua. Without it, the connection is closed.
 
 local balancing = require("balancing")
 local holding = require("holding")

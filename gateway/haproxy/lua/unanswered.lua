@@ -1,29 +1,38 @@
--- Responds to a request that must not be repeated, and whose pod has sent no response.
+-- Responds to a request whose last attempt has got no response.
 --
--- On a reused connection, HAProxy would log nothing and invite the client to retry, by closing an
--- HTTP/1.1 connection or with REFUSED_STREAM. HAProxy 2.6 does that for every HTTP/2 request.
+-- If any attempt has reused a connection, HAProxy would log nothing and invite the client to retry,
+-- by closing an HTTP/1.1 connection or with REFUSED_STREAM. HAProxy 2.6 does that for every HTTP/2
+-- request.
+
+local pages = require("pages")
 
 local unanswered = {}
 
 local CLOCK_TOLERANCE_MS = 5 -- HAProxy's timers do not use the clock that `date` reads.
 
+-- Return the status of the last response in the buffer, where interim ones come first, or nil.
+local function last_status(txn)
+  for block = (txn.f:internal_htx_nbblks() or 0) - 1, 0, -1 do
+    if txn.f:internal_htx_blk_type(tostring(block)) == "HTX_BLK_RES_SL" then
+      return tonumber(txn.f:internal_htx_blk_start_line(tostring(block)):match(" (%d+)"))
+    end
+  end
+end
+
 -- Send 502, or 504 if the timeout has passed. No fetch tells why the connection has ended.
 function unanswered.reply(txn)
-  if not txn.req:may_recv() and txn.req:output() == 0 then
-    return -- The client has left, which must not count as the pod's failure.
+  if not txn.req:may_recv() and txn.req:output() == 0 and (txn.f:bc_err() or 0) == 0 then
+    return act.CONTINUE -- The client has left, which must not count as the pod's failure.
   end
-  local waited_ms = txn.f:date(0, "ms") - txn:get_var("txn.forwarded_at_ms")
-  local is_late = waited_ms + CLOCK_TOLERANCE_MS >= txn.f:cur_server_timeout()
-  local status, reason = 502, "Bad Gateway"
-  if is_late then
-    status, reason = 504, "Gateway Timeout"
+  local status = last_status(txn)
+  if status and status >= 200 then
+    return act.CONTINUE
+  elseif status and txn.res:may_recv() then
+    -- Over HTTP/1, a POST has a new connection, so interim responses need not be held back.
+    return txn.f:bc_http_major() == 1 and act.CONTINUE or act.YIELD
   end
-  txn:done({
-    status = status,
-    reason = reason,
-    headers = { ["content-type"] = { "text/plain" } },
-    body = ("%d %s\n"):format(status, reason),
-  })
+  local waited_ms = txn.f:date(0, "ms") - txn:get_var("txn.sent_at_ms")
+  pages.send(txn, waited_ms + CLOCK_TOLERANCE_MS >= txn.f:cur_server_timeout() and 504 or 502, {})
 end
 
 -- Wait for the first event on the pod's connection. HAProxy calls this before it reads anything.

@@ -18,6 +18,8 @@ class Difference(NamedTuple):
     """What docs/reference/gateway.md says under "Differences from nginx"."""
     applies: Callable[[Case, Visit, Visit], bool]
     """Takes the case, and its visits through the gateway and through nginx."""
+    excuses_log: bool = False
+    """Otherwise it excuses only what the visitor saw and how often the application ran."""
 
 
 def _is_unrepeated(ours: Visit, theirs: Visit, status: str) -> bool:
@@ -27,9 +29,9 @@ def _is_unrepeated(ours: Visit, theirs: Visit, status: str) -> bool:
 
 DIFFERENCES = (
     Difference(
-        "A request that may be repeated is tried at most four times, and by nginx three times.",
+        "A request that may be repeated is tried twice, and by nginx three times.",
         lambda case, ours, theirs: (
-            ours.saw == theirs.saw and theirs.runs >= 3 and 1 <= ours.runs <= 4
+            ours.saw == theirs.saw and theirs.runs >= 3 and 1 <= ours.runs <= 2
         ),
     ),
     Difference(
@@ -61,15 +63,50 @@ DIFFERENCES = (
         ),
     ),
     Difference(
-        "A request that is larger than one buffer is not repeated.",
-        lambda case, ours, theirs: len(ours.upload) > 32768 and _is_unrepeated(ours, theirs, "502"),
+        "A request that is not yet in the buffer as a whole is not repeated.",
+        lambda case, ours, theirs: (
+            (len(ours.upload) > 24 << 10 or "chunked" in case.body)
+            and _is_unrepeated(ours, theirs, "502")
+        ),
     ),
     Difference(
         "A body without a `Content-Length` is forwarded while it arrives.",
         lambda case, ours, theirs: (case.body, ours.saw, ours.runs) == ("slow-chunked", "left", 1),
     ),
+    Difference(
+        "A response that ends only with its connection looks complete even if the pod resets that"
+        " connection or stalls.",
+        lambda case, ours, theirs: (
+            (case.pod.framing, ours.saw, theirs.saw) == ("close", "200 damaged", "200 cut")
+        ),
+    ),
+    Difference(
+        "Over HTTP/2, such a response looks cut off if the request had `Expect: 100-continue`.",
+        lambda case, ours, theirs: (
+            (case.pod.framing, case.body, case.protocol) == ("close", "expect", "https2")
+            and ours.saw == "200 cut"
+        ),
+        excuses_log=True,
+    ),
+    Difference(
+        "If a pod closes the connection after an interim response to an idempotent request, the"
+        " client may get no response and repeat the request, which is then not logged.",
+        lambda case, ours, theirs: (
+            case.is_idempotent
+            and case.pod.moment in ("100", "103")
+            and case.pod.way in ("fin", "rst")
+            and (ours.saw == "nothing" or ours.runs > 2)
+        ),
+        excuses_log=True,
+    ),
+    Difference(
+        "If an interim response arrives together with only a part of the final one, the client gets"
+        " 502.",
+        lambda case, ours, theirs: (
+            case.pod.moment in ("100", "103") and (ours.saw, theirs.saw) == ("502", "200")
+        ),
+    ),
 )
-"""These excuse only what the visitor saw and how often the application ran."""
 
 
 class Comparison(NamedTuple):
@@ -110,6 +147,8 @@ class Comparison(NamedTuple):
 
     def _log_problems(self) -> Iterator[str]:
         ours = self.ours
+        if any(d.excuses_log and d.applies(self.case, ours, self.theirs) for d in DIFFERENCES):
+            return
         if len(self.log) != 1:
             yield f"the log has {'several lines' if self.log else 'no line'}"
         elif ours.has_failed and not self.log[0].is_failed:

@@ -29,6 +29,9 @@ def metric_families(table: SeriesTable) -> list[Metric]:
     requests = CounterMetricFamily(
         f"{_PREFIX}requests", "Finished requests, by status class.", labels=(*_LABELS, "code")
     )
+    failed = CounterMetricFamily(
+        f"{_PREFIX}requests_failed", "Server errors and cut-off responses.", labels=_LABELS
+    )
     durations = HistogramMetricFamily(
         f"{_PREFIX}request_duration_seconds", "Duration of finished requests.", labels=_LABELS
     )
@@ -49,8 +52,9 @@ def metric_families(table: SeriesTable) -> list[Metric]:
             requests.add_metric((*values, f"{status_class}xx" if status_class else "none"), count)
         buckets = list(zip(_BOUNDS, accumulate(series.buckets.copy()), strict=True))
         durations.add_metric(values, buckets, series.duration_sum_ms / 1000)
+        failed.add_metric(values, series.failed)
         in_flight.add_metric(values, series.in_flight)
     for namespace, services in table.held.copy().items():
         for service, count in dict(services).items():
             held.add_metric((namespace, service), count)
-    return [requests, durations, in_flight, held, lost]
+    return [requests, failed, durations, in_flight, held, lost]

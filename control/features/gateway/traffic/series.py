@@ -49,6 +49,7 @@ class RequestSeries:
         "buckets",
         "by_status_class",
         "duration_sum_ms",
+        "failed",
         "in_flight",
         "last_sample",
         "used_at",
@@ -59,6 +60,7 @@ class RequestSeries:
         self.buckets = [0] * (len(BOUNDS_MS) + 1)
         """The requests up to each of `BOUNDS_MS` and above the previous one, and then the rest."""
         self.duration_sum_ms = 0
+        self.failed = 0
         self.in_flight = 0
         self.used_at = 0.0
         self.last_sample: RequestSample | None = None
@@ -75,6 +77,7 @@ class RequestSeries:
         for duration_ms, count in sample.report.by_duration_ms.items():
             self.buckets[bisect_left(BOUNDS_MS, duration_ms)] += count
         self.duration_sum_ms += sample.report.duration_sum_ms
+        self.failed += _visible_failures(sample.report)
 
     def drop_samples(self, now: float) -> None:
         """Drop the samples that have left the window."""
@@ -204,11 +207,18 @@ def _summarize(labels: SeriesLabels, group: list[RequestSeries], now: float) -> 
     for series in group:
         for sample in series.recent(now):
             durations.update(sample.report.by_duration_ms)
-            errors += sample.report.by_status_class.get(_SERVER_ERROR, 0)
+            errors += _visible_failures(sample.report)
     if total := durations.total():
         usage.error_ratio = errors / total
         usage.p50_ms, usage.p99_ms = _percentile(durations, 50), _percentile(durations, 99)
     return usage
+
+
+def _visible_failures(report: SeriesReport) -> int:
+    """Return the number of server errors and cut-off responses. Old gateways know only the first."""
+    if report.HasField("failed"):
+        return report.failed - report.abandoned
+    return report.by_status_class.get(_SERVER_ERROR, 0)
 
 
 def _percentile(durations: Counter[int], percent: int) -> int:

@@ -148,7 +148,14 @@ async def test_stalled_uploads_do_not_stop_other_mirrors(site: Site) -> None:
     primary = await asyncio.start_server(swallow, "127.0.0.1")
     async with primary, echo_server() as copies, contextlib.AsyncExitStack() as stack:
         await site.plane.put(
-            route("stalled.test", {"mirrors": [mirror("echo")], "backends": [to("swallow")]}),
+            route(
+                "stalled.test",
+                {
+                    "mirrors": [mirror("echo")],
+                    "backends": [to("swallow")],
+                    "streams_requests": True,
+                },
+            ),
             route("d.test", {"mirrors": [mirror("copies")]}),
             backend("swallow", primary.sockets[0].getsockname()[1]),
             backend("copies", copies.port),

@@ -384,7 +384,8 @@ async def test_requests_are_held_until_a_pod_listens_and_are_logged(site: Site) 
         await until(lambda: sum(b" zero.test " in line for line in lines) == 3)
     assert f"hold {held.key}".encode() in lines
     token, status, _, _, *rest = next(line for line in lines if b" zero.test " in line).split()
-    assert (status, rest) == (b"200:--:-", [b"127.0.0.1", b"GET", b"zero.test", b"ab" * 8, b"/a"])
+    assert status.startswith(b"200:--:-")
+    assert rest == [b"127.0.0.1", b"GET", b"zero.test", b"ab" * 8, b"/a", b"-", b"-"]
     owner, service, endpoint = site.plane.target_of(token)
     assert (owner.name, service.service, endpoint.port) == ("zero.test", "zero", port)
     assert await site.plane.held() == {}

@@ -51,7 +51,7 @@ async def test_a_ratio_of_zero_traces_only_sampled_requests(tmp_path: Path) -> N
                     assert await forwarded(f"{CALLER}-00", "/a+http") == f"{CALLER}-00"
                     await get(port, "a.test")
                     child = await forwarded(f"{CALLER}-01", "/last")
-                    await until(lambda: any(line.endswith(b"/last") for line in lines))
+                    await until(lambda: any(b" /last " in line for line in lines))
                 spans, report = RequestSpans(plane.target_of), TrafficReport()
                 spans.add(lines)
                 spans.move_to(report)

@@ -17,8 +17,9 @@ from holdfast.api.identity import Identity, for_gateway
 from holdfast.api.rpc.v1.traffic_pb2 import AccessLogRequest, RouteUsageRequest
 from holdfast.api.rpc.v1.traffic_pb2_grpc import RoutesStub
 from holdfast.api.transport.server import GrpcServer
+from holdfast.control.features.gateway.traffic.log_reader import AccessLogReader
 from holdfast.control.features.gateway.traffic.monitor import TrafficMonitor
-from holdfast.control.features.gateway.traffic.service import AccessLogReader, TrafficServices
+from holdfast.control.features.gateway.traffic.service import TrafficServices
 from holdfast.control.verbs.flowcontrol.controller import FlowController
 from holdfast.control.verbs.verbs import always_leader
 from holdfast.gateway.dataplane import LOG_SOCKET

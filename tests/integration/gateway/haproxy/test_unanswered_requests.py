@@ -19,6 +19,9 @@ from tests.integration.gateway.haproxy.harness import (
     backend,
     connect,
     curl,
+    echo_server,
+    free_port,
+    frontend,
     route,
     server_context,
     to,
@@ -42,6 +45,11 @@ BODIES = {
 }
 
 
+def reset_on_close(writer):
+    linger = socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0)
+    writer.get_extra_info("socket").setsockopt(*linger)
+
+
 class FailingPod:
     """Reads each request, and then does what the first segment of its path says."""
 
@@ -56,8 +64,7 @@ class FailingPod:
                 self.paths.append(path)
                 action = path.split("/")[1]
                 if action == "reset":
-                    linger = socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0)
-                    writer.get_extra_info("socket").setsockopt(*linger)
+                    reset_on_close(writer)
                 elif action == "garble":
                     writer.write(b"no response\r\n\r\n")
                 if action in ("garble", "stall"):
@@ -75,7 +82,16 @@ class FailingPod:
                 for event in connection.receive_data(data):
                     if isinstance(event, RequestReceived):
                         self.paths.append(dict(event.headers)[":path"])
-                        if self.paths[-1] != "/answer":
+                        if self.paths[-1].startswith("/hint"):
+                            connection.send_headers(event.stream_id, [(":status", "103")])
+                            writer.write(connection.data_to_send())
+                            await asyncio.sleep(0.05)
+                        if "reset" in self.paths[-1]:
+                            reset_on_close(writer)
+                        if "cancel" in self.paths[-1]:
+                            connection.reset_stream(event.stream_id, 2)
+                            continue
+                        if "answer" not in self.paths[-1]:
                             return
                         connection.send_headers(event.stream_id, [(":status", "204")], True)
                 writer.write(connection.data_to_send())
@@ -91,7 +107,7 @@ class FailingPod:
 
     def outcomes(self, path):
         """Return the status and the termination state of each line that the gateway has logged."""
-        return [fields[1].split(":")[:2] for fields in self.log if fields[-1] == path]
+        return [fields[1].split(":")[:2] for fields in self.log if fields[8:9] == [path]]
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
@@ -165,6 +181,12 @@ async def test_pods_with_other_protocols(site, pod, client, protocol, tmp_path):
             backend("other", server.sockets[0].getsockname()[1], protocol=protocol),
         )
         assert await submit(site, pod, client, "other", "close", "-XPOST") == (502, 1, [502])
+        if protocol == "H2C":
+            for action in ("reset", "cancel", "hint", "hint-reset", "hint-cancel"):
+                result = await submit(site, pod, client, "other", action, "-XPOST")
+                assert result == (502, 1, [502]), action
+            result = await submit(site, pod, client, "other", "hint-answer", "-XPOST")
+            assert result == (204, 1, [204])
 
 
 @every_client
@@ -179,12 +201,32 @@ async def test_a_post_avoids_idle_connections_that_the_pod_may_close(site, pod, 
     assert await submit(site, pod, client, rule, "close-reused", "-XPOST") == (200, 1, [200])
 
 
-async def test_a_get_reuses_connections_and_is_retried(site, pod):
-    async with connect(site.ports["http"]) as client:
-        await client.get("cached.test", "/answer")
-        with contextlib.suppress(h11.RemoteProtocolError):  # The retries may run out.
-            await client.get("cached.test", "/close-reused/get")
-    assert pod.paths.count("/close-reused/get") > 1
+async def test_a_get_reuses_a_connection_and_is_retried_on_a_new_one(site, pod):
+    await asyncio.gather(*(site.get("cached.test", "/answer") for _ in range(12)))
+    assert (await site.get("cached.test", "/close-reused/get")).status == 200
+    assert pod.paths.count("/close-reused/get") == 2
+
+
+@every_client
+@pytest.mark.parametrize("action", ["close", "reset"])
+async def test_a_get_that_fails_twice_gets_502_and_is_logged(site, pod, client, action):
+    assert await submit(site, pod, client, "cached", action) == (502, 2, [502])
+
+
+async def test_a_request_that_outlasts_a_reload_is_logged(site, pod):
+    headers = {"referer": "https://a.test/reset?token=1", "user-agent": "Some browser"}
+    async with echo_server() as slow:
+        await site.plane.put(
+            route("a.test", {"backends": [to("slow")]}), backend("slow", slow.port)
+        )
+        request = asyncio.create_task(site.get("a.test", "/wait", headers))
+        await until(lambda: slow.waiting)
+        await site.plane.put(*frontend("added", free_port()))
+        slow.release.set()
+        assert (await request).status == 200
+    await until(lambda: pod.outcomes("/wait"))
+    (fields,) = (fields for fields in pod.log if "/wait" in fields)
+    assert fields[9:] == ["https://a.test/reset", "Some", "browser"]
 
 
 async def test_a_post_leaves_the_clients_connection_open(site):

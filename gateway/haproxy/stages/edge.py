@@ -1,0 +1,59 @@
+"""The public sockets, the frontends of TCPRoutes, and the stage for the PROXY protocol.
+
+That protocol needs a stage because HAProxy's own listeners cannot make its header optional.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from holdfast.gateway.haproxy.stages import route
+
+KEEPALIVE = """\
+    option clitcpka
+    clitcpka-idle 30s
+    clitcpka-intvl 8s
+    clitcpka-cnt 3
+"""
+"""Ends the quiet connection of a client that has vanished."""
+ACKNOWLEDGEMENT_TIMEOUT = " tcp-ut 50s"
+"""The bind option that does the same while data is in flight, or while the client reads none."""
+
+
+def public_bind(port: int, *, has_ipv6: bool) -> str:
+    """Return the start of a bind line. HAProxy loads all certificates once for each line."""
+    return f"    bind ipv4@0.0.0.0:{port}" + (f",ipv6@:::{port} v6only" if has_ipv6 else "")
+
+
+def proxy_protocol_stage(port: int, bind: str, connections: int) -> str:
+    """Return the stage that passes a trusted PROXY header on, and adds one where there is none."""
+    return f"""\
+frontend edge{port} from tcp_frontend
+{bind}
+{KEEPALIVE}\
+    maxconn {connections}
+    acl has_header req.payload(0,6) -m bin {b"PROXY ".hex()} 0d0a0d0a000d
+    tcp-request inspect-delay 30s
+    tcp-request content reject unless {{ req.len ge 6 }}
+    tcp-request content reject if has_header !{{ src,lua.may_send_proxy_header -m str yes }}
+    use_backend proxied{port} if has_header
+    default_backend direct{port}
+
+backend proxied{port} from internal
+    server next unix@proxied{port}.sock
+
+backend direct{port} from internal
+    server next unix@proxied{port}.sock send-proxy-v2
+"""
+
+
+def tcp_frontend(port: int, bind: str, connections: int) -> str:
+    """Return the frontend of a port that forwards connections as they are."""
+    return f"""\
+frontend tcp{port} from tcp_frontend
+{bind}
+{KEEPALIVE}\
+    maxconn {connections}
+    tcp-request inspect-delay 35s
+    tcp-request content lua.forward_tcp {port}
+{route.TCP_ROUTING}"""

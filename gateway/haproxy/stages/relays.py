@@ -1,0 +1,54 @@
+"""The ways from the router back to the router, with what it knows about a request's client.
+
+A worker that a reload has replaced gets no more changes, so it relays the requests that still reach
+it to the new worker. An upload takes the same way through the collector (collector.lua), and is
+therefore routed by the table of the moment at which it is complete. The second pass logs a request.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+_WITH_CLIENT = "send-proxy-v2 proxy-v2-options authority"
+_RELAY = """\
+    mode http
+    option abortonclose
+    http-request set-header x-holdfast-client %[var(txn.certificate)]"""
+
+
+def binds(port: int, private: str) -> str:
+    """Return the router's sockets for relayed requests."""
+    return f"""\
+    bind unix@relayed{port}.sock {private} accept-proxy name relayed
+    # For the workers of older releases, which pass on headers that only we may set.
+    bind unix@relay{port}.sock,unix@guarded{port}.sock {private} accept-proxy
+"""
+
+
+def sections(port: int, private: str) -> str:
+    """Return the relay and the collector of a port."""
+    router = f"unix@relayed{port}.sock {_WITH_CLIENT}"
+    return f"""\
+backend relay{port} from internal
+{_RELAY}
+    http-request set-log-level silent
+    http-reuse never
+    timeout tunnel 1h
+    use-server upgrade if {{ req.hdr(upgrade) -m found }}
+    server next {router} proto h2
+    server upgrade {router} weight 0
+
+backend to_collector{port} from internal
+{_RELAY}
+    http-request wait-for-body time 60s at-least 1
+    http-request set-log-level silent if {{ req.body_len gt 0 }}
+    server next unix@collector{port}.sock {_WITH_CLIENT} pool-max-conn 0
+
+listen collector{port} from http_frontend
+    bind unix@collector{port}.sock {private} accept-proxy
+    option abortonclose
+    timeout connect 5s
+    timeout server 24d
+    filter lua.collect_body
+    server next {router} pool-max-conn 0
+"""

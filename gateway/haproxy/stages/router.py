@@ -1,0 +1,310 @@
+"""The frontend that chooses the backend of each HTTP request, and logs it.
+
+A request whose result is in the map of shortcuts.lua runs no Lua. Every rule here costs time on
+every request, so a condition begins with the term that is false for an ordinary one.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, NamedTuple
+
+from holdfast.gateway.haproxy.stages import edge, relays, route
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+SHORTCUTS_FILE = "shortcuts.map"
+"""An empty file, which names the map that shortcuts.lua fills."""
+RANDOM_ID = "uuid,xxh3,hex,lower"
+"""16 hexadecimal digits. Samplers read only the right half of a trace ID."""
+_DRAWS = 1_000_000
+"""The resolution of the share of requests that are traced."""
+_SMALL_BODY_BYTES = 24 << 10
+"""A body that fits into one buffer beside the largest headers, and needs no collector."""
+
+_STRICT_SYNTAX = r"""
+    acl http1 fc_http_major eq 1
+    acl valid_headers req.hdrs -m reg '^(?:[\w!#-\x27*+.^`|~-]++: [^\x00\r\n]*+\r\n)*+\r\n\z'
+    acl origin_form url -m beg /
+    acl same_authority 'url,field(3,/),field(1,?),lower,strcmp(req.host)' eq 0
+    http-request deny deny_status 400 if { url -m sub '#' } || METH_CONNECT http1
+    http-request deny deny_status 400 if http1 !valid_headers || !{ req.ver 1.0 1.1 } http1
+    http-request set-var(req.host) req.fhdr(host),lower if !origin_form http1
+    http-request deny deny_status 400 if !origin_form http1 !same_authority
+"""
+"""The checks that HAProxy's parser omits once it accepts raw UTF-8 in a target, as nginx does.
+
+Without them, a backend could read another path, host or body length than the gateway did.
+"""
+
+_FALSE_END = """\
+    acl ends_in_data internal.htx_blk.type(tail) -m str HTX_BLK_DATA HTX_BLK_EOH
+    acl has_whole_body res.hdr_val(content-length),sub(res.bytes) eq 0
+    acl needs_no_body status 101 204 304
+    acl needs_no_body method HEAD
+    acl needs_no_body bc_http_major eq 2
+    http-response set-var(res.bytes) res.body_len
+    http-response deny if complete !has_whole_body ends_in_data !needs_no_body
+"""
+"""The rules that send 502 instead of a response that HAProxy would cut off unnoticed.
+
+HAProxy 3.0.11 takes a response for complete if an interim one is still in its buffer.
+"""
+
+_CERTIFICATE = (
+    "%[so_name,bytes(1)]|%[ssl_c_verify],%[ssl_c_err],%[ssl_c_ca_err]"
+    "|%[lua.count_intermediates]"
+    "|%[ssl_c_s_dn(,0,rfc2253),base64]|%[ssl_c_i_dn(,0,rfc2253),base64]|%[ssl_c_der,base64]"
+)
+"""The variable that client_certificates.lua describes."""
+_OWN_HEADERS = (
+    "^(?:forwarded|proxy|x-real-ip|x-forwarded-(?:for|host|proto|port|scheme|ssl)"
+    "|ssl-client-(?:verify|cert|subject-dn|issuer-dn)|x-holdfast-client)$"
+).replace("-", "[-_]")
+"""The headers that no client may set. CGI takes "_" for "-", and "proxy" for HTTP_PROXY."""
+
+_ERROR_PAGES = "".join(
+    f"    http-error status {status} content-type text/plain hdr cache-control no-store"
+    f" lf-string %[lua.error_page({status})]\\n\n"
+    for status in (400, 408, 413, 500, 502, 503, 504)
+)
+
+REDIRECTS = "".join(
+    f"""\
+backend redirect{status} from internal
+    mode http
+    acl needs_encoding pathq -m reg '[^!-~]|[?]$'
+    http-request lua.serve if needs_encoding || {{ var(txn.claimed_scheme) -m str https }}
+    http-request return status {status} hdr location %[{route.ORIGIN}]%[pathq]
+
+"""
+    for status in (301, 302, 303, 307, 308)
+)
+"""The slots of the redirects that keep the path. All ports share them."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class RouterOptions:
+    """What the router of one port depends on."""
+
+    port: int
+    public_port: int
+    tls: bool
+    trusts_proxies: bool
+    accepts_proxy_protocol: bool
+    verifies_clients: bool
+    trace_ratio: float | None
+    """As in `DataPlane.set_trace_ratio`."""
+    header_bytes_max: int
+
+
+class _ClientFormats(NamedTuple):
+    """The log formats for what a request's client has connected from and to."""
+
+    address: str
+    scheme: str
+    port: str
+    rule: str = ""
+    """The line that they need in the frontend."""
+
+
+def frontend(options: RouterOptions, binds: Iterable[str], private: str) -> str:
+    """Return the router of a port. `private` has the options of an internal socket."""
+    port, client, bind_lines = options.port, _client_formats(options), "\n".join(binds)
+    return f"""\
+frontend http{port} from http_frontend
+{bind_lines}
+{relays.binds(port, private)}\
+{edge.KEEPALIVE}\
+{_log_lines(client)}\
+{_ERROR_PAGES}\
+{client.rule}\
+    tcp-request session set-var-fmt(sess.name) %[ssl_fc_sni,url_enc]%[fc_pp_authority,url_enc]
+    acl relayed so_name relayed
+    acl complete internal.htx.has_eom
+    acl routed var(txn.route) -m found
+    acl passed_on var(txn.next_stage) -m found
+.if version_atleast(3.0)
+    # This counts only while a request is incomplete, or the client does not read its response.
+    timeout client 60s
+    acl grpc req.fhdr(content-type) -m beg application/grpc
+    http-request set-timeout client 1h if !complete grpc || relayed
+.endif
+{_client_rules(options)}\
+{_lookup_rules(options, client)}\
+{_forwarding_headers(client)}\
+    http-request allow if passed_on
+{_trace_rules()}\
+{_span_rules(options.trace_ratio, client.scheme)}\
+{_serving_rules(options.header_bytes_max)}\
+{_response_rules()}\
+    use_backend %[var(txn.next_stage)] if passed_on
+    use_backend %[{route.SLOT}]
+"""
+
+
+def _log_lines(client: _ClientFormats) -> str:
+    """Return the lines that produce the log of `gateway.dataplane`."""
+    server = "%[var(txn.counted_server)]%s"  # "-SERVER", or "SERVERnext" after a filter.
+    start = f"{route.LINE_START}/{server} %ST:%ts:%[var(txn.stream)]"
+    request = f"%Ta %B {client.address} %HM %[{route.HOST}] %[var(txn.trace)] %HPO"
+    visitor = "%[capture.req.hdr(0),field(1,'?# ')] %[capture.req.hdr(1)]"
+    return f"""\
+{route.LOG}\
+    capture request header referer len 255
+    capture request header user-agent len 255
+    # For pages.lua.
+    capture request header accept len 63
+.if version_atleast(3.0)
+    log-format "{start}:%[fs.aborted]%[fc_err]:%[cur_server_timeout] {request} {visitor}"
+.else
+    log-format "{start} {request} {visitor}"
+.endif
+"""
+
+
+def _lookup_rules(options: RouterOptions, client: _ClientFormats) -> str:
+    """Return the rules that set txn.route, and txn.next_stage for a request that is relayed."""
+    summary = (
+        str(options.port),
+        f"{client.scheme}:{client.port}",
+        "%[method]",
+        "%[var(sess.name)]" if options.tls else "",
+        "%[req.fhdr(host)]",
+        "%[req.fhdr(traceparent)]%[req.fhdr(b3)]%[req.fhdr(x-b3-traceid)]",
+        "%[path]",
+        "",
+    )
+    summary_format = "\\n".join(summary)
+    to_collector = f"set-var(txn.next_stage) str(to_collector{options.port})"
+    return f"""\
+    acl simple_path path -m reg '^(?:/(?![/.])[^/%\\\\]*+)++$'
+    acl small_body var(txn.length) -m int le {_SMALL_BODY_BYTES}
+    acl collectable {route.COLLECTED_MAX},sub(txn.length) -m int ge 0
+    http-request set-var-fmt(txn.request) "{summary_format}"
+{_STRICT_SYNTAX}
+    http-request set-var(txn.length) req.hdr_val(content-length)
+    http-request wait-for-body time 60s if !complete small_body
+    http-request wait-for-body time 1h at-least 1 if relayed {{ var(txn.length) -m found }}
+    http-request set-var(txn.route) var(txn.request),map_beg({SHORTCUTS_FILE}) if simple_path
+    http-request set-var(txn.route) var(txn.request),lua.route unless routed
+    http-request set-var(txn.next_stage) str(relay{options.port}) if {{ stopping }}
+    http-request {to_collector} if !complete !small_body collectable !relayed
+"""
+
+
+def _serving_rules(header_bytes_max: int) -> str:
+    """Return the rules that call Lua for a request that needs it, or that may exceed a limit."""
+    return f"""\
+    acl large req.len gt {header_bytes_max}
+    acl large_headers req.hdrs,length gt {header_bytes_max}
+    acl needs_lua {route.SLOT} -m str serve
+    acl needs_lua var(txn.has_large_headers) -m found
+    acl limited {route.BODY_MAX} -m len 1:
+    acl has_body req.body_len gt 0
+    acl fits {route.BODY_MAX},sub(txn.length) -m int ge 0
+    acl expects req.fhdr(expect) -m found
+    http-request set-var(txn.has_large_headers) bool(1) if large large_headers
+    http-request lua.serve if needs_lua || !complete limited !fits || has_body limited !fits
+    # This answers `Expect`, so that the pod sends no interim response.
+    http-request wait-for-body time 60s at-least 1 if expects
+    http-request track-sc0 {route.TARGET} table in_flight
+    http-request set-pathq %[var(txn.new_target)] if {{ var(txn.new_target) -m found }}
+    http-request set-header host %[var(txn.new_host)] if {{ var(txn.new_host) -m found }}
+"""
+
+
+def _response_rules() -> str:
+    return f"""\
+    acl stream status 101
+    acl stream res.fhdr(content-type) -m beg text/event-stream application/grpc
+    acl hsts {route.HSTS} -m len 1:
+    acl has_hsts res.fhdr(strict-transport-security) -m found
+    acl has_page var(txn.page_type) -m found
+{_FALSE_END}\
+    http-response set-var-fmt(txn.stream) %TR+%Tw+%Tc+%Tr if stream
+    http-response lua.respond if {{ var(txn.respond) -m found }}
+    http-after-response set-header strict-transport-security %[{route.HSTS}] if hsts !has_hsts
+    http-after-response set-header content-type %[var(txn.page_type)] if has_page
+"""
+
+
+def _client_formats(options: RouterOptions) -> _ClientFormats:
+    """Return the formats. Without a proxy in front, they are the same for a whole connection."""
+    scheme, port = "https" if options.tls else "http", options.public_port
+    if options.trusts_proxies or options.accepts_proxy_protocol:
+        return _ClientFormats("%[src]", f"%[var(txn.scheme,{scheme})]", f"%[var(txn.port,{port})]")
+    rule = "    tcp-request session set-var-fmt(sess.client) %[src]\n"
+    return _ClientFormats("%[var(sess.client)]", scheme, str(port), rule)
+
+
+def _client_rules(options: RouterOptions) -> str:
+    """Return the rules that set a request's source, txn.scheme, txn.port and txn.certificate."""
+    rules, relayed = [], {}
+    if options.accepts_proxy_protocol:
+        # The header of a health check may name no client.
+        rules.append("set-src ipv4(0.0.0.0) unless { src -m found }")
+        if not options.tls and options.public_port != 443:  # The proxy has terminated TLS.
+            rules.append("set-var(txn.scheme) str(https) if { dst_port 443 }")
+            rules.append("set-var(txn.port) str(443) if { dst_port 443 }")
+    if options.trusts_proxies:
+        rules.append("lua.identify_client unless relayed")
+        relayed = {"client": "x-real-ip", "scheme": "x-forwarded-proto", "port": "x-forwarded-port"}
+    if options.verifies_clients:
+        rules.append(f"set-var-fmt(txn.certificate) {_CERTIFICATE} if {{ so_name -m beg v }}")
+        relayed["certificate"] = "x-holdfast-client"
+    rules += (f"set-var(txn.{key}) req.fhdr({name}) if relayed" for key, name in relayed.items())
+    if options.trusts_proxies:
+        rules.append("set-src var(txn.client)")
+    if not options.tls:
+        rules.append("set-var(txn.claimed_scheme) req.hdr(x-forwarded-proto,1)")
+    return "".join(f"    http-request {rule}\n" for rule in rules)
+
+
+def _forwarding_headers(client: _ClientFormats) -> str:
+    """Return the rules that tell a backend about the client."""
+    return f"""\
+    http-request del-header '{_OWN_HEADERS}' -m reg
+    http-request add-header x-forwarded-for {client.address}
+    http-request add-header x-real-ip {client.address}
+    http-request add-header x-forwarded-host %[req.fhdr(host)]
+    http-request add-header x-forwarded-proto {client.scheme}
+    http-request add-header x-forwarded-port {client.port}
+"""
+
+
+def _trace_rules() -> str:
+    """Return the rules that set txn.trace, and tell a backend about it."""
+    trace, span = "%[var(txn.trace)]", "%[var(txn.trace),bytes(16)]"
+    return f"""\
+    acl new_trace var(txn.route) -m beg |
+    acl has_id req.fhdr(x-request-id) -m len 1:
+    http-request set-var(txn.trace) {route.TRACE} unless new_trace
+    http-request set-var-fmt(txn.trace) %[var(proc.trace_prefix)]%[{RANDOM_ID}] if new_trace
+    http-request set-header x-request-id {trace} if new_trace !has_id
+    http-request set-header x-request-id %[{RANDOM_ID}]%[{RANDOM_ID}] if !new_trace !has_id
+    http-request add-header traceparent 00-{trace}-{span}-01 if new_trace
+    http-request add-header b3 {trace}-{span} if new_trace
+"""
+
+
+def _span_rules(ratio: float | None, scheme: str) -> str:
+    """Return the rules that give a traced request a span, and add it to the logged trace ID."""
+    if ratio is None:
+        return ""
+    header, trace = "req.fhdr(traceparent,-1)", "%[var(txn.trace)]"
+    span_ids = f"%[{RANDOM_ID}]%[{header},field(3,-)]"
+    return f"""\
+    acl has_parent {header} -m reg '^00-(?!0{{32}})[0-9a-f]{{32}}-(?!0{{16}})[0-9a-f]{{16}}-..$'
+    acl is_sampled {header} -m reg '[13579bdf]$'
+    acl is_drawn rand({_DRAWS}) -m int lt {round(ratio * _DRAWS)}
+    acl has_span var(txn.span) -m found
+    http-request set-var-fmt(txn.span) {span_ids} if !new_trace is_sampled has_parent
+    http-request set-var-fmt(txn.span) {span_ids} if !new_trace !is_sampled is_drawn has_parent
+    http-request set-var(txn.span) var(txn.trace),bytes(16) if new_trace is_drawn
+    http-request set-header traceparent 00-{trace}-%[var(txn.span),bytes(0,16)]-01 if has_span
+    http-request set-var-fmt(txn.trace) {trace}+%[var(txn.span)]+%[date(0,us)]+{scheme} if has_span
+"""
