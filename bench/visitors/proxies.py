@@ -66,6 +66,7 @@ http {{
             proxy_pass http://site;
             proxy_http_version 1.1;
             proxy_read_timeout 1h;
+            add_header strict-transport-security max-age=31536000 always;
             proxy_set_header connection $upgrading;
             proxy_set_header upgrade $http_upgrade;
             proxy_set_header host $http_host;

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     from holdfast.gateway.haproxy.pool import PoolServer
 
-BUFFER_BYTES = 65536
+BUFFER_BYTES = 36864
 """The default size of HAProxy's buffers, which limits an admin command.
 
 Only headers that fit into a buffer can be answered with 431. HAProxy copies a whole buffer for each
@@ -30,9 +30,11 @@ request that it may retry, so larger ones cost time.
 """
 INTERNAL_CERTIFICATE = "internal.pem"
 """A self-signed certificate, for TLS between two stages."""
-_HEADER_BYTES = 32768
+_HEADER_BYTES = 16384
 _REWRITE_BYTES = 4096
 _SPARE_DESCRIPTORS = 100
+_CIPHER_SUITES = "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
+"""Those of TLS 1.3, in the order that browsers prefer."""
 
 
 class FrontendPort(NamedTuple):
@@ -206,8 +208,17 @@ global
     # No request may see half of a change.
     tune.lua.forced-yield 50000000
     tune.pattern.cache-size 0
-    set-var proc.trace_prefix {router.RANDOM_ID}
+    set-var proc.trace_prefix uuid,xxh3,hex,lower
     ssl-default-bind-options ssl-min-ver TLSv1.2
+    ssl-default-bind-ciphersuites {_CIPHER_SUITES}
+.if openssl_version_atleast(3.5.0)
+    # Otherwise a client without the first group may get P-384, which doubles a handshake's cost.
+    ssl-default-bind-curves X25519MLKEM768:X25519:P-256:P-384:P-521
+.endif
+.if version_atleast(3.0)
+    # The default would keep only a dozen free buffers.
+    tune.memory.hot-size {8 << 20}
+.endif
     ssl-load-extra-files none
 .if version_atleast(3.2)
     tune.lua.bool-sample-conversion normal

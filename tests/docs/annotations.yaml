@@ -29,7 +29,7 @@ sections:
       external-ip-ranges: Namespace `kube-system` | The addresses that [Services](../guides/services.md) may use as external IPs.
       extra-create-metadata: CSIDriver | `false` keeps the claim's name out of the [driver's](../guides/storage.md) parameters.
       gateway: Namespace `kube-system` | `off` [switches the gateway off](../guides/gateway.md#using-another-controller).
-      gateway-header-size: Namespace `kube-system` | The [gateway's](gateway.md#how-requests-are-forwarded) limit on headers, from `32k` to `128k`. `16k` counts as `32k`.
+      gateway-header-size: Namespace `kube-system` | The [gateway's](gateway.md#how-requests-are-forwarded) limit on headers, from `16k` to `128k`.
       gateway-host-ports: Namespace `kube-system` | The nodes' ports that the [gateway](../guides/gateway.md#addresses) may take, such as `80,443,53/udp`.
       gateway-hsts: Namespace `kube-system` | The `Strict-Transport-Security` header of [Ingresses](../guides/ingress.md#routing), or `off`.
       gateway-proxy-protocol: Namespace `kube-system` | The ranges of the [load balancers](../guides/gateway.md#behind-a-proxy-or-load-balancer) that may send a PROXY protocol header.
@@ -68,7 +68,7 @@ sections:
       rewrite-target: The path that the backend gets, or a URL to redirect to with 302. It implies `use-regex`. | A path has no query, and no variables but `$1` to `$9`.
       upstream-vhost x-forwarded-prefix: Set the headers `Host` and `X-Forwarded-Prefix`. | No variables.
       proxy-body-size: The largest request body. | There is no limit by default.
-      proxy-buffer-size: The largest headers. | At least `32k` and at most `128k`. The largest value of any Ingress, rounded up to a power of two, applies to all requests and responses.
+      proxy-buffer-size: The largest headers. | At least `16k` and at most `128k`. The largest value of any Ingress, rounded up to a power of two, applies to all requests and responses.
       proxy-request-buffering: With `off`, a [slow upload](../guides/ingress.md#slow-uploads) is forwarded while it arrives. | Only bodies of up to 16 MiB with a `Content-Length` are ever collected.
       proxy-buffering proxy-buffers-number proxy-busy-buffers-size proxy-max-temp-file-size client-body-buffer-size: Tune how nginx buffers bodies. | They are only validated. The gateway streams every response.
       proxy-read-timeout proxy-send-timeout: For how many seconds a backend may be silent. | The longer one applies to both directions.

@@ -8,6 +8,7 @@ local pages = require("pages")
 
 local unanswered = {}
 
+local FLUSH_POLL_MS = 20
 local CLOCK_TOLERANCE_MS = 5 -- HAProxy's timers do not use the clock that `date` reads.
 
 -- Return the status of the last response in the buffer, where interim ones come first, or nil.
@@ -32,7 +33,19 @@ function unanswered.reply(txn)
     return txn.f:bc_http_major() == 1 and act.CONTINUE or act.YIELD
   end
   local waited_ms = txn.f:date(0, "ms") - txn:get_var("txn.sent_at_ms")
+  -- Only `done` without a response stops work on the request. With a filter, it would never be freed.
+  pcall(txn.done, txn)
   pages.send(txn, waited_ms + CLOCK_TOLERANCE_MS >= txn.f:cur_server_timeout() and 504 or 502, {})
+end
+
+-- Replace a response by 502. HAProxy 3.0.11 would loop for ever if an interim response before it
+-- were still unsent (h1_make_stline).
+function unanswered.discard(txn)
+  if txn.res:output() > 0 then
+    act.wake_time(FLUSH_POLL_MS)
+    return act.YIELD
+  end
+  return act.INVALID
 end
 
 -- Wait for the first event on the pod's connection. HAProxy calls this before it reads anything.

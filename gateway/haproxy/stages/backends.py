@@ -47,6 +47,23 @@ They wait until a response arrives, valid or not, or the connection ends. In a `
 HAProxy would skip them after the wait.
 """
 
+FALSE_END = """\
+.if version_atleast(3.0)
+    acl has_end internal.htx.has_eom
+    acl ends_in_data internal.htx_blk.type(tail) -m str HTX_BLK_DATA HTX_BLK_EOH
+    acl has_whole_body res.hdr_val(content-length),sub(res.bytes) eq 0
+    acl needs_no_body status 101 204 304
+    acl needs_no_body method HEAD
+    acl needs_no_body bc_http_major eq 2
+    http-response set-var(res.bytes) res.body_len
+    http-response lua.discard_response if has_end !has_whole_body ends_in_data !needs_no_body
+.endif
+"""
+"""A frontend's rules that send 502 instead of a response that HAProxy would cut off unnoticed.
+
+HAProxy 3.0.11 takes a response for complete if an interim one is still in its buffer.
+"""
+
 SET_TIMEOUT = (
     f"    http-request set-timeout server {route.TIMEOUT} if {{ {route.TIMEOUT} -m len 1: }}\n"
 )
@@ -76,7 +93,10 @@ _HTTP = f"""\
     acl upgrade req.fhdr(upgrade) -m found
     acl once var(txn.once) -m found
     # HAProxy can repeat only a request that is in its buffer as a whole.
-    http-request set-var(txn.once) bool(1) unless idempotent {{ internal.htx.has_eom }}
+    acl whole internal.htx.has_eom
+    # It would keep that buffer for as long as the stream lasts.
+    acl event_stream req.fhdr(accept) -m str text/event-stream
+    http-request set-var(txn.once) bool(1) unless idempotent whole !event_stream
     http-request disable-l7-retry if once
     http-request set-var(txn.connection_key) rand if once
     http-request add-header connection close if once !upgrade
@@ -90,8 +110,6 @@ defaults {HTTP}
 {_HTTP}
 defaults {COMPRESSING}
 {_HTTP}\
-    # The kernel would otherwise delay each part of a streamed page by 200 ms.
-    option http-no-delay
     compression algo gzip
     compression type {_COMPRESSED_TYPES}
 

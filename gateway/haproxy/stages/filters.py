@@ -19,7 +19,7 @@ _MARK_ERRORS = "".join(
     f"    http-error status {status} hdr x-holdfast-error 1\n" for status in _ERRORS
 )
 _REPLACE_ERRORS = "".join(
-    f"    http-response deny deny_status {status} if own_error {{ status {status} }}\n"
+    f"    http-response deny deny_status {status} if own_error is_first {{ status {status} }}\n"
     for status in _ERRORS.values()
 )
 
@@ -27,6 +27,8 @@ _TO_FILTER = f"""\
     mode http
     option abortonclose
 {backends.LAST_ATTEMPT}\
+    # As `discard` in unanswered.lua explains, no interim response may be waiting.
+    acl is_first internal.htx_blk.start_line(head) -m reg '^[^ ]+ [45]'
     acl own_error res.fhdr(x-holdfast-error) -m found
     http-request set-var(txn.connection_key) rand
     http-request set-header x-holdfast-route %[var(txn.route)]
@@ -38,6 +40,7 @@ _TO_FILTER = f"""\
 """
 _FROM_ROUTER = f"""\
 {_MARK_ERRORS}\
+{backends.FALSE_END}\
     http-request set-var(txn.route) req.fhdr(x-holdfast-route)
     http-request set-var(txn.server) req.fhdr(x-holdfast-server)
     http-request del-header x-holdfast-route

@@ -9,6 +9,8 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+from holdfast.gateway.haproxy.stages import backends
+
 _WITH_CLIENT = "send-proxy-v2 proxy-v2-options authority"
 _RELAY = """\
     mode http
@@ -50,5 +52,6 @@ listen collector{port} from http_frontend
     timeout connect 5s
     timeout server 24d
     filter lua.collect_body
+{backends.FALSE_END}\
     server next {router} pool-max-conn 0
 """

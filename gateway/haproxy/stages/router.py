@@ -11,18 +11,18 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.gateway.haproxy.stages import edge, relays, route
+from holdfast.gateway.haproxy.stages import backends, edge, relays, route
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
 SHORTCUTS_FILE = "shortcuts.map"
 """An empty file, which names the map that shortcuts.lua fills."""
-RANDOM_ID = "uuid,xxh3,hex,lower"
+_RANDOM_ID = 2 * "%[rand,hex,bytes(8),lower]"
 """16 hexadecimal digits. Samplers read only the right half of a trace ID."""
 _DRAWS = 1_000_000
 """The resolution of the share of requests that are traced."""
-_SMALL_BODY_BYTES = 24 << 10
+_SMALL_BODY_BYTES = 12 << 10
 """A body that fits into one buffer beside the largest headers, and needs no collector."""
 
 _STRICT_SYNTAX = r"""
@@ -38,20 +38,6 @@ _STRICT_SYNTAX = r"""
 """The checks that HAProxy's parser omits once it accepts raw UTF-8 in a target, as nginx does.
 
 Without them, a backend could read another path, host or body length than the gateway did.
-"""
-
-_FALSE_END = """\
-    acl ends_in_data internal.htx_blk.type(tail) -m str HTX_BLK_DATA HTX_BLK_EOH
-    acl has_whole_body res.hdr_val(content-length),sub(res.bytes) eq 0
-    acl needs_no_body status 101 204 304
-    acl needs_no_body method HEAD
-    acl needs_no_body bc_http_major eq 2
-    http-response set-var(res.bytes) res.body_len
-    http-response deny if complete !has_whole_body ends_in_data !needs_no_body
-"""
-"""The rules that send 502 instead of a response that HAProxy would cut off unnoticed.
-
-HAProxy 3.0.11 takes a response for complete if an interim one is still in its buffer.
 """
 
 _CERTIFICATE = (
@@ -114,11 +100,14 @@ class _ClientFormats(NamedTuple):
 def frontend(options: RouterOptions, binds: Iterable[str], private: str) -> str:
     """Return the router of a port. `private` has the options of an internal socket."""
     port, client, bind_lines = options.port, _client_formats(options), "\n".join(binds)
+    # Without TLS, the kernel would delay each part of a compressed stream by 200 ms.
+    no_delay = "" if options.tls else "    option http-no-delay\n"
     return f"""\
 frontend http{port} from http_frontend
 {bind_lines}
 {relays.binds(port, private)}\
 {edge.KEEPALIVE}\
+{no_delay}\
 {_log_lines(client)}\
 {_ERROR_PAGES}\
 {client.rule}\
@@ -199,7 +188,7 @@ def _lookup_rules(options: RouterOptions, client: _ClientFormats) -> str:
 def _serving_rules(header_bytes_max: int) -> str:
     """Return the rules that call Lua for a request that needs it, or that may exceed a limit."""
     return f"""\
-    acl large req.len gt {header_bytes_max}
+    acl large internal.htx.data gt {header_bytes_max}
     acl large_headers req.hdrs,length gt {header_bytes_max}
     acl needs_lua {route.SLOT} -m str serve
     acl needs_lua var(txn.has_large_headers) -m found
@@ -224,10 +213,10 @@ def _response_rules() -> str:
     acl hsts {route.HSTS} -m len 1:
     acl has_hsts res.fhdr(strict-transport-security) -m found
     acl has_page var(txn.page_type) -m found
-{_FALSE_END}\
+{backends.FALSE_END}\
     http-response set-var-fmt(txn.stream) %TR+%Tw+%Tc+%Tr if stream
     http-response lua.respond if {{ var(txn.respond) -m found }}
-    http-after-response set-header strict-transport-security %[{route.HSTS}] if hsts !has_hsts
+    http-after-response add-header strict-transport-security %[{route.HSTS}] if hsts !has_hsts
     http-after-response set-header content-type %[var(txn.page_type)] if has_page
 """
 
@@ -283,9 +272,9 @@ def _trace_rules() -> str:
     acl new_trace var(txn.route) -m beg |
     acl has_id req.fhdr(x-request-id) -m len 1:
     http-request set-var(txn.trace) {route.TRACE} unless new_trace
-    http-request set-var-fmt(txn.trace) %[var(proc.trace_prefix)]%[{RANDOM_ID}] if new_trace
+    http-request set-var-fmt(txn.trace) %[var(proc.trace_prefix)]{_RANDOM_ID} if new_trace
     http-request set-header x-request-id {trace} if new_trace !has_id
-    http-request set-header x-request-id %[{RANDOM_ID}]%[{RANDOM_ID}] if !new_trace !has_id
+    http-request set-header x-request-id {_RANDOM_ID}{_RANDOM_ID} if !new_trace !has_id
     http-request add-header traceparent 00-{trace}-{span}-01 if new_trace
     http-request add-header b3 {trace}-{span} if new_trace
 """
@@ -296,7 +285,7 @@ def _span_rules(ratio: float | None, scheme: str) -> str:
     if ratio is None:
         return ""
     header, trace = "req.fhdr(traceparent,-1)", "%[var(txn.trace)]"
-    span_ids = f"%[{RANDOM_ID}]%[{header},field(3,-)]"
+    span_ids = f"{_RANDOM_ID}%[{header},field(3,-)]"
     return f"""\
     acl has_parent {header} -m reg '^00-(?!0{{32}})[0-9a-f]{{32}}-(?!0{{16}})[0-9a-f]{{16}}-..$'
     acl is_sampled {header} -m reg '[13579bdf]$'

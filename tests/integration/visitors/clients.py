@@ -240,6 +240,8 @@ class Visitor:
                 await connection.receive(response)
             if not response.may_repeat:
                 break
+        if case.pod.moment == "early" and case.is_slow:
+            self.close()  # A browser does not leave an unfinished upload open.
         visit.status = response.status
         visit.ending = response.ending(b"" if case.method == "HEAD" else visit.download)
         visit.paused.set()

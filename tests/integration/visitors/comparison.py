@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
 from holdfast.api.phrases import list_first
-from tests.integration.visitors.cases import Case
+from tests.integration.visitors.cases import BEFORE_RESPONSE, Case
 from tests.integration.visitors.proxies import LoggedRequest
 from tests.integration.visitors.visits import Visit
 
@@ -53,6 +53,18 @@ DIFFERENCES = (
         ),
     ),
     Difference(
+        "A request is repeated only on the Service that it was routed to, so it fails if that was"
+        " removed meanwhile.",
+        lambda case, ours, theirs: (
+            case.change == "route-changed"
+            and case.is_idempotent
+            and case.pod.way in ("fin", "rst")
+            and case.pod.moment in BEFORE_RESPONSE
+            and case.connection != "kept"
+        ),
+        excuses_log=True,
+    ),
+    Difference(
         "A request that has timed out is not repeated.",
         lambda case, ours, theirs: case.times_out and _is_unrepeated(ours, theirs, "504"),
     ),
@@ -65,7 +77,7 @@ DIFFERENCES = (
     Difference(
         "A request that is not yet in the buffer as a whole is not repeated.",
         lambda case, ours, theirs: (
-            (len(ours.upload) > 24 << 10 or "chunked" in case.body)
+            (len(ours.upload) > 12 << 10 or "chunked" in case.body)
             and _is_unrepeated(ours, theirs, "502")
         ),
     ),

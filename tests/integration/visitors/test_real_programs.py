@@ -221,7 +221,7 @@ async def test_a_cut_download_fails(site, tab, action):
     assert await site.logged(path) == [("200", True)]
 
 
-@pytest.mark.parametrize(("kilobytes", "status"), [(31, 200), (36, 431), (50, 431)])
+@pytest.mark.parametrize(("kilobytes", "status"), [(12, 200), (20, 431), (31, 431)])
 async def test_oversized_cookies_give_431(tab, kilobytes, status):
     cookies = [f"c{number}={os.urandom(500).hex()}; path=/" for number in range(kilobytes)]
     await tab.evaluate("(all) => all.forEach((cookie) => { document.cookie = cookie; })", cookies)

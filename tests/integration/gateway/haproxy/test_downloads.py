@@ -118,6 +118,14 @@ async def test_a_whole_response_succeeds(site, response, size, rule):
 
 
 @pytest.mark.parametrize("rule", RULES)
+@pytest.mark.parametrize("protocol", [HTTP2, "--http1.1"])
+async def test_a_large_response_right_after_hints_is_whole_or_an_error(site, protocol, rule):
+    response = b"HTTP/1.1 103 Hints\r\n\r\n" + CHUNKED + chunk(1 << 20) + chunk(0)
+    code, body = await download(site, response, rule, protocol)
+    assert (code, len(body)) in ((0, 1 << 20), (22, 0)), body[:100]
+
+
+@pytest.mark.parametrize("rule", RULES)
 async def test_a_client_that_leaves_frees_its_request(site, rule):
     response = CHUNKED + chunk(64 << 20) + chunk(0)
     code, _ = await download(site, response, rule, HTTP2, "-o/dev/full")

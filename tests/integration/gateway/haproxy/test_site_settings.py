@@ -184,7 +184,7 @@ async def test_a_rate_limit_says_when_to_retry(site):
 
 
 @pytest.mark.parametrize("protocol", ["--http1.1", "--http2"])
-@pytest.mark.parametrize(("kilobytes", "status"), [(31, b"200"), (34, b"431"), (55, b"431")])
+@pytest.mark.parametrize(("kilobytes", "status"), [(15, b"200"), (17, b"431"), (31, b"431")])
 async def test_oversized_headers_get_431(site, protocol, kilobytes, status):
     await site.plane.put(route("a.test", listeners=LISTENERS))
     headers = [f"-Hx-{number}: {'x' * 1000}" for number in range(kilobytes)]

@@ -32,7 +32,7 @@ pytestmark = [pytest.mark.integration, pytest.mark.asyncio(loop_scope="module")]
 
 LISTENERS = ["http/all", "ingress-tls/all"]
 RULES = {
-    "cached": {},
+    "cached": {"compresses": True},
     "limited": {"body_bytes_max": 1 << 20},
     "mirrored": {"mirrors": [mirror("echo")]},
     "impatient": {"timeout_ms": 200},
@@ -177,7 +177,11 @@ async def test_pods_with_other_protocols(site, pod, client, protocol, tmp_path):
     serve = pod.serve if tls else pod.serve_http2
     with contextlib.closing(await asyncio.start_server(serve, "127.0.0.1", ssl=tls)) as server:
         await site.plane.put(
-            route("other.test", {"backends": [to("other", protocol)]}, listeners=LISTENERS),
+            route(
+                "other.test",
+                RULES["cached"] | {"backends": [to("other", protocol)]},
+                listeners=LISTENERS,
+            ),
             backend("other", server.sockets[0].getsockname()[1], protocol=protocol),
         )
         assert await submit(site, pod, client, "other", "close", "-XPOST") == (502, 1, [502])
