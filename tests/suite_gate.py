@@ -65,13 +65,13 @@ GATE = (
     ),
     _short(
         "netpol",
-        2,
+        1,
         "a sample of 6 of Kubernetes' NetworkPolicy tests",
         commands=(f"{E2E_GROUP} netpol --sample=6 --seed={{seed}}",),
     ),
     _short(
         "gateway",
-        3,
+        2,
         "Ingresses, a rolling update under load, certificates and unanswered requests",
         tests=(
             "gateway/test_ingress.py",
@@ -97,7 +97,7 @@ GATE = (
     ),
     _short(
         "applications",
-        3,
+        4,
         "one test each of apply, Compose, configuration, dependencies and Operations",
         tests=[
             f"applications/test_{subject}.py"
@@ -116,7 +116,7 @@ GATE = (
     ),
     _short(
         "lifecycle",
-        6,
+        7,
         "the package on three machines: init, join, an upgrade and its rollback",
         tests=(
             "lifecycle/test_upgrades.py::test_an_upgrade_outlives_terminal_and_leader_and_rolls_back",
@@ -124,19 +124,19 @@ GATE = (
     ),
     _short(
         "ansible",
-        7,
+        8,
         "the playbooks install five bare machines, add a node and reset them",
         tests=("ansible/test_site.py",),
     ),
     _short(
         "chaos",
-        10,
+        11,
         "one seed of five minutes of faults",
         commands=("python -m tests.chaos.campaign --seed={seed} --minutes=5",),
     ),
     _short(
         "drills",
-        8,
+        5,
         "one accident each of control nodes and the network, and five generated ones",
         tests=[
             f"drills/test_{subject}.py" for subject in ("control_nodes", "network", "generated")
@@ -145,19 +145,19 @@ GATE = (
     ),
     _short(
         "storage-faults",
-        6,
+        4,
         "PostgreSQL on a replicated volume through 6 faults",
         commands=("python -m tests.storage_faults --seed={seed} --faults=6",),
     ),
     _short(
         "year",
-        5,
+        6,
         "the first 6 steps of one seed",
         commands=("python -m tests.year --seed={seed} --max-steps=6 --shrink-trials=0",),
     ),
     _short(
         "data-protection",
-        3,
+        2,
         "one test each of backups, restores, snapshots and volume moves",
         tests=[
             f"data_protection/test_{subject}.py"
@@ -176,14 +176,14 @@ GATE = (
     _short("alert-delivery", 2, "one test", tests=("alert_delivery",), sample=1),
     _short(
         "credentials",
-        2,
+        1,
         "one rotation under faults",
         tests=("credentials/test_rotation_faults.py",),
         sample=1,
     ),
     _short(
         "federation",
-        1,
+        2,
         "the failover of replicas and requests to another cluster",
         tests=("federation/test_failover.py",),
     ),
@@ -196,7 +196,7 @@ GATE = (
     ),
     _short(
         "dashboard",
-        2,
+        1,
         "one test each of pages and actions, in Chromium",
         tests=("dashboard/test_pages.py", "dashboard/test_actions.py"),
         sample=1,

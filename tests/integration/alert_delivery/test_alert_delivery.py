@@ -45,7 +45,8 @@ class ControlProcesses:
             self.children[name] = subprocess.Popen(
                 [*argv, f"--kubeconfig={cluster.kubeconfig}"], stdout=log, stderr=log
             )
-        until(cluster.kubeconfig.exists)
+        until(lambda: cluster.kubeconfig.exists() or self.children[name].poll() is not None)
+        assert self.children[name].poll() is None, home.with_suffix(".log").read_text()[-2000:]
         return cluster
 
     def kill(self, *names: str) -> None:
