@@ -167,6 +167,7 @@ def test_large_collection_delays_the_next_one(gc_scheduler: GcScheduler) -> None
 
 
 async def test_automatic_collection_is_restored_on_shutdown() -> None:
+    gc.set_threshold(700, 10, 10)  # An earlier test may have left other thresholds.
     default_threshold = gc.get_threshold()
     gc_scheduler = GcScheduler()
     assert not gc.isenabled()

@@ -33,7 +33,7 @@ function unanswered.reply(txn)
     return txn.f:bc_http_major() == 1 and act.CONTINUE or act.YIELD
   end
   local waited_ms = txn.f:date(0, "ms") - txn:get_var("txn.sent_at_ms")
-  -- Only `done` without a response stops work on the request. With a filter, it would never be freed.
+  -- Without this first `done`, HAProxy would never free a request that has a filter.
   pcall(txn.done, txn)
   pages.send(txn, waited_ms + CLOCK_TOLERANCE_MS >= txn.f:cur_server_timeout() and 504 or 502, {})
 end

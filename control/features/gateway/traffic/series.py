@@ -215,7 +215,7 @@ def _summarize(labels: SeriesLabels, group: list[RequestSeries], now: float) -> 
 
 
 def _visible_failures(report: SeriesReport) -> int:
-    """Return the number of server errors and cut-off responses. Old gateways know only the first."""
+    """Count the server errors and cut-off responses. Old gateways know only the first."""
     if report.HasField("failed"):
         return report.failed - report.abandoned
     return report.by_status_class.get(_SERVER_ERROR, 0)
