@@ -82,8 +82,8 @@ def test_busy_routes_do_not_displace_a_quiet_one_while_the_disk_is_slow() -> Non
 
 def test_a_request_stalls_once_and_hangs_until_the_next_listing() -> None:
     (subject, _), target = parts(), target_of(b"web/a1")
-    for now in (0, 6):
-        subject.set_waiting({"request": target}, now)
+    for time_s in (0, 6):
+        subject.set_waiting({"request": target}, time_s)
     reports = [subject.take_report([(target, 1)], {}).series[0] for _ in range(2)]
     assert [(series.stalled, series.hanging) for series in reports] == [(1, 1), (0, 1)]
 
