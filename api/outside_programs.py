@@ -62,6 +62,8 @@ class OutsideProgram(NamedTuple):
 
 
 CONTAINERD = OutsideProgram("containerd", "containerd", "pods", "1.6", "CRI v1")
+RUNTIME_SOCKETS = ("containerd.sock", "crio.sock")
+"""The file names of the supported runtimes' sockets."""
 HAPROXY = OutsideProgram(
     "haproxy",
     "haproxy",

@@ -10,9 +10,10 @@ import shutil
 from pathlib import Path
 from typing import NamedTuple
 
-from holdfast.cli.features.compose import builds, names
-from holdfast.cli.features.compose.errors import located
-from holdfast.cli.features.compose.projects import ComposeProject
+from holdfast.api.features.compose import names
+from holdfast.api.features.compose.errors import located
+from holdfast.api.features.compose.projects import ComposeProject
+from holdfast.cli.features.compose import builds
 from holdfast.cli.features.images import builders, publisher
 
 

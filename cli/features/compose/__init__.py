@@ -1,5 +1,4 @@
-"""`holdfast compose`: read a Compose project, convert it to objects, and run it.
+"""`holdfast compose`: build a Compose project's images, and run its objects.
 
-Reading (`loader`) and converting (`conversion`) are pure. Only `files`, `builds`, `bind_nodes`,
-`startup`, `lifecycle` and `logs` do I/O. Flags belong in `cli.features.compose.compose`.
+`api.features.compose` reads and converts the project. Flags belong in the module `compose`.
 """

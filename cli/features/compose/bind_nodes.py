@@ -12,11 +12,12 @@ from dataclasses import dataclass
 
 from holdfast.api import codec
 from holdfast.api.errors import Reason, tolerating
-from holdfast.cli.features.compose import names, placement, status
-from holdfast.cli.features.compose.context import ComposeConversion, Tree
-from holdfast.cli.features.compose.errors import invalid
+from holdfast.api.features.compose import names, placement
+from holdfast.api.features.compose.context import ComposeConversion, Tree
+from holdfast.api.features.compose.errors import invalid
+from holdfast.api.features.compose.placement import ServiceGroup
+from holdfast.cli.features.compose import status
 from holdfast.cli.features.compose.lifecycle import POLL_S, ProjectClient
-from holdfast.cli.features.compose.placement import ServiceGroup
 
 SCHEDULING_S_MAX = 60.0
 

@@ -12,11 +12,11 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from holdfast.cli.features.compose import containers, names, shared_pods
-from holdfast.cli.features.compose.context import ServiceBuild
-from holdfast.cli.features.compose.errors import invalid
+from holdfast.api.features.compose import containers, names, shared_pods
+from holdfast.api.features.compose.context import ServiceBuild
+from holdfast.api.features.compose.errors import invalid
+from holdfast.api.features.compose.projects import ComposeProject
 from holdfast.cli.features.compose.inventory import ProjectObject
-from holdfast.cli.features.compose.projects import ComposeProject
 from holdfast.cli.features.images import builders
 from holdfast.cli.features.images.publisher import BuildRequest
 

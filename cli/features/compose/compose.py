@@ -17,25 +17,23 @@ import click
 
 from holdfast.api import codec
 from holdfast.api.concurrency import in_background, shield
-from holdfast.api.names import subdomain
-from holdfast.cli import session
-from holdfast.cli.commands import apply
-from holdfast.cli.failures import ErrorCollector
-from holdfast.cli.features.compose import (
-    builds,
+from holdfast.api.features.compose import (
     conversion,
-    inventory,
     loader,
     names,
     placement,
     projects,
     shared_pods,
-    status,
 )
-from holdfast.cli.features.compose.context import ComposeConversion, ConvertOptions
+from holdfast.api.features.compose.context import ComposeConversion, ConvertOptions
+from holdfast.api.features.compose.projects import ComposeProject
+from holdfast.api.names import subdomain
+from holdfast.cli import session
+from holdfast.cli.commands import apply
+from holdfast.cli.failures import ErrorCollector
+from holdfast.cli.features.compose import builds, inventory, status
 from holdfast.cli.features.compose.files import LocalFiles
 from holdfast.cli.features.compose.lifecycle import ProjectClient
-from holdfast.cli.features.compose.projects import ComposeProject
 from holdfast.cli.session import ClusterTarget, WarningPrinter
 from holdfast.cli.waits import duration_option, parse_timeout
 

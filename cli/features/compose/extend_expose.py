@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from holdfast.cli.features.compose import names
+from holdfast.api.features.compose import names
 from holdfast.cli.features.gateway import extend_expose
 
 if TYPE_CHECKING:

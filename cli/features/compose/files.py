@@ -7,8 +7,8 @@ import stat
 import sys
 from pathlib import Path
 
-from holdfast.cli.features.compose.errors import invalid
-from holdfast.cli.features.compose.loader import COPY_BYTES_MAX, STDIN, BoundFile
+from holdfast.api.features.compose.errors import invalid
+from holdfast.api.features.compose.loader import COPY_BYTES_MAX, STDIN, BoundFile
 
 FILE_BYTES_MAX = 1 << 20
 SNAPSHOT_ENTRIES_MAX = 200

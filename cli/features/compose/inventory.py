@@ -11,13 +11,14 @@ from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import kinds
+from holdfast.api.features.compose import names, shared_pods
+from holdfast.api.features.compose.context import Tree
+from holdfast.api.features.compose.errors import invalid
+from holdfast.api.features.compose.projects import ComposeProject
 from holdfast.api.features.gateway.gateway import COMPRESSION_ANNOTATION
 from holdfast.api.objects import completion
 from holdfast.api.objects.dependencies import DEPENDS_ON
-from holdfast.cli.features.compose import names, shared_pods, status
-from holdfast.cli.features.compose.context import Tree
-from holdfast.cli.features.compose.errors import invalid
-from holdfast.cli.features.compose.projects import ComposeProject
+from holdfast.cli.features.compose import status
 
 if TYPE_CHECKING:
     from holdfast.api.apps.v1.apps_pb2 import Deployment, ReplicaSet

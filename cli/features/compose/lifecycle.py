@@ -14,9 +14,10 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holdfast.api.errors import Reason, tolerating
+from holdfast.api.features.compose import names, shared_pods
 from holdfast.api.objects import ownership_labels
 from holdfast.cli.apply.applyset import ID, ApplySet
-from holdfast.cli.features.compose import inventory, names, shared_pods, status
+from holdfast.cli.features.compose import inventory, status
 from holdfast.cli.features.compose.inventory import RESOURCES, ProjectObject
 from holdfast.cli.progress import StatusLine
 

@@ -18,9 +18,10 @@ import click
 
 from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.compose import names
 from holdfast.api.rpc.v1 import sessions_pb2
 from holdfast.cli import streams, terminal
-from holdfast.cli.features.compose import names, status
+from holdfast.cli.features.compose import status
 from holdfast.cli.features.compose.lifecycle import POLL_S, ProjectClient
 
 if TYPE_CHECKING:

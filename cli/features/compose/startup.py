@@ -19,32 +19,24 @@ import click
 from holdfast.api import codec
 from holdfast.api.bulk import lookups
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.api.objects.storage import claims, replicated
-from holdfast.cli.apply.runner import ApplyOptions, run_apply
-from holdfast.cli.commands import image
-from holdfast.cli.failures import ErrorCollector
-from holdfast.cli.features.compose import (
-    builds,
-    containers,
-    conversion,
-    inventory,
-    names,
-    shared_pods,
-    status,
-    volumes,
-)
-from holdfast.cli.features.compose.bind_nodes import BindNodes
-from holdfast.cli.features.compose.context import (
+from holdfast.api.features.compose import containers, conversion, names, shared_pods, volumes
+from holdfast.api.features.compose.context import (
     ComposeConversion,
     ConvertOptions,
     ServiceBuild,
     Tree,
 )
-from holdfast.cli.features.compose.errors import invalid, located
+from holdfast.api.features.compose.errors import invalid, located
+from holdfast.api.features.compose.projects import ComposeProject
+from holdfast.api.objects.storage import claims, replicated
+from holdfast.cli.apply.runner import ApplyOptions, run_apply
+from holdfast.cli.commands import image
+from holdfast.cli.failures import ErrorCollector
+from holdfast.cli.features.compose import builds, inventory, status
+from holdfast.cli.features.compose.bind_nodes import BindNodes
 from holdfast.cli.features.compose.files import LocalFiles
 from holdfast.cli.features.compose.inventory import ProjectObject
 from holdfast.cli.features.compose.lifecycle import POLL_S, ProjectClient
-from holdfast.cli.features.compose.projects import ComposeProject
 from holdfast.cli.features.images import publisher
 from holdfast.cli.input.manifests import ObjectManifest
 from holdfast.cli.progress import StatusLine

@@ -9,8 +9,8 @@ import shlex
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any
 
-from holdfast.cli.features.compose import names
-from holdfast.cli.features.compose.short_forms import ALL_ADDRESSES
+from holdfast.api.features.compose import names
+from holdfast.api.features.compose.short_forms import ALL_ADDRESSES
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Pod, Service

@@ -12,9 +12,9 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from holdfast.cli.features.compose import loader
+from holdfast.api.features.compose import loader
+from holdfast.api.features.compose.projects import ComposeProject
 from holdfast.cli.features.compose.files import LocalFiles
-from holdfast.cli.features.compose.projects import ComposeProject
 
 ROOT = Path(__file__).resolve().parent
 RECORDED = ROOT / "recorded.json"

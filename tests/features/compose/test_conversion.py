@@ -9,8 +9,9 @@ from typing import Any
 import pytest
 
 from holdfast.api.errors import ApiError
-from holdfast.cli.features.compose import builds, containers, conversion, names, startup
-from holdfast.cli.features.compose.context import ComposeConversion, ConvertOptions
+from holdfast.api.features.compose import containers, conversion, names
+from holdfast.api.features.compose.context import ComposeConversion, ConvertOptions
+from holdfast.cli.features.compose import builds, startup
 from holdfast.cli.features.compose.files import LocalFiles
 from holdfast.node.specs import environment
 from holdfast.runtime.images import builtin

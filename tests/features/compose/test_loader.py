@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.api.errors import ApiError
-from holdfast.cli.features.compose import projects
+from holdfast.api.features.compose import projects
 from tests.features.compose import corpus
 
 RECORDED = json.loads(corpus.RECORDED.read_text())

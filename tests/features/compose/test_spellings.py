@@ -16,8 +16,8 @@ import pytest
 
 from holdfast.api import codec
 from holdfast.api.errors import ApiError
-from holdfast.cli.features.compose import conversion, projects
-from holdfast.cli.features.compose.context import ConvertOptions
+from holdfast.api.features.compose import conversion, projects
+from holdfast.api.features.compose.context import ConvertOptions
 from holdfast.cli.features.compose.files import LocalFiles
 from tests.clients import conda
 from tests.control.controllers.world import World

@@ -10,11 +10,12 @@ from typing import Any
 import pytest
 
 from holdfast.api import codec
+from holdfast.api.features.compose import conversion
+from holdfast.api.features.compose.context import ComposeConversion, ConvertOptions
 from holdfast.api.features.gateway.gateway import COMPRESSION_ANNOTATION
 from holdfast.api.features.gateway.ingress.annotations import NGINX_PREFIX, parse_options
 from holdfast.api.objects.dependencies import DEPENDS_ON
-from holdfast.cli.features.compose import conversion, inventory
-from holdfast.cli.features.compose.context import ComposeConversion, ConvertOptions
+from holdfast.cli.features.compose import inventory
 from holdfast.cli.features.compose.files import LocalFiles
 from tests.control.controllers.world import World
 from tests.features.compose import corpus

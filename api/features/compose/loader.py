@@ -15,10 +15,10 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol
 
 from holdfast.api import codec
-from holdfast.cli.features.compose import documents, projects, schema, variables
-from holdfast.cli.features.compose.documents import ComposeDocument
-from holdfast.cli.features.compose.errors import invalid, located
-from holdfast.cli.features.compose.projects import ComposeProject
+from holdfast.api.features.compose import documents, projects, schema, variables
+from holdfast.api.features.compose.documents import ComposeDocument
+from holdfast.api.features.compose.errors import invalid, located
+from holdfast.api.features.compose.projects import ComposeProject
 
 FILE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 OVERRIDE_NAMES = (

@@ -14,7 +14,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from holdfast.cli.features.compose.errors import invalid
+from holdfast.api.features.compose.errors import invalid
 
 RESOURCE_SECTIONS = ("networks", "volumes", "secrets", "configs")
 SECTIONS = ("services", *RESOURCE_SECTIONS)

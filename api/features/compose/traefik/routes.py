@@ -13,12 +13,12 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from holdfast.api.features.compose import short_forms
+from holdfast.api.features.compose.context import ComposeConversion
+from holdfast.api.features.compose.traefik import proxy, rules
+from holdfast.api.features.compose.traefik.proxy import Settings, TraefikProxy
+from holdfast.api.features.compose.traefik.rules import RuleMatch
 from holdfast.api.features.gateway.gateway import COMPRESSION_ANNOTATION
-from holdfast.cli.features.compose import short_forms
-from holdfast.cli.features.compose.context import ComposeConversion
-from holdfast.cli.features.compose.traefik import proxy, rules
-from holdfast.cli.features.compose.traefik.proxy import Settings, TraefikProxy
-from holdfast.cli.features.compose.traefik.rules import RuleMatch
 
 DEFAULT_PORT = 80
 _HONORED = re.compile(

@@ -10,7 +10,7 @@ from collections import ChainMap
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from holdfast.cli.features.compose.errors import invalid, located
+from holdfast.api.features.compose.errors import invalid, located
 
 NESTING_MAX = 32
 EXPANDED_BYTES_MAX = 4 << 20

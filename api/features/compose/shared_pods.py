@@ -11,13 +11,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from holdfast.cli.features.compose import names
-from holdfast.cli.features.compose.context import PodDraft, Tree
-from holdfast.cli.features.compose.errors import invalid
+from holdfast.api.features.compose import names
+from holdfast.api.features.compose.context import PodDraft, Tree
+from holdfast.api.features.compose.errors import invalid
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Container, Pod, PodTemplateSpec
-    from holdfast.cli.features.compose.projects import ComposeProject
+    from holdfast.api.features.compose.projects import ComposeProject
 
 GUEST_PREFIX = "guest.compose.holdfast.dev/"
 """A pod's label for each guest's container, whose value is the label value of its service."""

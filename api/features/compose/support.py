@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from holdfast.cli.features.compose.context import ComposeConversion
+from holdfast.api.features.compose.context import ComposeConversion
 
 DOCKER_SOCKET = (
     "cannot be mounted, because it gives root access to the machine and Docker does not know this"

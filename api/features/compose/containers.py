@@ -9,9 +9,9 @@ import math
 import re
 
 from holdfast.api import names, times
+from holdfast.api.features.compose.context import PodDraft, Tree, compact
+from holdfast.api.features.compose.projects import ComposeProject
 from holdfast.api.objects.pods import probes
-from holdfast.cli.features.compose.context import PodDraft, Tree, compact
-from holdfast.cli.features.compose.projects import ComposeProject
 
 SAFE_SYSCTLS = re.compile(
     r"kernel\.shm_rmid_forced|net\.ipv4\.(ip_local_port_range|ip_local_reserved_ports"

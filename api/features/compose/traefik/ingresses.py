@@ -8,13 +8,13 @@ from __future__ import annotations
 import base64
 from collections.abc import Iterable, Mapping
 
+from holdfast.api.features.compose import names
+from holdfast.api.features.compose.context import ComposeConversion, Tree, compact
+from holdfast.api.features.compose.traefik import proxy
+from holdfast.api.features.compose.traefik.routes import LabelRoute, RouterReader
+from holdfast.api.features.compose.traefik.rules import RuleMatch
 from holdfast.api.features.gateway import gateway, policies
 from holdfast.api.features.gateway.ingress.annotations import NGINX_PREFIX
-from holdfast.cli.features.compose import names
-from holdfast.cli.features.compose.context import ComposeConversion, Tree, compact
-from holdfast.cli.features.compose.traefik import proxy
-from holdfast.cli.features.compose.traefik.routes import LabelRoute, RouterReader
-from holdfast.cli.features.compose.traefik.rules import RuleMatch
 
 
 def convert(conversion: ComposeConversion) -> None:

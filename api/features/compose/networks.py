@@ -11,11 +11,11 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable
 
+from holdfast.api.features.compose import names, short_forms
+from holdfast.api.features.compose.context import ComposeConversion, PodDraft, Tree, compact
+from holdfast.api.features.compose.errors import invalid
 from holdfast.api.names import ip, search_domain, subdomain
 from holdfast.api.objects import dns_service
-from holdfast.cli.features.compose import names, short_forms
-from holdfast.cli.features.compose.context import ComposeConversion, PodDraft, Tree, compact
-from holdfast.cli.features.compose.errors import invalid
 
 _DNS_EGRESS = {
     "to": [

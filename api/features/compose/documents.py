@@ -21,9 +21,9 @@ import yaml
 
 from holdfast.api import codec
 from holdfast.api.codec import yaml_scalars
-from holdfast.cli.features.compose import anchors
-from holdfast.cli.features.compose.errors import invalid, located
-from holdfast.cli.features.compose.short_forms import ALL_ADDRESSES
+from holdfast.api.features.compose import anchors
+from holdfast.api.features.compose.errors import invalid, located
+from holdfast.api.features.compose.short_forms import ALL_ADDRESSES
 
 DEPTH_MAX = 64
 """The limit on nesting with aliases expanded, which also ends an alias that contains itself."""

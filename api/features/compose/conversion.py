@@ -12,10 +12,7 @@ import json
 import re
 from collections.abc import Sequence
 
-from holdfast.api.names import qualified
-from holdfast.api.objects import completion, dns_service, rollouts
-from holdfast.api.objects.dependencies import DEPENDS_ON
-from holdfast.cli.features.compose import (
+from holdfast.api.features.compose import (
     containers,
     names,
     networks,
@@ -24,17 +21,20 @@ from holdfast.cli.features.compose import (
     support,
     volumes,
 )
-from holdfast.cli.features.compose.context import (
+from holdfast.api.features.compose.context import (
     ComposeConversion,
     ConvertOptions,
     PodDraft,
     Tree,
     compact,
 )
-from holdfast.cli.features.compose.errors import invalid
-from holdfast.cli.features.compose.loader import ProjectFiles
-from holdfast.cli.features.compose.projects import ComposeProject
-from holdfast.cli.features.compose.traefik import ingresses, proxy
+from holdfast.api.features.compose.errors import invalid
+from holdfast.api.features.compose.loader import ProjectFiles
+from holdfast.api.features.compose.projects import ComposeProject
+from holdfast.api.features.compose.traefik import ingresses, proxy
+from holdfast.api.names import qualified
+from holdfast.api.objects import completion, dns_service, rollouts
+from holdfast.api.objects.dependencies import DEPENDS_ON
 
 RELOAD_ANNOTATION = "reloader.stakater.com/auto"
 """Rolls a workload when its configuration changes: built into Holdfast, an add-on to Kubernetes."""

@@ -16,10 +16,10 @@ from pathlib import PurePosixPath
 from typing import NamedTuple
 
 from holdfast.api.errors import ApiError
+from holdfast.api.features.compose import sharing, volumes
+from holdfast.api.features.compose.context import ComposeConversion, PodDraft, Tree
+from holdfast.api.features.compose.traefik import proxy
 from holdfast.api.objects.storage import colocation
-from holdfast.cli.features.compose import sharing, volumes
-from holdfast.cli.features.compose.context import ComposeConversion, PodDraft, Tree
-from holdfast.cli.features.compose.traefik import proxy
 
 _SYSTEM_PATH = re.compile(
     r"/(etc/(localtime|timezone|ssl/certs)|usr/share/zoneinfo|(usr/)?lib/modules|dev/u?random)(/.*)?"

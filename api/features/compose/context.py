@@ -9,10 +9,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from holdfast.cli.features.compose import names
-from holdfast.cli.features.compose.errors import invalid
-from holdfast.cli.features.compose.loader import ProjectFiles
-from holdfast.cli.features.compose.projects import ComposeProject
+from holdfast.api.features.compose import names
+from holdfast.api.features.compose.errors import invalid
+from holdfast.api.features.compose.loader import ProjectFiles
+from holdfast.api.features.compose.projects import ComposeProject
 
 Tree = dict[str, Any]
 

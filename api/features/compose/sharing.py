@@ -8,8 +8,8 @@ from __future__ import annotations
 import posixpath
 import re
 
+from holdfast.api.features.compose.context import ComposeConversion, PodDraft, Tree
 from holdfast.api.objects.storage import replicated
-from holdfast.cli.features.compose.context import ComposeConversion, PodDraft, Tree
 
 SIZE = "10Gi"
 """The default size of such a claim. It is enforced, but takes no space until it is written."""

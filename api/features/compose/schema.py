@@ -17,8 +17,8 @@ from collections.abc import Callable, Mapping
 from ctypes import c_float
 from typing import Any
 
-from holdfast.cli.features.compose import short_forms
-from holdfast.cli.features.compose.errors import invalid
+from holdfast.api.features.compose import short_forms
+from holdfast.api.features.compose.errors import invalid
 
 Parser = Callable[[Any, str], Any]
 """Takes a value and its key path, and returns the canonical value. Raises ApiError."""

@@ -10,10 +10,10 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from holdfast.cli.features.compose import short_forms, volumes
-from holdfast.cli.features.compose.context import ComposeConversion, Tree
-from holdfast.cli.features.compose.errors import invalid
-from holdfast.cli.features.compose.projects import ComposeProject
+from holdfast.api.features.compose import short_forms, volumes
+from holdfast.api.features.compose.context import ComposeConversion, Tree
+from holdfast.api.features.compose.errors import invalid
+from holdfast.api.features.compose.projects import ComposeProject
 
 Settings = Mapping[str, str]
 """Traefik's options by their dotted names, in lower case."""

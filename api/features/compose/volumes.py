@@ -11,22 +11,17 @@ import posixpath
 import re
 
 from holdfast.api import quantity
-from holdfast.cli.features.compose import names, sharing, short_forms, support
-from holdfast.cli.features.compose.context import ComposeConversion, PodDraft, Tree, compact
-from holdfast.cli.features.compose.errors import invalid, located
-from holdfast.cli.features.compose.loader import COPY_BYTES_MAX, BoundFile
-from holdfast.runtime import traits
+from holdfast.api.features.compose import names, sharing, short_forms, support
+from holdfast.api.features.compose.context import ComposeConversion, PodDraft, Tree, compact
+from holdfast.api.features.compose.errors import invalid, located
+from holdfast.api.features.compose.loader import COPY_BYTES_MAX, BoundFile
+from holdfast.api.outside_programs import RUNTIME_SOCKETS
 
 CLAIM_SIZE = "1Gi"
 """The size of a new volume without `driver_opts.size`."""
 TOOLS_DIRECTORY = "/.compose/tools"
 _SHARED_MEMORY = "/dev/shm"  # noqa: S108
-_ENGINE_SOCKETS = (
-    "docker.sock",
-    "docker.sock.raw",
-    "podman.sock",
-    *(f"{runtime.unit}.sock" for runtime in traits.KNOWN),
-)
+_ENGINE_SOCKETS = ("docker.sock", "docker.sock.raw", "podman.sock", *RUNTIME_SOCKETS)
 _PRIVATE_PATH = re.compile(r"\.(env|key)\b|secret|passw|credential|token", re.IGNORECASE)
 _PROPAGATIONS = {"shared": "Bidirectional", "slave": "HostToContainer"}
 # The arguments are pairs of a directory in the image and the volume that will hide it. The marker
