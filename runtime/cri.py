@@ -27,6 +27,7 @@ from holdfast.api.concurrency import shield
 from holdfast.api.containerd.v1 import events_pb2, events_pb2_grpc
 from holdfast.api.cri.v1 import cri_pb2 as cri
 from holdfast.api.cri.v1 import cri_pb2_grpc
+from holdfast.api.objects.probe_failures import ListeningSocket
 from holdfast.api.transport.channel import GrpcChannel
 from holdfast.runtime import attach, podports, processes, runtime_config, traits, translate
 from holdfast.runtime.images import ctr, sandbox_image, snapshots
@@ -439,6 +440,12 @@ class CriRuntime:
     async def create_socket(self, sandbox_id: str, family: socket.AddressFamily) -> socket.socket:
         """Return an unconnected TCP socket in the sandbox's network namespace."""
         return await podports.create_socket(await self._sandbox_pid(sandbox_id), family)
+
+    async def listening_sockets(self, sandbox_id: str) -> list[ListeningSocket]:
+        """Return the listening TCP sockets of the sandbox's network, or none if that is unknown."""
+        return await asyncio.to_thread(
+            podports.listening_sockets, await self._sandbox_pid(sandbox_id)
+        )
 
     async def _sandbox_pid(self, sandbox_id: str) -> int:
         """Return a process in a sandbox's network: its pause process, or else a container's."""

@@ -13,6 +13,7 @@ import socket
 from collections.abc import AsyncIterator, Callable, Sequence
 from pathlib import Path
 
+from holdfast.api.objects.probe_failures import ListeningSocket
 from holdfast.runtime import hollow_processes
 from holdfast.runtime.hollow import SIGKILLED, SIGTERMED, HollowMachine, HollowTimings
 from holdfast.runtime.interface import (
@@ -248,6 +249,10 @@ class HollowRuntime:
         if sandbox_id not in self._machine.sandboxes:
             raise ContainerRuntimeError(RuntimeErrorCode.NOT_FOUND, "the pod's sandbox has exited")
         return socket.socket(family)
+
+    async def listening_sockets(self, sandbox_id: str) -> list[ListeningSocket]:  # noqa: ARG002
+        """Return no socket, because a hollow sandbox has no network of its own."""
+        return []
 
     async def reopen_log(self, container_id: str) -> None:
         """Create the container's log file, which stays empty."""

@@ -12,6 +12,7 @@ from enum import StrEnum
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeAlias
 
+from holdfast.api.objects.probe_failures import ListeningSocket
 from holdfast.runtime.runtime_config import RuntimeConfig
 from holdfast.runtime.specs import (
     USERNS_LENGTH,
@@ -397,6 +398,9 @@ class Runtime(Protocol):
 
     async def create_socket(self, sandbox_id: str, family: socket.AddressFamily) -> socket.socket:
         """Return an unconnected TCP socket in the sandbox's network namespace."""
+
+    async def listening_sockets(self, sandbox_id: str) -> list[ListeningSocket]:
+        """Return the listening TCP sockets of the sandbox's network, or none if that is unknown."""
 
     async def reopen_log(self, container_id: str) -> None:
         """Make the runtime reopen a container's log file after it was renamed."""

@@ -8,16 +8,24 @@ reused.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import ctypes
 import os
 import socket
+import struct
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from ipaddress import IPv6Address, ip_address
+from itertools import islice
 from pathlib import Path
 
+from holdfast.api.objects.probe_failures import ListeningSocket
 from holdfast.runtime.interface import Connection, ContainerRuntimeError, RuntimeErrorCode
 
 CONNECT_S = 10.0
+LISTENERS_MAX = 256
+"""The most listening sockets that are read. A part of a longer list would mislead."""
+_TCP_LISTEN = "0A"
 _CLONE_NEWNET = 0x40000000
 _LOOPBACKS = ("127.0.0.1", "::1")
 
@@ -38,6 +46,31 @@ async def create_socket(process: int, family: socket.AddressFamily) -> socket.so
     """Return a TCP socket in the network namespace of a PID. Raises ContainerRuntimeError."""
     failure = "cannot open a socket in the pod's network"
     return await _in_netns(process, lambda: socket.socket(family), failure)
+
+
+def listening_sockets(process: int) -> list[ListeningSocket]:
+    """Return the listening TCP sockets in the network namespace of a PID, if they can be read.
+
+    It blocks. The kernel lists these sockets first, so the pod's connections are not read.
+    """
+    sockets = []
+    for table in ("tcp", "tcp6"):
+        with contextlib.suppress(OSError), Path(f"/proc/{process}/net/{table}").open() as lines:
+            for line in islice(lines, 1, 2 + LISTENERS_MAX):
+                _, local, _, state, *_ = line.split()
+                if state != _TCP_LISTEN:
+                    break
+                sockets.append(_parse_socket(local))
+    return sockets if len(sockets) <= LISTENERS_MAX else []
+
+
+def _parse_socket(text: str) -> ListeningSocket:
+    """Parse ADDRESS:PORT in hexadecimal. The address has 32-bit words in the host's byte order."""
+    digits, _, port = text.partition(":")
+    words = struct.iter_unpack(">I", bytes.fromhex(digits))
+    address = ip_address(b"".join(struct.pack("=I", word) for (word,) in words))
+    mapped = address.ipv4_mapped if isinstance(address, IPv6Address) else None
+    return mapped or address, int(port, 16)
 
 
 async def _in_netns(process: int, new: Callable[[], socket.socket], failure: str) -> socket.socket:

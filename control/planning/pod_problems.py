@@ -15,7 +15,14 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.event_correlator import REPEAT_S_MAX
 from holdfast.api.messages import copy_of
-from holdfast.api.objects import intorstring, readiness, taints, terminations
+from holdfast.api.objects import (
+    first_request,
+    intorstring,
+    probe_failures,
+    readiness,
+    taints,
+    terminations,
+)
 from holdfast.control.planning import event_history
 from holdfast.control.planning.diagnosis.result import HealthProblem, reason_code
 
@@ -158,7 +165,60 @@ def _all_container_problems(
     mains = {item.name: item for item in pod.status.containerStatuses}
     for container in pod.spec.containers:
         if (status := mains.get(container.name)) is not None:
-            yield from _container_problems(status, container, warnings, "container", events, now)
+            problems = _container_problems(status, container, warnings, "container", events, now)
+            has_request = status.started and first_request.of_container(pod, status.name)
+            for problem in problems:
+                if has_request and problem.reason == "ProbeNotPassed":
+                    yield _unanswered(status, container, events) or problem
+                else:
+                    yield problem
+
+
+def _unanswered(
+    status: core.ContainerStatus, container: core.Container, events: Sequence[core.Event]
+) -> HealthProblem | None:
+    """Describe an unready container that has a first request, unless its readiness probe fails."""
+    name, message = f"container {status.name}", unready_message(status, events)
+    if message.startswith(probe_failures.FIRST_REQUEST_LABEL):
+        outcome = message.removeprefix(probe_failures.FIRST_REQUEST_LABEL)
+        return HealthProblem("ProbeNotPassed", f"{name} runs, but its first request{outcome}")
+    if message:
+        return None
+    probe = " or passed its readiness probe" if container.HasField("readinessProbe") else ""
+    text = f"{name} runs, and has not answered its first request{probe} yet"
+    return HealthProblem("ProbeNotPassed", text)
+
+
+def unready_message(status: core.ContainerStatus, events: Sequence[core.Event]) -> str:
+    """Return the newest failure that keeps a container from becoming ready, or "".
+
+    That is one of its first request, or of its readiness or startup probe, in its present run. If
+    it is between two runs, or waits for its startup probe, failures of the last run count too.
+    """
+    labels = ("Readiness probe", probe_failures.FIRST_REQUEST_LABEL)
+    since = status.state.running.startedAt.seconds
+    if not status.started:
+        since = status.lastState.terminated.startedAt.seconds
+    for event in _container_events(status.name, events):
+        message = event_history.message_of(event)
+        is_about_it = message.startswith(labels if status.started else "Startup probe")
+        if event.reason == "Unhealthy" and is_about_it and event_history.seen_at(event) >= since:
+            return message
+    return ""
+
+
+def probe_finding(pod: core.Pod, events: Sequence[core.Event]) -> str:
+    """Return what the node found out about an unready container, or "".
+
+    The text goes into other objects, so it omits the output of probes, which may quote secrets.
+    """
+    for status in pod.status.containerStatuses:
+        message = "" if status.ready else unready_message(status, events)
+        if message.startswith(probe_failures.FIRST_REQUEST_LABEL):
+            return f"its {message[0].lower()}{message[1:]}"
+        if sentence := probe_failures.listeners_in(message):
+            return sentence
+    return ""
 
 
 def _container_problems(

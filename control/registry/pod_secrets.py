@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import TYPE_CHECKING
 
+from holdfast.api.objects import first_request
 from holdfast.api.redaction import REDACTED, VALUE_BYTES_MAX, Redactor, redact_credentials
 from holdfast.control.access.references import secret_names
 
@@ -29,7 +30,10 @@ def redactor_for(pod: core.Pod, view: ObjectView) -> Redactor:
     """Return a redactor that knows the Secrets to which a pod refers."""
     containers = (*pod.spec.initContainers, *pod.spec.containers)
     names = (f"{container.name} {container.image}" for container in containers)
-    redactor = Redactor(" ".join((pod.metadata.namespace, pod.metadata.name, *names)))
+    # Variables such as ALLOWED_HOSTS and HOST must not hide these in the failures of probes.
+    request = first_request.parse(pod.metadata.annotations.get(first_request.FIRST_REQUEST, ""))
+    hosts = (request.host if request else "", "127.0.0.1")
+    redactor = Redactor(" ".join((pod.metadata.namespace, pod.metadata.name, *names, *hosts)))
     size_bytes = 0
     for key, value in sorted(islice(_values(pod, view), VALUES_MAX), key=lambda item: len(item[1])):
         size_bytes += len(value)

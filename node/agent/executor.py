@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import time
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from functools import partial
 from typing import Any
@@ -34,7 +35,7 @@ from holdfast.node.machine.events import Event
 from holdfast.node.machine.instructions import Instruction
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.machine.state import PodLifecycle
-from holdfast.node.prober import hooks, probes
+from holdfast.node.prober import first_request, hooks, listeners, probes
 from holdfast.node.specs.environment import ContainerConfigError
 from holdfast.node.uplink.writer import StatusWriter
 from holdfast.node.volumedata import pause
@@ -49,6 +50,8 @@ STOPS_MAX = 64  # containers being stopped at once
 IN_FLIGHT_REQUESTS_S = 0.5
 """How long a terminating pod gets to finish its requests once no proxy sends it new connections."""
 PROBES_MAX = 32  # probes running at once
+LISTENERS_AFTER_S = 0.5
+"""How long a container must have run before a refused probe is worth a look at its sockets."""
 LAST_STARTS_S = 5.0
 """How long an exiting agent waits for starts in progress of containers that may run only once."""
 
@@ -165,7 +168,7 @@ class InstructionExecutor:
                     lambda text: self._deliver(machine.uid, events.DependenciesPending(text)),
                 )
         started_at = self.steps.begin(machine, instruction)
-        async with self._semaphores.get(type(instruction)) or contextlib.nullcontext():
+        async with self._semaphore_of(instruction) or contextlib.nullcontext():
             event = await self._handlers[type(instruction)](machine, instruction)
         if event is not None:
             with log_failure("step not reported"):
@@ -174,6 +177,15 @@ class InstructionExecutor:
             if isinstance(event, events.ContainerStarted):
                 for held_event in self._deps.owners.started(event.id):
                     self._replay(held_event)
+
+    def _semaphore_of(self, instruction: Instruction) -> asyncio.Semaphore | None:
+        # Slow first requests must not hold up other pods' probes. Each pod sends one at a time.
+        if (
+            isinstance(instruction, instructions.RunProbe)
+            and instruction.kind is events.ProbeKind.FIRST_REQUEST
+        ):
+            return None
+        return self._semaphores.get(type(instruction))
 
     async def _mount(self, machine: PodMachine, _: instructions.MountVolumes) -> Event:
         def report(event_type: str, reason: str, message: str) -> None:
@@ -314,11 +326,25 @@ class InstructionExecutor:
         if record is None:
             return None
         ip = machine.ip or self._deps.node_context.host_ip
-        runtime = self._deps.runtime
-        ok, message = await probes.run_probe(
-            runtime, instruction.id, record.spec, instruction.probe, ip, self._from_pod(machine)
-        )
-        is_fatal = ok is False and instruction.kind is not events.ProbeKind.READINESS
+        runtime, probe = self._deps.runtime, instruction.probe
+        if instruction.kind is not events.ProbeKind.FIRST_REQUEST:
+            ok, message = await probes.run_probe(
+                runtime, instruction.id, record.spec, probe, ip, self._from_pod(machine)
+            )
+        elif machine.ip or machine.pod.spec.hostNetwork:
+            ok, message = await first_request.send(probe, ip)
+        else:
+            ok, message = None, "the pod has no address"
+        if (
+            ok is False
+            and instruction.kind is not events.ProbeKind.LIVENESS
+            and record.stopping is None
+            and time.time() >= record.started_at + LISTENERS_AFTER_S
+        ):
+            message = await listeners.explain_refusal(
+                runtime, machine.sandbox_id, machine.pod, record.spec, probe, ip, message
+            )
+        is_fatal = ok is False and not instruction.kind.decides_readiness
         if is_fatal and pause.is_paused(self._deps.cgroups, machine.uid):
             ok, message = None, "the pod is paused while its volumes are copied"
         return events.ProbeFinished(

@@ -63,7 +63,7 @@ class StepReporter:
             self._add(step, started_at, time.monotonic())
         elif isinstance(event, events.ProbeFinished) and not event.ok:
             step = _step(machine, instruction)
-            step.error = f"{event.kind} probe failed: {event.message}"[:TEXT_CHARACTERS_MAX]
+            step.error = f"{event.kind.label} failed: {event.message}"[:TEXT_CHARACTERS_MAX]
             self._add(step, started_at, time.monotonic())
 
     async def run(self, send: Callable[[NodeMessage], Awaitable[None]]) -> None:

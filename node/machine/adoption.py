@@ -189,7 +189,7 @@ def _adopt_container(
         newest.attempt, record.crash_max_s, record.crash_first_s
     )
     if newest.state is ContainerState.RUNNING:
-        _adopt_running(record, newest, status)
+        _adopt_running(machine.pod, record, newest, status)
     elif newest.state is ContainerState.EXITED and not _was_cancelled(newest):
         record.id, record.image_ref = newest.id, newest.image_ref
         record.restarts = newest.attempt
@@ -302,7 +302,10 @@ def _exit_from_status(terminated: core.ContainerStateTerminated) -> ContainerExi
 
 
 def _adopt_running(
-    record: ContainerRecord, container: RuntimeContainer, status: core.ContainerStatus | None
+    pod: core.Pod,
+    record: ContainerRecord,
+    container: RuntimeContainer,
+    status: core.ContainerStatus | None,
 ) -> None:
     record.stage = ContainerStage.RUNNING
     record.disrupted = True  # The previous agent may have sent it the stop signal.
@@ -313,9 +316,9 @@ def _adopt_running(
         container.started_at,
     )
     if status is not None and status.containerID.endswith(container.id):
-        transitions.begin_probes(record, started=status.started, ready=status.ready)
+        transitions.begin_probes(record, pod, started=status.started, ready=status.ready)
     else:
-        transitions.begin_probes(record)
+        transitions.begin_probes(record, pod)
     started_with_hash = container.annotations.get(ANNOTATION_HASH)
     record.replace = started_with_hash is not None and started_with_hash != fingerprint(record.spec)
 

@@ -229,7 +229,7 @@ class ContainerRecord:
         self.ended_before: ContainerExit | None = None
         self.wait_reason = ""
         self.wait_message = ""
-        self.probes: tuple[ProbeState, ...] = ()
+        self.probes: tuple[ProbeState, ...] = ()  # An unanswered first request is the last.
         self.in_hook = False  # The postStart hook is running.
         self.hook_failure = ""  # The postStart hook's error, which ends the run.
         self.stopping: ContainerStop | None = None  # Set once this run must stop.
@@ -249,7 +249,7 @@ class ContainerRecord:
 
     @property
     def ready(self) -> bool:
-        """Whether it has started and passes its readiness probe.
+        """Whether it has started, has answered its first request and passes its readiness probe.
 
         A container that is being stopped is ready only if its stop `keeps_serving`.
         """
@@ -258,7 +258,7 @@ class ContainerRecord:
         if self.stopping is not None and not self.stopping.keeps_serving:
             return False
         for probe_state in self.probes:
-            if not probe_state.ok and probe_state.kind is ProbeKind.READINESS:
+            if not probe_state.ok and probe_state.kind.decides_readiness:
                 return False
         return True
 
@@ -275,10 +275,16 @@ class ContainerRecord:
         )
 
     def active_probes(self) -> tuple[ProbeState, ...]:
-        """Return the probes to run. Until the startup probe succeeds, it is the only one."""
-        if self.started:
-            return self.probes
-        return tuple(item for item in self.probes if item.kind is ProbeKind.STARTUP)
+        """Return the probes to run. Until the startup probe succeeds, it is the only one.
+
+        The readiness probe also waits for the answer to the first request, so that it runs right
+        after that answer, and not up to a period later.
+        """
+        if not self.started:
+            return tuple(item for item in self.probes if item.kind is ProbeKind.STARTUP)
+        if self.probes and self.probes[-1].kind is ProbeKind.FIRST_REQUEST:
+            return tuple(item for item in self.probes if item.kind is not ProbeKind.READINESS)
+        return self.probes
 
     def send_due_probes(self, now: float) -> list[RunProbe]:
         """Return the instructions for the probes that are due, and mark those probes as sent."""

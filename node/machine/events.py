@@ -13,6 +13,7 @@ from enum import StrEnum
 from typing import NamedTuple, TypeAlias
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.objects.probe_failures import FIRST_REQUEST_LABEL
 
 
 class ProbeKind(StrEnum):
@@ -21,6 +22,17 @@ class ProbeKind(StrEnum):
     READINESS = "Readiness"
     LIVENESS = "Liveness"
     STARTUP = "Startup"
+    FIRST_REQUEST = "FirstRequest"
+
+    @property
+    def label(self) -> str:
+        """The words with which a message about it starts."""
+        return FIRST_REQUEST_LABEL if self is ProbeKind.FIRST_REQUEST else f"{self} probe"
+
+    @property
+    def decides_readiness(self) -> bool:
+        """Whether a failure only makes the container unready, instead of stopping it."""
+        return self is ProbeKind.READINESS or self is ProbeKind.FIRST_REQUEST
 
 
 class LifecycleHook(StrEnum):

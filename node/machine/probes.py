@@ -13,10 +13,18 @@ from __future__ import annotations
 import math
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.objects import probe_failures
+from holdfast.api.objects.first_request import FirstRequest
 from holdfast.node.machine.events import ProbeKind
 
 _EAGER_FIRST_S = 0.1
 """The first delay of the extra ("eager") probes that run until a container is first ready."""
+FIRST_ANSWER_S = 30
+"""How long a first request waits. Further requests would only queue up behind a slow one."""
+_FIRST_REQUEST_PERIOD_S, _FIRST_REQUEST_PAUSE_S = 1, 0.2
+"""The least time between the starts of two attempts, and between one's end and the next."""
+_FIRST_REQUEST_EVENT_S = 10.0
+"""How often the same failure of a first request is reported."""
 
 
 class ProbeState:
@@ -30,6 +38,7 @@ class ProbeState:
         "_counts_at",
         "_eager_s",
         "_failures",
+        "_reported",
         "_sent_at",
         "_successes",
         "in_flight",
@@ -58,12 +67,13 @@ class ProbeState:
         self._successes = self._failures = 0
         self._eager_s = self.period_s if self.ok else _EAGER_FIRST_S
         self._sent_at = 0.0
+        self._reported = ""  # The last failure for which `is_new_finding` held.
         self._counts_at = -math.inf  # Failures of probes sent before this time do not count.
 
     @property
     def fatal(self) -> bool:
         """Whether the result requires the container to be stopped."""
-        return self.ok is False and self.kind is not ProbeKind.READINESS
+        return self.ok is False and not self.kind.decides_readiness
 
     def due(self, now: float) -> bool:
         """Return whether the probe should run now."""
@@ -98,6 +108,19 @@ class ProbeState:
             self._eager_s *= 2
         return not is_eager or self.fatal
 
+    def is_new_finding(self, message: str) -> bool:
+        """Return whether a failure deserves an Event at once, and if so, remember it.
+
+        That is one which says more than that the container is still starting.
+        """
+        if message == self._reported or not self._is_finding(message):
+            return False
+        self._reported = message
+        return True
+
+    def _is_finding(self, message: str) -> bool:
+        return bool(probe_failures.listeners_in(message))
+
     def _fail(self) -> None:
         self._successes = 0
         if self._sent_at < self._counts_at:
@@ -106,3 +129,30 @@ class ProbeState:
         self._failures += 1
         if self._failures >= (self.probe.failureThreshold or 3):
             self.ok = False
+
+
+class FirstRequestState(ProbeState):
+    """The state of a container's first request, which is repeated until it has been answered."""
+
+    __slots__ = ("_event_at",)
+
+    def __init__(self, request: FirstRequest, started_at: float) -> None:
+        probe = core.Probe(timeoutSeconds=FIRST_ANSWER_S, periodSeconds=_FIRST_REQUEST_PERIOD_S)
+        action = probe.handler.httpGet
+        action.path, action.port.intVal = request.path, request.port
+        action.httpHeaders.add(name="Host", value=request.host)
+        action.httpHeaders.add(name="X-Forwarded-Proto", value=request.scheme)
+        super().__init__(ProbeKind.FIRST_REQUEST, probe, started_at)
+        self._event_at = started_at + _FIRST_REQUEST_EVENT_S
+
+    def record_result(self, ok: bool | None, now: float) -> bool:
+        """Record a result, and return whether it is a failure that deserves an Event."""
+        self.in_flight, self.ok = False, bool(ok)
+        self.next_at = max(self._sent_at + self.period_s, now + _FIRST_REQUEST_PAUSE_S)
+        if ok or now < self._event_at:
+            return False
+        self._event_at = now + _FIRST_REQUEST_EVENT_S
+        return True
+
+    def _is_finding(self, message: str) -> bool:
+        return super()._is_finding(message) or not probe_failures.is_refusal(message)

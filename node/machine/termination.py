@@ -18,7 +18,7 @@ import math
 
 from holdfast.node.machine import instructions
 from holdfast.node.machine.containers import ContainerRecord, ContainerStop
-from holdfast.node.machine.events import LifecycleHook, ProbeKind
+from holdfast.node.machine.events import LifecycleHook
 from holdfast.node.machine.instructions import Instruction
 from holdfast.node.machine.state import PodState
 
@@ -45,7 +45,7 @@ def stop(
         keeps_serving = state.is_terminating
         record.stopping = ContainerStop(grace_s, now, hook=hook, keeps_serving=keeps_serving)
         record.probes = tuple(
-            item for item in record.probes if keeps_serving and item.kind is ProbeKind.READINESS
+            item for item in record.probes if keeps_serving and item.kind.decides_readiness
         )
         state.dirty = True
         out.append(instructions.RecordPodEvent("Normal", "Killing", message, record.name))

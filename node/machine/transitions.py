@@ -15,7 +15,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from holdfast.api.objects import terminations
+from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.objects import first_request, terminations
 from holdfast.node.machine import events, pod_resize, restarts, termination
 from holdfast.node.machine.containers import (
     OUT_OF_MEMORY,
@@ -26,7 +27,7 @@ from holdfast.node.machine.containers import (
 )
 from holdfast.node.machine.events import LifecycleHook, ProbeKind
 from holdfast.node.machine.instructions import Instruction, RecordPodEvent, RemoveContainer, RunHook
-from holdfast.node.machine.probes import ProbeState
+from holdfast.node.machine.probes import FirstRequestState, ProbeState
 from holdfast.node.machine.state import (
     EVICTED,
     DrainState,
@@ -45,8 +46,14 @@ Out = list[Instruction]
 """The list to which a handler appends instructions for the agent, such as RecordPodEvent."""
 
 
-def begin_probes(record: ContainerRecord, *, started: bool = False, ready: bool = False) -> None:
-    """Set up the probes of a running container.
+def begin_probes(
+    record: ContainerRecord,
+    pod: core.Pod | None = None,
+    *,
+    started: bool = False,
+    ready: bool = False,
+) -> None:
+    """Set up the probes of a running container, and the first request that its `pod` asks for.
 
     For a container that the agent adopted after a restart, `started` and `ready` restore its state.
     """
@@ -60,6 +67,8 @@ def begin_probes(record: ContainerRecord, *, started: bool = False, ready: bool 
         )
     if spec.HasField("livenessProbe"):
         probe_states.append(ProbeState(ProbeKind.LIVENESS, spec.livenessProbe, started_at))
+    if pod is not None and not ready and (request := first_request.of_container(pod, record.name)):
+        probe_states.append(FirstRequestState(request, started_at))
     record.probes = tuple(probe_states)
 
 
@@ -248,7 +257,7 @@ def _container_started(
         handler = record.spec.lifecycle.postStart
         out.append(RunHook(record.name, record.id, LifecycleHook.POST_START, handler, 0))
     else:
-        begin_probes(record)
+        begin_probes(record, state.pod)
 
 
 def _hook_finished(state: PodState, event: events.HookFinished, now: float, out: Out) -> None:
@@ -273,7 +282,7 @@ def _hook_finished(state: PodState, event: events.HookFinished, now: float, out:
         grace_s = state.spec_grace_s()
         termination.stop(state, record, "FailedPostStartHook", grace_s, now, out)
     else:
-        begin_probes(record)
+        begin_probes(record, state.pod)
 
 
 def _start_failed(state: PodState, event: events.ContainerFailed, now: float, out: Out) -> None:
@@ -391,15 +400,17 @@ def _probe_finished(state: PodState, event: events.ProbeFinished, now: float, ou
     if probe_state is None:
         return
     was_ok = probe_state.ok
+    needs_event = probe_state.record_result(event.ok, now)
+    needs_event |= event.ok is False and probe_state.is_new_finding(event.message)
     # A container that is shutting down is expected to fail its probe, so that gets no Event.
-    if probe_state.record_result(event.ok, now) and record.stopping is None:
+    if needs_event and record.stopping is None:
         outcome = "failed" if event.ok is False else "errored and resulted in unknown state"
-        message = f"{event.kind} probe {outcome}: {event.message}"
+        message = f"{event.kind.label} {outcome}: {event.message}"
         out.append(RecordPodEvent("Warning", "Unhealthy", message, record.name))
     elif event.ok and event.message:
         message = f"{event.kind} probe warning: {event.message}"
         out.append(RecordPodEvent("Warning", "ProbeWarning", message, record.name))
-    if probe_state.kind is ProbeKind.STARTUP and probe_state.ok:
+    if probe_state.kind in (ProbeKind.STARTUP, ProbeKind.FIRST_REQUEST) and probe_state.ok:
         record.started = True
         record.probes = tuple(item for item in record.probes if item is not probe_state)
     state.dirty |= probe_state.ok is not was_ok

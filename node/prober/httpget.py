@@ -75,7 +75,7 @@ class ProbeRequest:
         """Send one request, set `code` and `body`, and return the Location header or ""."""
         headers = request_headers(urlsplit(self.url).netloc, self._custom_headers, self._agent)
         response = client.get(
-            self.url, headers, _insecure_context(), race_addresses=False, connector=self._connector
+            self.url, headers, insecure_context(), race_addresses=False, connector=self._connector
         )
         async with response as (head, connection):
             self.code = head.status_code
@@ -121,7 +121,7 @@ def describe_error(error: OSError) -> str:
 
 
 @cache
-def _insecure_context() -> ssl.SSLContext:
+def insecure_context() -> ssl.SSLContext:
     """Return a TLS context that accepts any certificate and old ciphers, as the kubelet does."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False

@@ -28,6 +28,7 @@ sections:
       egress-domains: NetworkPolicy | The [DNS names](../guides/network-policy.md#egress-by-dns-name) that its pods may reach.
       external-ip-ranges: Namespace `kube-system` | The addresses that [Services](../guides/services.md) may use as external IPs.
       extra-create-metadata: CSIDriver | `false` keeps the claim's name out of the [driver's](../guides/storage.md) parameters.
+      first-request: Pod | `CONTAINER=URL` keeps the container unready until it has [answered one request](../guides/workloads.md#the-first-request).
       gateway: Namespace `kube-system` | `off` [switches the gateway off](../guides/gateway.md#using-another-controller).
       gateway-header-size: Namespace `kube-system` | The [gateway's](gateway.md#how-requests-are-forwarded) limit on headers, from `16k` to `128k`.
       gateway-host-ports: Namespace `kube-system` | The nodes' ports that the [gateway](../guides/gateway.md#addresses) may take, such as `80,443,53/udp`.

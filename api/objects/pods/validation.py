@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api import names
-from holdfast.api.objects import field_support, metadata
+from holdfast.api.objects import field_support, first_request, metadata
 from holdfast.api.objects.field_errors import FieldErrors, combine
 from holdfast.api.objects.pods import containers
 from holdfast.api.objects.pods import spec as pod_spec
@@ -23,6 +23,7 @@ def validate(pod: Any, errors: FieldErrors) -> None:
     """Validate a defaulted pod, except for the metadata rules that all kinds share."""
     pod_spec.validate(pod.spec, "spec", errors)
     fencing.validate(pod.metadata.annotations, "metadata", errors)
+    first_request.validate(pod, "metadata", errors)
     containers.validate_images(pod.spec, errors)
     if pod.spec.nodeName and pod.spec.schedulingGates:
         errors.forbidden(

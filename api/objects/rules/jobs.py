@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api import cron, names, selectors
 from holdfast.api.messages import copy_of, set_defaults
-from holdfast.api.objects import labels, metadata
+from holdfast.api.objects import first_request, labels, metadata
 from holdfast.api.objects.field_errors import IMMUTABLE
 from holdfast.api.objects.pods import defaults
 from holdfast.api.objects.pods import spec as pod_spec
@@ -179,6 +179,7 @@ def _validate_spec(spec: batch.JobSpec, errors: FieldErrors) -> None:
         if len(spec.managedBy) > MANAGER_MAX:
             errors.too_long("spec.managedBy", MANAGER_MAX)
     metadata.validate_template(spec.template.metadata, "spec.template.metadata", errors)
+    first_request.validate(spec.template, "spec.template.metadata", errors)
     pod_spec.validate(spec.template.spec, "spec.template.spec", errors)
     _restarts(spec, errors)
 

@@ -7,12 +7,13 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.objects import readiness, rollouts, terminations
-from holdfast.control.planning.pod_problems import status_problem
+from holdfast.control.planning import event_history
+from holdfast.control.planning.pod_problems import probe_finding, status_problem
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -109,14 +110,16 @@ def examine(
     counted_from: float,
     now: float,
     excused: RestartCounts = MappingProxyType({}),
+    finding_of: Callable[[core.Pod], str] = lambda _: "",
 ) -> PodHealth:
     """Examine the new pods. No deadline starts before `counted_from`.
 
     `start_errors` is that field of the previous result, and `excused` is from `excused_restarts`.
+    `finding_of` returns what the node found out about a pod, and is called only for a failure.
     """
     has_ready_pod = any(readiness.pod_ready(placed.pod) for placed in pods)
     first_seen: dict[str, float] = {}
-    deadlines: list[tuple[float, str]] = []
+    deadlines: list[tuple[float, str, core.Pod]] = []
     for pod, node_ready_at in pods:
         name, uid = pod.metadata.name, pod.metadata.uid
         for status in _container_statuses(pod):
@@ -128,7 +131,9 @@ def examine(
             if crashes > (EARLY_RESTARTS_MAX if is_early else RESTARTS_MAX):
                 cause = f"{ended.reason or 'Error'}, exit code {ended.exitCode}"
                 text = f'container "{status.name}" restarted {crashes} times ({cause})'
-                return PodHealth(f"pod {name}: {text}", None, first_seen)
+                return PodHealth(
+                    _with_finding(f"pod {name}: {text}", finding_of(pod)), None, first_seen
+                )
         if readiness.pod_ready(pod):
             continue
         has_error = any(s.state.waiting.reason in START_ERRORS for s in _container_statuses(pod))
@@ -136,16 +141,25 @@ def examine(
             first_seen[uid] = start_errors.get(uid, now)
         problem = found.cause if (found := status_problem(pod)) else ""
         if has_error and not has_ready_pod:
-            deadlines.append((first_seen[uid] + START_ERROR_S, f"pod {name}: {problem}"))
+            deadlines.append((first_seen[uid] + START_ERROR_S, f"pod {name}: {problem}", pod))
         text = f"pod {name} was not ready within {rollouts.format_duration(deadline_s)}"
         started_at = max(counted_from, node_ready_at, _unready_since(pod), _resumed_at(pod, now))
-        deadlines.append((started_at + deadline_s, f"{text}: {problem}" if problem else text))
+        deadlines.append((started_at + deadline_s, f"{text}: {problem}" if problem else text, pod))
     if not deadlines:
         return PodHealth("", None, first_seen)
-    due_at, failure = min(deadlines)
+    due_at, failure, pod = min(deadlines, key=lambda deadline: deadline[:2])
     if due_at > now:
         return PodHealth("", due_at, first_seen)
-    return PodHealth(failure[:MESSAGE_CHARACTERS_MAX], None, first_seen)
+    return PodHealth(_with_finding(failure, finding_of(pod)), None, first_seen)
+
+
+def node_finding(view: ClusterView, pod: core.Pod) -> str:
+    """Return what a pod's Events add to its status, such as the port on which it listens, or ""."""
+    return probe_finding(pod, event_history.events_for(view, pod.metadata.uid))
+
+
+def _with_finding(failure: str, finding: str) -> str:
+    return (f"{failure}; {finding}" if finding else failure)[:MESSAGE_CHARACTERS_MAX]
 
 
 def _container_statuses(pod: core.Pod) -> Iterator[core.ContainerStatus]:

@@ -337,7 +337,13 @@ class _Review:
         restarts = pod_checks.excused_restarts(self._placed[new.key.name], rollout.excused_restarts)
         rollout.excused_restarts = restarts
         examined = pod_checks.examine(
-            pods, rollout.start_errors, self._policy.deadline_s, rollout.excused_at, now, restarts
+            pods,
+            rollout.start_errors,
+            self._policy.deadline_s,
+            rollout.excused_at,
+            now,
+            restarts,
+            lambda pod: pod_checks.node_finding(self._view, pod),
         )
         rollout.start_errors = examined.start_errors
         nodes = rollout.nodes | {pod.spec.nodeName for pod in self._pods[new.key.name]} - {""}

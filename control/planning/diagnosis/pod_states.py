@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api.objects import readiness
+from holdfast.api.objects import first_request, readiness
 from holdfast.api.objects.storage import claims
 from holdfast.control.planning import pod_problems
 from holdfast.control.planning.diagnosis import storage
@@ -46,7 +46,8 @@ def is_stable(context: DiagnosisContext, pod: core.Pod) -> bool:
         return False
     probed = {item.name for item in pod.spec.containers if item.HasField("readinessProbe")}
     for status in pod.status.containerStatuses:
-        needed_s = 0.0 if status.name in probed else STABLE_S
+        is_probed = status.name in probed or first_request.of_container(pod, status.name)
+        needed_s = 0.0 if is_probed else STABLE_S
         needed_s = STABLE_AFTER_RESTART_S if status.restartCount else needed_s
         if needed_s and context.now - status.state.running.startedAt.seconds < needed_s:
             return False

@@ -17,7 +17,8 @@ from typing import TYPE_CHECKING
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.kinds.columns import pods as pod_columns
 from holdfast.api.messages import copy_of
-from holdfast.api.objects import affinity, fault_events, readiness, requests
+from holdfast.api.objects import affinity, fault_events, probe_failures, readiness, requests
+from holdfast.api.objects.probe_failures import ProbeCause
 from holdfast.api.objects.storage import claims
 from holdfast.control.planning import event_history, pod_problems
 from holdfast.control.planning.diagnosis import (
@@ -74,6 +75,15 @@ _ORPHAN_HINTS = {
     "or mount, or reboot the node; do not force the pod's deletion",
 }
 """The hint for each status reason of a pod that waits for processes which the runtime has lost."""
+_PROBE_HINTS = {
+    ProbeCause.OTHER_ADDRESS: "make the application bind to 0.0.0.0 (or :: for IPv6), because "
+    "requests arrive at the pod's own address",
+    ProbeCause.OTHER_PORT: "make the application listen on the expected port, which `holdfast "
+    "deploy` passes in the variable PORT, or name the port that it uses (`--port`, or in the probe "
+    "and the Service)",
+    ProbeCause.HOST_REJECTED: "add the host to those that the application accepts, or name a "
+    "health path (`--health-path`, or `health_path` in a Compose file)",
+}
 UNSCHEDULED = "Unscheduled"
 """The reason for a pod that waits for the scheduler to find a node."""
 COMPARED_MAX = 200
@@ -302,15 +312,20 @@ def _add_container_hints(
         diagnosis.logs.append(
             LogSource(*entry.key[1:], status.name, previous=failed and not terminated)
         )
+    message = "" if status.ready else pod_problems.unready_message(status, context.events(entry))
+    probe_causes = probe_failures.causes_in(message)
+    for cause in probe_causes:
+        diagnosis.suggest(_PROBE_HINTS[cause])
     if failed and termination.reason == "OOMKilled":
         limit = container.resources.limits.get("memory")
         current_limit = f" (now {limit.string})" if limit is not None else ""
         diagnosis.suggest(f"raise the memory limit of container {status.name}{current_limit}")
     elif probe:
-        diagnosis.suggest(
-            "check the probe's port, path or command; if the application needs longer to start, "
-            "give it a startupProbe that allows for that"
-        )
+        if not probe_causes:
+            diagnosis.suggest(
+                "check the probe's port, path or command; if the application needs longer to "
+                "start, give it a startupProbe that allows for that"
+            )
     elif failed and termination.reason == "StartError":
         diagnosis.suggest(f"check that the command of container {status.name} exists in its image")
     elif failed and not termination.exitCode and pod.spec.restartPolicy == "Always":

@@ -26,6 +26,7 @@ from holdfast.runtime.interface import SandboxSpec
 from tests.busybox import static_busybox
 from tests.integration.node import (
     bandwidth,
+    first_requests,
     interactive,
     lifecycle,
     mishaps,
@@ -284,6 +285,7 @@ SCENARIOS = {
         *bandwidth.SCENARIOS,
         *network_repair.SCENARIOS,
         *mishaps.SCENARIOS,
+        *first_requests.SCENARIOS,
         *interactive.SCENARIOS,
         *probe_hosts.SCENARIOS,
         *pulling.SCENARIOS,
