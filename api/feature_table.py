@@ -37,7 +37,9 @@ FEATURES = (
     "log_search",
     "enrollment",
     "rotation",
+    "releases",
     "compose",
+    "applications",
     "alerts",
     "support",
     "network",
@@ -48,6 +50,7 @@ FEATURES = (
 )
 """The features, in the order in which they register."""
 DEPENDENCIES = {
+    "applications": ("compose", "gateway", "images", "releases"),
     "backups": (
         "alerts",
         "federation",
@@ -59,7 +62,7 @@ DEPENDENCIES = {
         "volumes",
     ),
     "builtin_objects": ("backups", "federation", "volumes"),
-    "compose": ("gateway", "images"),
+    "compose": ("gateway", "images", "releases"),
     "configuration": ("rollouts",),
     "enrollment": ("storagepool",),
     "federation": ("gateway", "objectives"),
@@ -69,6 +72,7 @@ DEPENDENCIES = {
     "network": ("federation",),
     "networkpolicy": ("network",),
     "nodepools": ("enrollment", "machines", "network", "storagepool", "volumes"),
+    "releases": ("rollouts",),
     "rollouts": ("objectives",),
     "rotation": ("gateway",),
     "storagepool": ("backups", "machines", "network", "volumes"),

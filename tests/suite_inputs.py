@@ -15,6 +15,7 @@ ACROSS_FEATURES = ("year", "upgrades", "dashboard")
 """The suites in which features meet each other and the last release."""
 BY_FEATURE = {
     "alerts": "alert-delivery alerts quiet-hour",
+    "applications": "deploys applications",
     "backups": "data-protection drills replicated",
     "builtin_objects": "drills conformance",
     "changes": "observability",
@@ -32,6 +33,7 @@ BY_FEATURE = {
     "nodepools": "lifecycle seeds",
     "objectives": "applications gateway",
     "operations": "applications data-protection",
+    "releases": "deploys applications",
     "rollouts": "applications deploys conformance",
     "rotation": "credentials lifecycle",
     "storagepool": "storage-faults drills replicated external-storage storage-machines",

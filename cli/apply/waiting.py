@@ -77,15 +77,22 @@ async def wait_until_ready(
             failed = {item: r for item, r in pending.items() if r.state == wire.WAIT_FAILED}
             if failed or (not pending and asked is everything):
                 break
-            _show(progress, previous, pending, len(everything), clock() - started_at)
+            show_pending(progress, previous, pending, len(everything), clock() - started_at)
             if pending and clock() >= deadline:
                 break
             asked = list(pending) or everything
     if pending:
         verb = "failed" if failed else f"is not ready after {timeout_s:g} s"
-        await _report(client, _without_repeats(failed or pending), verb)
+        await report(client, _without_repeats(failed or pending), verb)
         failures.count += 1
     return not pending
+
+
+async def pending_now(client: Client, objects: Sequence[AwaitedObject], waited_s: float) -> Results:
+    """Return the objects that are not ready, for a caller that decides itself when to stop."""
+    deadline = asyncio.get_running_loop().time() + ROUND_S
+    results = await _ask(client, [*objects], 0.0, waited_s, deadline)
+    return {item: result for item, result in results.items() if result.state != wire.WAIT_READY}
 
 
 async def _ask(
@@ -111,7 +118,7 @@ def _without_repeats(results: Results) -> Results:
     return {item: r for item, r in results.items() if (item.key.namespace, r.reason) not in quotes}
 
 
-def _show(
+def show_pending(
     progress: StatusLine, previous: Results, pending: Results, total: int, waited_s: float
 ) -> None:
     """Redraw the terminal's list of pending objects, or else print a line for each change."""
@@ -130,7 +137,7 @@ def _show(
             click.echo(diagnosis.sanitize_line(f"waiting for {item}: {result.reason}"), err=True)
 
 
-async def _report(client: Client, results: Results, verb: str) -> None:
+async def report(client: Client, results: Results, verb: str) -> None:
     """Print why objects are not ready, with the logs and hints that `why` has for the first few."""
     for index, (item, result) in enumerate([*results.items()][:SHOWN_MAX]):
         print_error(diagnosis.sanitize_line(f"{item} {verb}: {result.reason}"))

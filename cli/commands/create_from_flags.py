@@ -181,9 +181,8 @@ def job(
 
 
 def _job_from(target: ClusterTarget, name: str, source: str) -> skeletons.Tree:
-    """Return a Job that a CronJob owns, but that does not count as one of its scheduled runs."""
-    from holdfast.api import codec, kinds
-    from holdfast.api.objects import owners
+    from holdfast.api import kinds
+    from holdfast.api.objects import cron_jobs
 
     kind, (word, _, source_name) = kinds.by_resource("cronjobs.batch"), source.partition("/")
     if word.lower().removesuffix(".batch") not in ("cj", "cronjob", "cronjobs") or not source_name:
@@ -191,18 +190,7 @@ def _job_from(target: ClusterTarget, name: str, source: str) -> skeletons.Tree:
     cron_job = session.run(
         target, lambda client: client.get(kind.resource, source_name, target.namespace)
     )
-    template = codec.to_json(cron_job.spec.jobTemplate)
-    given = template.get("metadata", {})
-    metadata = {
-        "name": name,
-        "labels": given.get("labels", {}),
-        "annotations": {
-            "cronjob.kubernetes.io/instantiate": "manual",
-            **given.get("annotations", {}),
-        },
-        "ownerReferences": [codec.to_json(owners.controller_reference(kind, cron_job))],
-    }
-    return {"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": template["spec"]}
+    return cron_jobs.manual_job(cron_job, {"name": name})
 
 
 @click.command("cronjob")

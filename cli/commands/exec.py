@@ -33,12 +33,14 @@ def command(target: ClusterTarget, word: str, arguments: tuple[str, ...], **opts
 
     async def work(client: Client) -> int:
         pod = await pods.resolve_pod(client, word, target.namespace)
-        return await _run(client, pod, arguments, opts)
+        return await run_in_pod(client, pod, arguments, opts)
 
     sys.exit(session.run(target, work))
 
 
-async def _run(client: Client, pod: Any, arguments: tuple[str, ...], opts: dict[str, Any]) -> int:
+async def run_in_pod(
+    client: Client, pod: Any, arguments: tuple[str, ...], opts: dict[str, Any]
+) -> int:
     """Run the command and return its exit code. Raises ApiError if the connection breaks first."""
     from holdfast.api.rpc.v1 import sessions_pb2
     from holdfast.cli import streams, terminal

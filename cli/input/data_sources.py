@@ -91,7 +91,7 @@ def parse_env_file(path: Path) -> Data:
             continue
         key, equals, value = text.partition("=")
         if not _VARIABLE.fullmatch(key):
-            message = f'"{text}" is not KEY=VALUE: {_KEY_RULE}'
+            message = f"this line is not KEY=VALUE: {_KEY_RULE}"  # It may be part of a secret.
             raise ApiError(Reason.BAD_REQUEST, f"{path}:{number}: {message}")
         if (first := first_lines.setdefault(key, number)) != number:
             message = f'the key "{key}" is given twice, first on line {first}'

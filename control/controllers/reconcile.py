@@ -18,6 +18,7 @@ from holdfast.api.objects.conditions import set_count as set_count
 
 if TYPE_CHECKING:
     from holdfast.api.event_correlator import RecordedEvent
+    from holdfast.api.identity import Identity
     from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem
     from holdfast.control.cache import CacheEntry, CacheUpdate
     from holdfast.control.registry.intents import Intent
@@ -120,6 +121,9 @@ class Decision:
 
     They take effect at once, whether or not the writes succeed.
     """
+    caller: Identity | None = None
+    """The user for whom an atomic decision writes. Admission and the change history then see that
+    user instead of the controller, which must have authorized the writes."""
 
     @property
     def intents(self) -> list[Intent]:

@@ -376,8 +376,9 @@ class ControllerRunner:
         intents = [intent for _, decision in decisions for intent in decision.intents]
         responses: Sequence[WriteResult | ApiError] | None = None
         try:
+            first = decisions[0][1]  # An atomic decision is the only one in its commit.
             responses = await self._registry.commit(
-                intents, worker.identity, term=self._term, atomic=decisions[0][1].atomic
+                intents, first.caller or worker.identity, term=self._term, atomic=first.atomic
             )
         except Exception:
             worker.counters.exceptions += 1

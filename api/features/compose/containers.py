@@ -5,11 +5,13 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+import base64
 import math
 import re
 
 from holdfast.api import names, times
 from holdfast.api.features.compose.context import PodDraft, Tree, compact
+from holdfast.api.features.compose.names import variables_secret
 from holdfast.api.features.compose.projects import ComposeProject
 from holdfast.api.objects.pods import probes
 
@@ -53,6 +55,15 @@ def health_command(service: Tree) -> list[str]:
     return ["/bin/sh", "-c", " ".join(words)] if form == "CMD-SHELL" else words
 
 
+def start_period_s(service: Tree) -> int:
+    """Return how long Docker would let a service start before it counts as unhealthy, or 0."""
+    check = service.get("healthcheck", {})
+    if "start_period" not in check:
+        return 0
+    retries_s = (_seconds(check.get("interval", "0")) or 30) * (check.get("retries") or 3)
+    return int(_seconds(check["start_period"]) + retries_s)
+
+
 def escape(text: str) -> str:
     """Return a text in which the node expands no `$(NAME)` and collapses no `$$`."""
     return re.sub(r"\$(?=[$(])", "$$", text)
@@ -72,7 +83,7 @@ def convert(pod: PodDraft) -> None:
             "command": [escape(word) for word in command or ()],
             "args": [escape(word) for word in arguments or ()],
             "workingDir": service.get("working_dir"),
-            "env": _environment(pod),
+            **_variables(pod),
             "resources": _resources(service),
             "readinessProbe": _probe(pod),
             "lifecycle": _lifecycle(pod),
@@ -97,14 +108,30 @@ def convert(pod: PodDraft) -> None:
     )
 
 
-def _environment(pod: PodDraft) -> list[Tree]:
-    entries = []
+def _variables(pod: PodDraft) -> Tree:
+    """Return the fields with a container's variables, and add the Secret that they refer to."""
+    conversion, values = pod.conversion, {}
     for name, value in sorted(pod.service.get("environment", {}).items()):
         if names.env(name):
             pod.warn("environment", f'"{name}" is ignored: a name must be ASCII text without "="')
         elif value is not None:
-            entries.append({"name": name, "value": escape(value)})
-    return entries
+            values[name] = value
+    site, data = conversion.options.site, None
+    secret = variables_secret(conversion.project.name if site else conversion.name_of(pod.name))
+    if site is not None:
+        data = site.variables
+    elif pod.name in conversion.options.secret_variables:
+        keys = [name for name in values if not names.config_key(name)]
+        if keys or secret in conversion.options.secrets:
+            data = {key: values.pop(key).encode(errors="surrogateescape") for key in keys}
+    fields: Tree = {"env": [{"name": name, "value": escape(values[name])} for name in values]}
+    if data is not None:
+        encoded = {key: base64.b64encode(value).decode() for key, value in data.items()}
+        origin = "the variables" if site else f"services.{pod.name}.environment"
+        conversion.add(origin, "Secret", secret, compact({"data": encoded}), pod.name)
+    if site is not None or data is not None:
+        fields["envFrom"] = [{"secretRef": compact({"name": secret, "optional": bool(site)})}]
+    return fields
 
 
 def _image(pod: PodDraft) -> Tree:

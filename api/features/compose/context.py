@@ -5,7 +5,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -13,6 +13,7 @@ from holdfast.api.features.compose import names
 from holdfast.api.features.compose.errors import invalid
 from holdfast.api.features.compose.loader import ProjectFiles
 from holdfast.api.features.compose.projects import ComposeProject
+from holdfast.api.features.releases.records import API_VERSIONS
 
 Tree = dict[str, Any]
 
@@ -26,6 +27,25 @@ class ServiceBuild:
     """The name that the project gave it then, or "" if that was not recorded."""
     architecture: str
     """The architecture to which its pods are tied, or "" if they need not be."""
+    port: int | None = None
+    """The port that its Dockerfile names, if it has just been built."""
+    volumes: Sequence[str] = ()
+    """The paths of its VOLUME instructions, if it has just been built."""
+
+
+@dataclass(frozen=True, slots=True)
+class SiteLayout:
+    """What sets the objects of a folder apart from those of a Compose file.
+
+    A site has one Secret with variables, the label `app`, and no networks.
+    """
+
+    variables: Mapping[str, bytes] | None
+    """The contents of that Secret, or None to leave it alone."""
+    sets_port: bool
+    """Whether its variables, given or stored, include PORT."""
+    ingress_class: str
+    prefers_previous_node: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +75,23 @@ class ConvertOptions:
     """The compression annotation or "" of each live Ingress, by its service's label and name."""
     builds: Mapping[str, ServiceBuild] = field(default_factory=dict)
     """The build behind each of `images`."""
+    site: SiteLayout | None = None
+    secret_variables: Container[str] = ()
+    """The services whose variables go into a Secret. Those of the others stay in the template."""
+    secrets: Container[str] = ()
+    """The names of the Secrets that the project already has."""
+    ports: Mapping[str, int] = field(default_factory=dict)
+    """The port on which each Deployment with hosts already serves, by its name."""
+    host_paths: Container[str] = ()
+    """The node's paths that stay mounted, although a new bind mount of them would be copied."""
+    keeps_bind_claims: bool = True
+    """Whether a claim that has replaced a bind mount stays, although the path could be mounted."""
+    rolls_back: bool = False
+    """Whether every Deployment gets automatic rollbacks, as in `deploy`."""
+    start_s: float = 0.0
+    """The time that the user allows for the start of a pod, or 0 if none was named."""
+    deadlines: Mapping[str, str] = field(default_factory=dict)
+    """The progress deadline that each Deployment already has, by its name."""
 
 
 @dataclass(slots=True)
@@ -79,8 +116,14 @@ class ComposeConversion:
 
     def labels(self, service: str = "") -> dict[str, str]:
         """Return the labels of the project, or of one of its services."""
+        if self.options.site is not None:
+            return {names.SITE_LABEL: service or self.project.name}
         labels = {names.PROJECT_LABEL: names.label_value(self.project.name)}
         return labels | ({names.SERVICE_LABEL: names.label_value(service)} if service else {})
+
+    def name_of(self, service: str) -> str:
+        """Return the name of a service's workload and container."""
+        return service if self.options.site is not None else names.object_name(service)
 
     def selector(self, service: str) -> dict[str, str]:
         """Return the labels of the pods that run a service."""
@@ -95,12 +138,9 @@ class ComposeConversion:
         if (other := self._origins.setdefault((kind, name), origin)) != origin:
             reason = f'it and {other} both become the {kind} "{name}"; rename one of them'
             raise invalid(f"{self.project.source}: {origin}", reason)
-        metadata = {
-            "name": name,
-            "namespace": self.options.namespace,
-            "labels": self.labels(service),
-        }
-        header = {"apiVersion": _API_VERSIONS.get(kind, "v1"), "kind": kind, "metadata": metadata}
+        labels = names.site_labels(self.project.name) if self.options.site else self.labels(service)
+        metadata = {"name": name, "namespace": self.options.namespace, "labels": labels}
+        header = {"apiVersion": API_VERSIONS[kind], "kind": kind, "metadata": metadata}
         return self.objects.setdefault((kind, name), header | body)
 
 
@@ -118,6 +158,10 @@ class PodDraft:
     labels: dict[str, str] = field(default_factory=dict)
     is_exclusive: bool = False
     """Whether an old and a new pod must not run together, because of a port or a volume."""
+    holds_host_port: bool = False
+    """Whether they cannot even if the user wishes, because they would need the same port."""
+    annotations: dict[str, str] = field(default_factory=dict)
+    """The annotations of the pod that Holdfast adds."""
 
     def warn(self, key: str, reason: str) -> None:
         """Record that a key of this service is not honored as written."""
@@ -127,11 +171,3 @@ class PodDraft:
 def compact(tree: Tree) -> Tree:
     """Return a mapping without the entries that are None, false or empty. Zero is kept."""
     return {key: value for key, value in tree.items() if value or type(value) is int}
-
-
-_API_VERSIONS = {
-    "Deployment": "apps/v1",
-    "Ingress": "networking.k8s.io/v1",
-    "Job": "batch/v1",
-    "NetworkPolicy": "networking.k8s.io/v1",
-}

@@ -1,22 +1,27 @@
 """Convert the services of a Compose project into Kubernetes objects.
 
-A service becomes a Deployment, or a Job if it is meant to finish. The objects use only Kubernetes'
-own kinds, so they apply to Kubernetes too.
+A service becomes a Deployment, a Job if it is meant to finish, or a CronJob if it has a schedule.
+The objects use only Kubernetes' own kinds, so they apply to Kubernetes too.
 
 Pure module: no I/O, clock or randomness.
 """
 
 from __future__ import annotations
 
+import contextlib
 import json
+import math
 import re
 from collections.abc import Sequence
 
+from holdfast.api import times
 from holdfast.api.features.compose import (
     containers,
+    extension,
     names,
     networks,
     placement,
+    serving,
     shared_pods,
     support,
     volumes,
@@ -32,23 +37,18 @@ from holdfast.api.features.compose.errors import invalid
 from holdfast.api.features.compose.loader import ProjectFiles
 from holdfast.api.features.compose.projects import ComposeProject
 from holdfast.api.features.compose.traefik import ingresses, proxy
+from holdfast.api.features.releases import objects
+from holdfast.api.features.releases.records import API_VERSIONS
 from holdfast.api.names import qualified
-from holdfast.api.objects import completion, dns_service, rollouts
+from holdfast.api.objects import completion, configuration, dns_service, rollouts
 from holdfast.api.objects.dependencies import DEPENDS_ON
 
 RELOAD_ANNOTATION = "reloader.stakater.com/auto"
 """Rolls a workload when its configuration changes: built into Holdfast, an add-on to Kubernetes."""
-KINDS = (
-    "NetworkPolicy",
-    "PersistentVolumeClaim",
-    "Secret",
-    "ConfigMap",
-    "Service",
-    "Job",
-    "Deployment",
-    "Ingress",
-)
+KINDS = tuple(API_VERSIONS)
 """The kinds of a project's objects, in the order in which they are applied."""
+START_S = 300.0
+"""How long a new pod of `deploy` may stay unready, unless the user allows more."""
 JOB_ATTEMPTS_MAX = 1_000_000
 """The backoff limit that stands for Compose's unlimited restarts."""
 _PRIVATE_VARIABLE = re.compile(r"(PASS|SECRET|TOKEN|KEY|_PW)(?!.*_FILE$)", re.IGNORECASE)
@@ -72,13 +72,18 @@ def convert(
             key = f"{project.source}: services.{name}.use_api_socket"
             raise invalid(key, f"Docker's socket {support.DOCKER_SOCKET}")
         _check_guest(project, name, selected)
+        extension.check(project, name, is_job=is_job(project, name))
         replicas = project.replicas(name)
         pod = PodDraft(conversion, name, service, replicas, labels=conversion.labels(name))
-        pod.container["name"] = names.object_name(name)
+        pod.container["name"] = conversion.name_of(name)
         containers.convert(pod)
-        networks.convert(pod)
+        port = serving.take_port(pod)
+        if options.site is None:
+            networks.convert(pod)
         volumes.convert(pod)
         placement.tie_to_nodes(pod)
+        if port is not None:
+            serving.convert(pod, port)
         pods.append(pod)
     for pod in pods:
         if project.pod_of(pod.name) == pod.name:
@@ -105,7 +110,9 @@ def portability_warnings(conversion: ComposeConversion) -> list[str]:
         key = f"services.{tree['metadata']['labels'].get(names.SERVICE_LABEL, name)}"
         if aliases := tree["metadata"].get("annotations", {}).get(dns_service.ALIASES_ANNOTATION):
             warnings.append(f'{key}: only Holdfast resolves {aliases}; on Kubernetes, use "{name}"')
-        spec = tree.get("spec", {}).get("template", {}).get("spec", {})
+        if names.RELEASE_COMMAND_ANNOTATION in tree["metadata"].get("annotations", {}):
+            warnings.append(f"{key}: only `deploy` and `up` run its release command")
+        spec = objects.template_of(tree).get("spec", {})
         if any("restartPolicy" not in item for item in spec.get("initContainers", ())):
             warnings.append(f"{key}.volumes: the image's sh fills them; if it has none, set nocopy")
         variables = [
@@ -134,7 +141,7 @@ def may_complete(service: Tree) -> bool:
     """
     if condition := _restart_policy(service)[1]:
         return condition in ("no", "on-failure")
-    has_ports = service.keys() & {"ports", "expose"}
+    has_ports = service.keys() & {"ports", "expose"} or extension.settings_of(service).hosts
     return not (has_ports or containers.health_command(service) or proxy.labels_of(service))
 
 
@@ -167,39 +174,88 @@ def _add_workload(pod: PodDraft, guests: Sequence[PodDraft], selected: Sequence[
     pod_annotations |= _annotations(pod, "annotations", pod.service.get("annotations", {}))
     pod_annotations |= compact({names.DIGEST_ANNOTATION: "".join(map(_restart_digest, members))})
     template = {
-        "metadata": compact({"labels": pod.labels, "annotations": pod_annotations}),
+        "metadata": compact(
+            {"labels": pod.labels, "annotations": pod_annotations | pod.annotations}
+        ),
         "spec": spec | {"containers": main_containers},
     }
     annotations = _annotations(pod, "deploy.labels", deploy.get("labels", {}))
     needed = dict.fromkeys(item for each in members for item in _dependencies(each, selected))
-    annotations |= compact({DEPENDS_ON: ", ".join(needed)})
     built_as = ",".join(
         f"{names.label_value(each.name)}={build.built_as}"
         for each in members
         if (build := conversion.options.builds.get(each.name)) and build.built_as
     )
-    annotations |= compact({names.BUILT_AS_ANNOTATION: built_as})
-    if is_job(conversion.project, pod.name):
+    settings = extension.settings_of(pod.service)
+    annotations |= compact(
+        {
+            DEPENDS_ON: ", ".join(needed),
+            names.BUILT_AS_ANNOTATION: built_as,
+            names.RELEASE_COMMAND_ANNOTATION: settings.release,
+        }
+    )
+    name = conversion.name_of(pod.name)
+    if settings.schedule:
+        kind, workload_spec = "CronJob", _cron_job_spec(pod, template)
+    elif is_job(conversion.project, pod.name):
         kind, workload_spec = "Job", _job_spec(pod, template)
-        annotations[names.DIGEST_ANNOTATION] = names.digest(json.dumps(workload_spec))
+        variables = conversion.objects.get(("Secret", names.variables_secret(name)))
+        inputs = [workload_spec, variables] if variables else workload_spec
+        annotations[names.DIGEST_ANNOTATION] = names.digest(json.dumps(inputs))
     else:
         kind, workload_spec = "Deployment", _deployment_spec(pod, template)
-        ports = dict.fromkeys(port for each in members for port in networks.tcp_ports(each.service))
-        annotations |= compact({names.PORTS_ANNOTATION: ",".join(ports)})
-        for member in members:
-            annotations |= _rollback_annotations(member)
-        if any(volume.keys() & {"secret", "configMap"} for volume in spec.get("volumes", ())):
-            annotations[RELOAD_ANNOTATION] = "true"
-    name = names.object_name(pod.name)
+        annotations |= _deployment_annotations(members, template)
+        if (deadline_s := _seconds(annotations.get(rollouts.PROGRESS_DEADLINE, ""))) > (
+            rollouts.DEFAULT_DEADLINE_S
+        ):
+            workload_spec["progressDeadlineSeconds"] = math.ceil(deadline_s)
     workload = conversion.add(f"services.{pod.name}", kind, name, {"spec": workload_spec}, pod.name)
     workload["metadata"] |= compact({"annotations": annotations})
 
 
+def _deployment_annotations(members: Sequence[PodDraft], template: Tree) -> dict[str, str]:
+    conversion = members[0].conversion
+    ports = dict.fromkeys(port for each in members for port in networks.tcp_ports(each.service))
+    annotations = compact({names.PORTS_ANNOTATION: ",".join(ports)})
+    if conversion.options.rolls_back:
+        annotations |= _release_annotations(members)
+    for member in members:
+        annotations |= _rollback_annotations(member)
+    has_files = any(
+        volume.keys() & {"secret", "configMap"} for volume in template["spec"].get("volumes", ())
+    )
+    if conversion.options.site is not None:
+        annotations[configuration.ROLL_ON_CHANGE] = "true"
+    elif has_files or any("envFrom" in member.container for member in members):
+        annotations[RELOAD_ANNOTATION] = "true"
+    return annotations
+
+
+def _release_annotations(members: Sequence[PodDraft]) -> dict[str, str]:
+    """Return the automatic rollback of `deploy`. The time for a start never shrinks by itself."""
+    conversion, options = members[0].conversion, members[0].conversion.options
+    deadline = options.deadlines.get(conversion.name_of(members[0].name), "")
+    allowed_s = max(options.start_s, *(containers.start_period_s(each.service) for each in members))
+    if allowed_s > _seconds(deadline):
+        deadline = rollouts.format_duration(max(allowed_s, 0.0 if deadline else START_S))
+    windows = [_update_config(each).get("monitor") for each in conversion.project.services.values()]
+    return compact(
+        {
+            rollouts.AUTO_ROLLBACK: "true",
+            rollouts.PROGRESS_DEADLINE: deadline or rollouts.format_duration(START_S),
+            rollouts.ROLLBACK_WINDOW: max(filter(None, windows), key=_seconds, default=""),
+        }
+    )
+
+
 def _rollback_annotations(pod: PodDraft) -> dict[str, str]:
-    """Return what `update_config` asks for. Without it, a failed rollout pauses."""
-    settings = pod.service.get("deploy", {}).get("update_config", {})
-    action = settings.get("failure_action", "pause")
-    if action == "rollback":
+    """Return what `update_config` asks for. Without it, a failed rollout of `up` pauses."""
+    settings, rolls_back = _update_config(pod.service), pod.conversion.options.rolls_back
+    action = settings.get("failure_action", "rollback" if rolls_back else "pause")
+    if action != "rollback" and rolls_back:
+        reason = "ignored: a release that fails is always rolled back"
+        pod.warn("deploy.update_config.failure_action", reason)
+    if action == "rollback" or rolls_back:
         return compact(
             {rollouts.AUTO_ROLLBACK: "true", rollouts.ROLLBACK_WINDOW: settings.get("monitor")}
         )
@@ -208,6 +264,18 @@ def _rollback_annotations(pod: PodDraft) -> dict[str, str]:
     if "monitor" in settings:
         pod.warn("deploy.update_config.monitor", "ignored: it needs failure_action: rollback")
     return {}
+
+
+def _update_config(service: Tree) -> Tree:
+    settings: Tree = service.get("deploy", {}).get("update_config", {})
+    return settings
+
+
+def _seconds(duration: str) -> float:
+    """Return 0 for a text that is no duration."""
+    with contextlib.suppress(ValueError):
+        return times.parse_field_duration_s(duration)
+    return 0.0
 
 
 def _annotations(pod: PodDraft, key: str, labels: dict[str, str]) -> dict[str, str]:
@@ -241,16 +309,44 @@ def _deployment_spec(pod: PodDraft, template: Tree) -> Tree:
     is_alone = template["spec"]["containers"] == [container]
     if is_alone and may_complete(pod.service) and not is_running_server:
         template["metadata"].setdefault("annotations", {})[completion.MAY_COMPLETE] = "true"
-    order = pod.service.get("deploy", {}).get("update_config", {}).get("order")
-    if order == "start-first" and pod.is_exclusive:
-        pod.warn("deploy.update_config.order", "ignored: two pods would share a port or a volume")
-    is_recreated = pod.is_exclusive or order == "stop-first"
     return {
         "replicas": pod.replicas,
         "selector": {"matchLabels": pod.conversion.labels(pod.name)},
-        "strategy": {"type": "Recreate" if is_recreated else "RollingUpdate"},
+        "strategy": _strategy(pod, template),
         "template": template,
     }
+
+
+def _strategy(pod: PodDraft, template: Tree) -> Tree:
+    """Let a web service's old and new pod share its volumes. Others might be databases."""
+    is_web = bool(extension.settings_of(pod.service).hosts)
+    order = _update_config(pod.service).get("order", "start-first" if is_web else "")
+    if order == "start-first" and pod.holds_host_port:
+        if is_web and "order" not in _update_config(pod.service):
+            pod.warn("ports", "each release has a gap, because two pods cannot share a host port")
+        else:
+            pod.warn("deploy.update_config.order", "ignored: two pods would share a port")
+    if pod.holds_host_port or order == "stop-first" or (pod.is_exclusive and not order):
+        return {"type": "Recreate"}
+    site = pod.conversion.options.site
+    # That node has the layers of the image, and can mount a volume that only one node may use.
+    if site.prefers_previous_node if site and is_web else (order and pod.is_exclusive):
+        affinity = template["spec"].setdefault("affinity", {})
+        affinity |= placement.beside_previous_release(pod.conversion.labels(pod.name))
+    return compact({"type": "RollingUpdate", "rollingUpdate": order and {"maxUnavailable": 0}})
+
+
+def _cron_job_spec(pod: PodDraft, template: Tree) -> Tree:
+    settings = extension.settings_of(pod.service)
+    return compact(
+        {
+            "schedule": settings.schedule,
+            "timeZone": settings.time_zone,
+            "concurrencyPolicy": "Forbid",
+            "suspend": not pod.replicas,
+            "jobTemplate": {"spec": _job_spec(pod, template)},
+        }
+    )
 
 
 def _job_spec(pod: PodDraft, template: Tree) -> Tree:
@@ -274,6 +370,9 @@ def _dependencies(pod: PodDraft, selected: Sequence[str]) -> list[str]:
             continue
         other, condition = project.services[name], dependency["condition"]
         if not project.replicas(name):
+            continue
+        if extension.settings_of(other).schedule:
+            pod.warn(f"depends_on.{name}", "ignored: that service runs on a schedule")
             continue
         kind = "job" if is_job(project, name) else "deployment"
         is_checked = kind == "deployment" and containers.health_command(other)

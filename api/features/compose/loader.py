@@ -14,7 +14,6 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol
 
-from holdfast.api import codec
 from holdfast.api.features.compose import documents, projects, schema, variables
 from holdfast.api.features.compose.documents import ComposeDocument
 from holdfast.api.features.compose.errors import invalid, located
@@ -330,8 +329,7 @@ class _Loader:
     ) -> dict[str, str]:
         data = self._files.read(path)
         with located(path):
-            text = codec.decode_text(data)
-            text = text if "\n" in text else text.replace("\r", "\n")
+            text = variables.decode(data)
             if is_raw:
                 return variables.parse_raw_env(text, visible)
             return variables.parse_dotenv(text, visible, self._warn)

@@ -21,6 +21,15 @@ PORTS_ANNOTATION = "compose.holdfast.dev/ports"
 """On a Deployment, the TCP ports of `expose` and `ports`, for `holdfast expose`."""
 BUILT_AS_ANNOTATION = "compose.holdfast.dev/built-as"
 """On a workload, SERVICE=IMAGE for each built image and the name that it stands for."""
+RELEASE_COMMAND_ANNOTATION = "compose.holdfast.dev/release-command"
+"""On a workload, the command that runs in its image before each release."""
+PROCESS_ANNOTATION = "compose.holdfast.dev/process"
+"""On a pod template of a site, the name of its process type, such as "web"."""
+PROCFILE_ANNOTATION = "compose.holdfast.dev/procfile"
+"""On the web Deployment of a site, the command of each process type in its Procfile, as JSON."""
+SITE_LABEL = "app"
+MANAGED_BY, SITE_MANAGER = "app.kubernetes.io/managed-by", "holdfast-deploy"
+HTTP_PORT_NAME = "http"
 PUSHED_IMAGE_PREFIX = f"{STORED_IMAGES}compose/"
 BUILT_IMAGE_PREFIX = "localhost/compose/"
 NAME_MAX = 52
@@ -52,3 +61,29 @@ def label_value(name: str) -> str:
 def project_selector(project: str) -> str:
     """Return the label selector of a project's objects and pods."""
     return f"{PROJECT_LABEL}={label_value(project)}"
+
+
+def site_labels(site: str) -> dict[str, str]:
+    """Return the labels of all objects of a site."""
+    return {SITE_LABEL: site, MANAGED_BY: SITE_MANAGER}
+
+
+def site_selector(site: str) -> str:
+    """Return the label selector of a site's objects."""
+    return ",".join(map("=".join, site_labels(site).items()))
+
+
+def release_label(project: str) -> str:
+    """Return what names a project in its releases. Unlike a site's name, it has a dot."""
+    is_plain = object_name(project) == project
+    return f"compose.{project if is_plain else object_name(project, digest(project))}"
+
+
+def variables_secret(workload: str) -> str:
+    """Return the name of the Secret with the variables of a service or a site."""
+    return f"{workload}-env"
+
+
+def redirects_ingress(ingress: str) -> str:
+    """Return the name of the Ingress that redirects further hosts to another Ingress's."""
+    return f"{ingress}-redirects"

@@ -37,7 +37,7 @@ def convert(pod: PodDraft) -> None:
     _set_resolver(pod)
     if mode == "host":
         pod.spec |= {"hostNetwork": True, "dnsPolicy": "ClusterFirstWithHostNet"}
-        pod.is_exclusive = True
+        pod.is_exclusive = pod.holds_host_port = True
         for key in sorted(pod.service.keys() & {"ports", "hostname"}):
             pod.warn(key, "ignored, because the service uses the host's network")
         return
@@ -171,7 +171,7 @@ def _publish(pod: PodDraft) -> list[Tree]:
             public[target, protocol] = {"port": target, "protocol": protocol}
     if container_ports:
         pod.container["ports"] = container_ports
-        pod.is_exclusive = True
+        pod.is_exclusive = pod.holds_host_port = True
     if node_ports:
         selector = pod.conversion.labels(pod.name)
         spec = {"type": "NodePort", "selector": selector, "ports": [*node_ports.values()]}

@@ -19,6 +19,7 @@ from holdfast.api.errors import ApiError
 from holdfast.api.features.compose import sharing, volumes
 from holdfast.api.features.compose.context import ComposeConversion, PodDraft, Tree
 from holdfast.api.features.compose.traefik import proxy
+from holdfast.api.objects import templates
 from holdfast.api.objects.storage import colocation
 
 _SYSTEM_PATH = re.compile(
@@ -102,6 +103,17 @@ def tie_to_nodes(pod: PodDraft) -> None:
     if terms:
         required = {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": terms}}
         pod.spec["affinity"] = {"nodeAffinity": required}
+
+
+def beside_previous_release(labels: Mapping[str, str]) -> Tree:
+    """Return an affinity for the nodes of the earlier revision. New pods still spread."""
+    term = {
+        "labelSelector": {"matchLabels": dict(labels)},
+        "mismatchLabelKeys": [templates.HASH_LABEL],
+        "topologyKey": "kubernetes.io/hostname",
+    }
+    preferred = [{"weight": 100, "podAffinityTerm": term}]
+    return {"podAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": preferred}}
 
 
 def assign_nodes(

@@ -13,12 +13,18 @@ import difflib
 import json
 import posixpath
 import re
+import shlex
 from collections.abc import Callable, Mapping
 from ctypes import c_float
 from typing import Any
 
+from holdfast.api import cron
 from holdfast.api.features.compose import short_forms
 from holdfast.api.features.compose.errors import invalid
+from holdfast.api.features.gateway import exposure
+
+EXTENSION = "x-holdfast"
+"""The key of a service with the settings that Compose lacks."""
 
 Parser = Callable[[Any, str], Any]
 """Takes a value and its key path, and returns the canonical value. Raises ApiError."""
@@ -131,6 +137,7 @@ def _struct(
     *,
     required: tuple[str, ...] = (),
     short: Callable[[str], dict[str, Any]] | None = None,
+    owner: str = "Compose",
 ) -> Parser:
     """Return the parser of a mapping with known keys. `short` expands a text into the mapping."""
 
@@ -145,7 +152,7 @@ def _struct(
             if key not in fields and not key.startswith("x-"):
                 near = difflib.get_close_matches(key, fields, 1)
                 hint = f'; did you mean "{near[0]}"?' if near else ""
-                raise invalid(key_path, f"Compose has no such key{hint}")
+                raise invalid(key_path, f"{owner} has no such key{hint}")
             if key in fields and (item is not None or key in ("command", "entrypoint")):
                 parsed[key] = fields[key](item, key_path)
         for key in required:
@@ -372,6 +379,47 @@ _DEPLOY = _struct(
         ),
     }
 )
+
+
+def _parse_host(text: str) -> str:
+    if not exposure.is_host(text):
+        raise ValueError(f'"{text}" is not a lowercase DNS name')
+    return text
+
+
+def _parse_path(text: str) -> str:
+    if not text.startswith("/"):
+        raise ValueError('must start with "/"')
+    return text
+
+
+def _checked(check: Callable[[str], object]) -> Parser:
+    """Return the parser of a text for which `check` raises no ValueError."""
+
+    def parse(text: str) -> str:
+        check(text)
+        return text
+
+    return _scalar(parse)
+
+
+def _release(value: Any, path: str) -> str:
+    """Return one line, which an override file replaces. It would append to a list."""
+    return shlex.join(_command(value, path))
+
+
+_EXTENSION = _struct(
+    {
+        **_fields(_list(_scalar(_parse_host), or_single=True), "hosts redirects"),
+        "port": _scalar(_target_port),
+        "issuer": _text,
+        "health_path": _scalar(_parse_path),
+        "release": _release,
+        "schedule": _checked(cron.parse),
+        "time_zone": _checked(cron.zone),
+    },
+    owner=EXTENSION,
+)
 _HOOKS = _list(
     _struct(
         {
@@ -404,6 +452,7 @@ SERVICE_KEYS: dict[str, Parser] = {
     **_fields(_text, "cgroup cgroup_parent container_name cpuset domainname hostname image ipc"),
     **_fields(_text, "isolation mac_address network_mode pid platform pull_policy restart runtime"),
     **_fields(_text, "pull_refresh_after stop_signal umask user userns_mode uts working_dir"),
+    EXTENSION: _EXTENSION,
     **_fields(_texts, "cap_add cap_drop device_cgroup_rules dns_opt expose external_links links"),
     **_fields(_texts, "group_add profiles security_opt volumes_from"),
     **_fields(_list(_text, or_single=True), "dns_search label_file tmpfs"),

@@ -50,6 +50,7 @@ def merge(owner: PodDraft, guests: Sequence[PodDraft]) -> list[Tree]:
         owner.labels = guest.labels | owner.labels
         owner.labels[GUEST_PREFIX + guest.container["name"]] = names.label_value(guest.name)
         owner.is_exclusive |= guest.is_exclusive
+        owner.holds_host_port |= guest.holds_host_port
         for other in guests:
             if other.name in guest.service["depends_on"]:
                 guest.warn(

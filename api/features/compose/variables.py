@@ -10,6 +10,7 @@ from collections import ChainMap
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from holdfast.api import codec
 from holdfast.api.features.compose.errors import invalid, located
 
 NESTING_MAX = 32
@@ -29,7 +30,11 @@ _ESCAPES = dict(zip('abfnrtv"\\', '\a\b\f\n\r\t\v"\\', strict=True)) | {"$": "$$
 class Interpolator:
     """Replaces `$NAME` and `${NAME...}` in the values of one file."""
 
-    def __init__(self, variables: Mapping[str, str], warn: Callable[[str], None]) -> None:
+    def __init__(
+        self, variables: Mapping[str, str], warn: Callable[[str], None], *, is_secret: bool = False
+    ) -> None:
+        """With `is_secret`, no message quotes the text, in which "$" may be part of a password."""
+        self._is_secret = is_secret
         self._variables = variables
         self._warn = warn
         self._expanded_bytes = 0
@@ -67,13 +72,18 @@ class Interpolator:
 
     def _value(self, name: str) -> str:
         if name not in self._variables:
-            self._warn(f'the variable "{name}" is not set, so it is empty')
+            self._warn(
+                "names a variable that is not set; for a dollar sign, write $$ or use single quotes"
+                if self._is_secret
+                else f'the variable "{name}" is not set, so it is empty'
+            )
         return self._variables.get(name, "")
 
     def _braced(self, body: str, depth: int) -> str:
         match = _BRACED.fullmatch(body)
         if match is None:
-            raise ValueError(f'"${{{body[:40]}}}" is not a variable; write $$ for a dollar sign')
+            shown = "..." if self._is_secret else body[:40]
+            raise ValueError(f'"${{{shown}}}" is not a variable; write $$ for a dollar sign')
         name, colon, operator, argument = match.groups()
         if not operator:
             return self._value(name)
@@ -101,6 +111,12 @@ def _closing_brace(text: str, offset: int) -> int:
     return last
 
 
+def decode(data: bytes) -> str:
+    """Return the text of an env file. Raises ApiError."""
+    text = codec.decode_text(data)
+    return text if "\n" in text else text.replace("\r", "\n")
+
+
 def parse_dotenv(
     text: str, variables: Mapping[str, str], warn: Callable[[str], None]
 ) -> dict[str, str]:
@@ -109,7 +125,8 @@ def parse_dotenv(
     Values can refer to `variables` and, with lower precedence, to earlier lines.
     """
     assigned: dict[str, str] = {}
-    interpolator = Interpolator(ChainMap(dict(variables), assigned), warn)
+    unset: list[str] = []
+    interpolator = Interpolator(ChainMap(dict(variables), assigned), unset.append, is_secret=True)
     offset = 0
     while (skipped := _SKIPPED.match(text, offset)) and (start := skipped.end()) < len(text):
         try:
@@ -119,6 +136,9 @@ def parse_dotenv(
             offset = match.end()
             if match[2]:
                 assigned[match[1]], offset = _dotenv_value(text, offset, interpolator)
+                if unset:
+                    warn(f"the value of {match[1]} {unset[0]}")
+                    unset.clear()
             elif match[1] in variables:
                 assigned[match[1]] = variables[match[1]]
         except ValueError as error:

@@ -279,15 +279,21 @@ def _mount_bind(pod: PodDraft, mount: Tree) -> None:
         key = f"{conversion.project.source}: services.{pod.name}.volumes"
         raise invalid(key, f"{source} {support.DOCKER_SOCKET}")
     creates = bind.get("create_host_path", True) and not conversion.files.is_file(source)
-    if not conversion.options.shares_files:
-        is_inside = f"{source}/".startswith(conversion.project.directory.rstrip("/") + "/")
+    options, relative = conversion.options, posixpath.relpath(source, conversion.project.directory)
+    name = names.object_name(conversion.project.name, "bind", relative)
+    is_inside = f"{source}/".startswith(conversion.project.directory.rstrip("/") + "/")
+    # What an earlier release decided stays, because the service may have written there (I20).
+    if is_inside and name in options.claim_sizes and options.keeps_bind_claims:
+        if conversion.files.snapshot(source) != {}:
+            pod.warn("volumes", f'the volume "{name}" still replaces {source}, and hides its files')
+        _mount(pod, _claim(pod, mount, f"./{relative}", name), target, readOnly=is_read_only)
+        return
+    if not options.shares_files and (is_read_only or source not in options.host_paths):
         files = conversion.files.snapshot(source) if is_inside else None
         if files:
             _mount_copy(pod, mount, files)
             return
         if files is not None:
-            relative = posixpath.relpath(source, conversion.project.directory)
-            name = names.object_name(conversion.project.name, "bind", relative)
             pod.warn("volumes", f'{source} has no files, so the volume "{name}" replaces it')
             _mount(pod, _claim(pod, mount, f"./{relative}", name), target, readOnly=is_read_only)
             return
@@ -295,12 +301,17 @@ def _mount_bind(pod: PodDraft, mount: Tree) -> None:
         pod.warn("volumes", f"{source} {reason}, so the node's own {source} is mounted")
         creates = creates and not is_inside  # An empty directory would hide the missing files.
     host_path = {"path": source, "type": "DirectoryOrCreate" if creates else ""}
-    propagation = _PROPAGATIONS.get(bind.get("propagation", "").removeprefix("r"))
+    _mount_host_path(pod, mount, compact(host_path))
+
+
+def _mount_host_path(pod: PodDraft, mount: Tree, host_path: Tree) -> None:
+    target, is_read_only = mount["target"], mount.get("read_only")
+    propagation = _PROPAGATIONS.get(mount.get("bind", {}).get("propagation", "").removeprefix("r"))
     if propagation == "Bidirectional" and not pod.service.get("privileged"):
         pod.warn("volumes", f"mounts below {target} reach the host only if privileged is set")
         propagation = "HostToContainer"
     pod.is_exclusive |= not is_read_only
-    volume = {"hostPath": compact(host_path)}
+    volume = {"hostPath": host_path}
     _mount(pod, volume, target, readOnly=is_read_only, mountPropagation=propagation)
 
 

@@ -12,13 +12,13 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from holdfast.api.features.compose import containers, names, shared_pods
+from holdfast.api.features.compose import containers, names, serving, shared_pods
 from holdfast.api.features.compose.context import ServiceBuild
 from holdfast.api.features.compose.errors import invalid
 from holdfast.api.features.compose.projects import ComposeProject
 from holdfast.cli.features.compose.inventory import ProjectObject
 from holdfast.cli.features.images import builders
-from holdfast.cli.features.images.publisher import BuildRequest
+from holdfast.cli.features.images.publisher import BuildRequest, FinishedBuild
 
 BUILDERS = builders.BUILDERS
 _BUILDER_VARIABLE = re.compile(
@@ -32,7 +32,7 @@ def deployed(project: ComposeProject, live: Sequence[ProjectObject]) -> dict[str
     """Return the built image that each service with a `build` runs, if it does."""
     found = {}
     for item in (item for item in live if item.is_workload):
-        template = item.message.spec.template
+        template = item.template
         entries = item.message.metadata.annotations.get(names.BUILT_AS_ANNOTATION, "").split(",")
         built_as = dict(entry.partition("=")[::2] for entry in entries)
         architecture = template.spec.nodeSelector.get(containers.ARCHITECTURE_LABEL, "")
@@ -114,6 +114,13 @@ def request_of(builder: str, project: ComposeProject, name: str, platform: str) 
     return BuildRequest(
         build["context"], arguments, platform, environment, build.get("dockerfile_inline")
     )
+
+
+def result_of(built: FinishedBuild, built_as: str, architecture: str) -> ServiceBuild:
+    """Return what the generator needs to know about an image that has just been built."""
+    config = built.archive.images[0].config
+    port, volumes = serving.exposed_port(config), serving.declared_volumes(config)
+    return ServiceBuild(built.image, built_as, architecture, port, volumes)
 
 
 def check_context(project: ComposeProject, name: str) -> None:

@@ -11,7 +11,7 @@ import time
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -27,15 +27,22 @@ from holdfast.api.features.compose import (
 )
 from holdfast.api.features.compose.context import ComposeConversion, ConvertOptions
 from holdfast.api.features.compose.projects import ComposeProject
+from holdfast.api.features.releases.objects import tree_of
 from holdfast.api.names import subdomain
-from holdfast.cli import session
+from holdfast.cli import pods, session
 from holdfast.cli.commands import apply
+from holdfast.cli.commands.exec import run_in_pod
 from holdfast.cli.failures import ErrorCollector
-from holdfast.cli.features.compose import builds, inventory, status
+from holdfast.cli.features.compose import builds, inventory, one_off_pods, status
 from holdfast.cli.features.compose.files import LocalFiles
-from holdfast.cli.features.compose.lifecycle import ProjectClient
+from holdfast.cli.features.compose.inventory import ProjectObject
+from holdfast.cli.features.compose.lifecycle import ProjectClient, locate
+from holdfast.cli.features.releases import release_flags
 from holdfast.cli.session import ClusterTarget, WarningPrinter
 from holdfast.cli.waits import duration_option, parse_timeout
+
+if TYPE_CHECKING:
+    from holdfast.api.client import Client
 
 _SIGNALS = (signal.SIGINT, signal.SIGTERM)
 _services = click.argument("services", metavar="[SERVICE...]", nargs=-1)
@@ -126,8 +133,10 @@ def _namespace(target: ClusterTarget, project_name: str) -> str:
 def _run(
     target: ClusterTarget, name: str, work: Callable[[ProjectClient], Awaitable[None]]
 ) -> None:
-    namespace = _namespace(target, name)
-    session.run(target, lambda client: work(ProjectClient(client, name, namespace)), apply.MANAGER)
+    async def located(client: Client) -> None:
+        await work(await locate(client, name, _namespace(target, name), target.namespace))
+
+    session.run(target, located, apply.MANAGER)
 
 
 @command.command("config")
@@ -216,6 +225,7 @@ def convert(
     " all nodes run on this machine.",
 )
 @_bind_nodes
+@release_flags.description
 @session.flags
 def up(
     target: ClusterTarget, services: tuple[str, ...], *, detach: bool, no_deps: bool, **flags: Any
@@ -324,6 +334,9 @@ def down(
         remaining = sorted({item.service for item in live if item.is_workload} - chosen)
         if not remaining:
             await cluster.remove_applyset()
+            await cluster.releases.forget()
+            selector = names.project_selector(name)  # The pods that `run` has left.
+            await cluster.client.delete_collection("pods", cluster.namespace, labels=selector)
         elif not services:
             hint = "use --profile or --remove-orphans"
             click.echo(
@@ -401,3 +414,57 @@ def logs(target: ClusterTarget, services: tuple[str, ...], tail: str, **flags: A
             await printer.print_all()
 
     _run(target, _identify(services)[0], work)
+
+
+@command.command("run", context_settings={"allow_interspersed_args": False})
+@click.argument("service")
+@click.argument("arguments", metavar="[COMMAND [ARG...]]", nargs=-1, type=click.UNPROCESSED)
+@click.option("--rm", is_flag=True, help="Delete the pod after it exits.")
+@click.option("--entrypoint", help="Program to run instead of the image's entry point.")
+@one_off_pods.flags
+@session.flags
+def run(target: ClusterTarget, service: str, arguments: tuple[str, ...], **opts: Any) -> None:
+    """Run a command in a new pod, with the image, variables and volumes of a deployed SERVICE."""
+
+    async def work(cluster: ProjectClient) -> None:
+        workload, container = await _find_service(cluster, service)
+        code = await one_off_pods.run(
+            cluster.client, cluster.namespace, tree_of(workload.message), arguments, opts, container
+        )
+        click.get_current_context().exit(code)
+
+    _run(target, _identify([service])[0], work)
+
+
+@command.command("exec", context_settings={"allow_interspersed_args": False})
+@click.argument("service")
+@click.argument(
+    "arguments", metavar="COMMAND [ARG...]", nargs=-1, required=True, type=click.UNPROCESSED
+)
+@one_off_pods.no_tty
+@session.flags
+def execute(
+    target: ClusterTarget, service: str, arguments: tuple[str, ...], *, no_tty: bool
+) -> None:
+    """Execute a command in a running container of SERVICE."""
+
+    async def work(cluster: ProjectClient) -> None:
+        workload, container = await _find_service(cluster, service)
+        reference = f"{workload.kind.lower()}/{workload.name}"
+        pod = await pods.resolve_pod(cluster.client, reference, cluster.namespace)
+        opts = {"container": container, **one_off_pods.attachment(no_tty=no_tty)}
+        click.get_current_context().exit(await run_in_pod(cluster.client, pod, arguments, opts))
+
+    _run(target, _identify([service])[0], work)
+
+
+async def _find_service(cluster: ProjectClient, service: str) -> tuple[ProjectObject, str]:
+    """Return the workload that runs a service, and the name of its container."""
+    for item in await cluster.objects():
+        containers = shared_pods.containers_of(item.template) if item.is_workload else {}
+        if (container := containers.get(names.label_value(service))) is not None:
+            return item, container.name
+    raise click.ClickException(
+        f'the service "{service}" is not deployed in the namespace "{cluster.namespace}":'
+        " run `holdfast compose up` first"
+    )

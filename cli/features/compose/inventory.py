@@ -16,25 +16,17 @@ from holdfast.api.features.compose.context import Tree
 from holdfast.api.features.compose.errors import invalid
 from holdfast.api.features.compose.projects import ComposeProject
 from holdfast.api.features.gateway.gateway import COMPRESSION_ANNOTATION
+from holdfast.api.features.releases import records
 from holdfast.api.objects import completion
 from holdfast.api.objects.dependencies import DEPENDS_ON
 from holdfast.cli.features.compose import status
 
 if TYPE_CHECKING:
-    from holdfast.api.apps.v1.apps_pb2 import Deployment, ReplicaSet
+    from holdfast.api.apps.v1.apps_pb2 import ReplicaSet
     from holdfast.api.core.v1.core_pb2 import Pod, PodTemplateSpec
     from holdfast.api.messages import ApiObject, UnknownObject
 
-RESOURCES = {
-    "NetworkPolicy": "networkpolicies.networking.k8s.io",
-    "PersistentVolumeClaim": "persistentvolumeclaims",
-    "Secret": "secrets",
-    "ConfigMap": "configmaps",
-    "Service": "services",
-    "Job": "jobs.batch",
-    "Deployment": "deployments.apps",
-    "Ingress": "ingresses.networking.k8s.io",
-}
+RESOURCES = {kind: records.resource_of(kind) for kind in records.API_VERSIONS}
 CLAIM = "PersistentVolumeClaim"
 _REVISION = "deployment.kubernetes.io/revision"
 
@@ -63,7 +55,16 @@ class ProjectObject(NamedTuple):
     @property
     def is_workload(self) -> bool:
         """Return whether the object runs pods."""
-        return self.kind in ("Job", "Deployment")
+        return self.kind in records.WORKLOADS
+
+    @property
+    def template(self) -> PodTemplateSpec:
+        """Return the pod template of a workload."""
+        spec = self.message.spec
+        template: PodTemplateSpec = (
+            spec.jobTemplate.spec if self.kind == "CronJob" else spec
+        ).template
+        return template
 
 
 def claim_sizes(objects: Sequence[ProjectObject]) -> dict[str, str]:
@@ -146,14 +147,12 @@ def removable(
     """
     candidates = [item for item in live if (item.kind, item.name) not in kept]
     templates = [
-        item.message.spec.template
+        item.template
         for item in live
         if item.is_workload and (item.service not in services or (item.kind, item.name) in kept)
     ]
     leaving = [
-        item.message.spec.template
-        for item in candidates
-        if item.is_workload and item.service in services
+        item.template for item in candidates if item.is_workload and item.service in services
     ]
     return [
         item
@@ -193,8 +192,7 @@ def replaced(live: Sequence[ProjectObject], objects: Sequence[Tree]) -> list[Pro
     """Return the workloads that must go before `objects` are applied.
 
     A Job is immutable. A finished service runs again, as Compose starts an exited container again.
-    A service can also change between a Job and a Deployment, or move into another's pod. Finally, a
-    patch identifies ports by their number, so it cannot change a list in which one occurs twice.
+    A service can also change between a Job and a Deployment, or move into another's pod.
     """
     wanted = {
         tree["metadata"]["name"]: tree for tree in objects if tree["kind"] in ("Job", "Deployment")
@@ -202,9 +200,7 @@ def replaced(live: Sequence[ProjectObject], objects: Sequence[Tree]) -> list[Pro
 
     def is_outdated(item: ProjectObject, tree: Tree) -> bool:
         if "Job" not in (item.kind, tree["kind"]):
-            return completion.has_completed(item.message) or _has_unpatchable_ports(
-                item.message, tree
-            )
+            return completion.has_completed(item.message)
         digest = tree["metadata"].get("annotations", {}).get(names.DIGEST_ANNOTATION)
         return digest != item.message.metadata.annotations.get(names.DIGEST_ANNOTATION) or any(
             condition.type in ("Complete", "Failed") and condition.status == "True"
@@ -217,7 +213,7 @@ def replaced(live: Sequence[ProjectObject], objects: Sequence[Tree]) -> list[Pro
     return [
         item
         for item in live
-        if item.is_workload
+        if item.kind in ("Job", "Deployment")
         if (
             is_outdated(item, wanted[item.name])
             if item.name in wanted
@@ -258,21 +254,6 @@ def has_started(
         raise invalid(key, f"it cannot start: {status.start_failure(pod)}")
     waiting = {pod.metadata.name for pod in own_pods if not status.has_started(pod)}
     return not wanted or any(pod.metadata.name not in waiting for pod in own_pods)
-
-
-def _has_unpatchable_ports(deployment: Deployment, tree: Tree) -> bool:
-    live, wanted = deployment.spec.template.spec, tree["spec"]["template"]["spec"]
-    old = [
-        (port.containerPort, port.protocol, port.hostIP, port.hostPort)
-        for container in (*live.initContainers, live.containers[0])
-        for port in container.ports
-    ]
-    new = [
-        (port["containerPort"], port["protocol"], port.get("hostIP", ""), port["hostPort"])
-        for container in (*wanted.get("initContainers", ()), wanted["containers"][0])
-        for port in container.get("ports", ())
-    ]
-    return old != new and any(len({port[0] for port in ports}) < len(ports) for ports in (old, new))
 
 
 def _is_owned(message: ApiObject, owner_uids: Collection[str]) -> bool:

@@ -15,7 +15,8 @@ import click
 
 from holdfast.api.errors import Reason, tolerating
 from holdfast.api.features.compose import names, shared_pods
-from holdfast.api.objects import ownership_labels
+from holdfast.api.features.releases.publishing import ReleaseClient, load_objects
+from holdfast.api.objects import rollouts
 from holdfast.cli.apply.applyset import ID, ApplySet
 from holdfast.cli.features.compose import inventory, status
 from holdfast.cli.features.compose.inventory import RESOURCES, ProjectObject
@@ -43,6 +44,11 @@ class ProjectClient:
         """Return the ApplySet of the project's objects."""
         return ApplySet("configmaps", names.object_name("compose", self.name), self.namespace)
 
+    @property
+    def releases(self) -> ReleaseClient:
+        """Return the client for the project's releases."""
+        return ReleaseClient(self.client, self.namespace, names.release_label(self.name), self.name)
+
     async def labelled(self, resource: str) -> list[Any]:
         """Return the objects of a resource that have the project's label."""
         selector = names.project_selector(self.name)
@@ -57,14 +63,8 @@ class ProjectClient:
 
     async def objects(self) -> list[ProjectObject]:
         """Return the objects that the project created."""
-        listings = await asyncio.gather(*map(self.labelled, RESOURCES.values()))
-        return [
-            ProjectObject(kind, message)
-            for kind, messages in zip(RESOURCES, listings, strict=True)
-            for message in messages
-            if not message.metadata.ownerReferences
-            and not ownership_labels.are_copied(RESOURCES[kind], message.metadata)
-        ]
+        found = await load_objects(self.client, self.namespace, names.project_selector(self.name))
+        return [ProjectObject(kind, message) for (kind, _), message in found.items()]
 
     async def lent_claims(self) -> set[tuple[str, str]]:
         """Return the kinds and names of the claims that pods outside the project mount."""
@@ -86,13 +86,13 @@ class ProjectClient:
                 click.echo(f"{item.kind.lower()}/{item.name} deleted")
 
     async def stop(self, objects: Sequence[ProjectObject], *, in_order: bool = True) -> None:
-        """Scale the Deployments to zero and delete the Jobs.
+        """Scale the Deployments to zero and delete the Jobs and CronJobs.
 
         With `in_order`, wait for each to stop before those that it depends on are stopped.
         """
         for group in inventory.stop_order(objects):
             for item in group:
-                if item.kind == "Job":
+                if item.kind != "Deployment":
                     await self._delete(item)
                     continue
                 with tolerating(Reason.NOT_FOUND):
@@ -116,9 +116,7 @@ class ProjectClient:
 
     async def _wait_for_stop(self, group: Sequence[ProjectObject], verb: str) -> None:
         services = {item.service for item in group}
-        grace_s = max(
-            item.message.spec.template.spec.terminationGracePeriodSeconds for item in group
-        )
+        grace_s = max(item.template.spec.terminationGracePeriodSeconds for item in group)
         listed = ", ".join(sorted(services))
         try:
             async with StatusLine(f"stopping {listed}"), asyncio.timeout(grace_s + STOP_MARGIN_S):
@@ -128,3 +126,22 @@ class ProjectClient:
             click.echo(f"Warning: pods of {listed} have not stopped; is their node down?", err=True)
         for item in group:
             click.echo(f"{item.kind.lower()}/{item.name} {verb}")
+
+
+async def locate(client: Client, name: str, own: str, other: str) -> ProjectClient:
+    """Return the client for a project in the namespace `own`, unless it is only in `other`.
+
+    By default, `compose` uses a namespace of the project's name, and `deploy` that of the
+    kubeconfig. Each thereby finds a project that the other has deployed.
+    """
+    for namespace in (own, other) if own != other else ():
+        cluster = ProjectClient(client, name, namespace)
+        with tolerating(Reason.FORBIDDEN):
+            deployments = await cluster.labelled(RESOURCES["Deployment"])
+            # A copy that `compose -n` has put into the kubeconfig's namespace is not meant.
+            is_meant = namespace in (own, names.object_name(name)) or any(
+                rollouts.PROGRESS_DEADLINE in each.metadata.annotations for each in deployments
+            )
+            if deployments and is_meant:
+                return cluster
+    return ProjectClient(client, name, own)

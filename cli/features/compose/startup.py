@@ -1,12 +1,13 @@
-"""`compose up`: build the images, convert the project, apply it, and wait until it has started.
+"""`compose up` and `deploy -f`: build the images, convert the project, and release it.
 
 The project is converted and checked before anything is built or changed. Nothing is deleted for
-being absent from the files until the apply has succeeded, and claims never are.
+being absent from the files until the release has passed a dry run, and claims never are.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import re
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
@@ -19,17 +20,32 @@ import click
 from holdfast.api import codec
 from holdfast.api.bulk import lookups
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.api.features.compose import containers, conversion, names, shared_pods, volumes
+from holdfast.api.features.compose import (
+    containers,
+    conversion,
+    drafts,
+    extension,
+    names,
+    shared_pods,
+    volumes,
+)
 from holdfast.api.features.compose.context import (
     ComposeConversion,
     ConvertOptions,
     ServiceBuild,
     Tree,
 )
+from holdfast.api.features.compose.drafts import DraftOptions
 from holdfast.api.features.compose.errors import invalid, located
 from holdfast.api.features.compose.projects import ComposeProject
+from holdfast.api.features.releases import changes, objects
+from holdfast.api.features.releases.changes import DescribedObject
+from holdfast.api.features.releases.planner import ReleaseDraft
+from holdfast.api.features.releases.publishing import Drafter
+from holdfast.api.features.releases.records import ObjectName
+from holdfast.api.objects import conditions
 from holdfast.api.objects.storage import claims, replicated
-from holdfast.cli.apply.runner import ApplyOptions, run_apply
+from holdfast.cli.apply import applyset, waiting
 from holdfast.cli.commands import image
 from holdfast.cli.failures import ErrorCollector
 from holdfast.cli.features.compose import builds, inventory, status
@@ -38,15 +54,19 @@ from holdfast.cli.features.compose.files import LocalFiles
 from holdfast.cli.features.compose.inventory import ProjectObject
 from holdfast.cli.features.compose.lifecycle import POLL_S, ProjectClient
 from holdfast.cli.features.images import publisher
+from holdfast.cli.features.releases import commits, following
 from holdfast.cli.input.manifests import ObjectManifest
 from holdfast.cli.progress import StatusLine
 
 if TYPE_CHECKING:
+    from holdfast.api.client import Client
     from holdfast.api.core.v1.core_pb2 import Node
+    from holdfast.cli.features.images.push import ImagePusher
 
 TOOLS_IMAGE = "localhost/holdfast-demo:1"
 """The built-in image with a static busybox, which every node has."""
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
+_POD_SECURITY = "violates PodSecurity"
 _LOOKUP_SCRIPT = """
 uid=`$TOOLS awk -F: -v n="$1" '$1 == n || $3 == n {print $3 ":" $4; exit}' /etc/passwd`
 gid=`$TOOLS awk -F: -v n="$2" '$1 == n {print $3; exit}' /etc/group`
@@ -58,7 +78,7 @@ echo "${uid%:*}:$gid" >/dev/termination-log
 
 @dataclass(frozen=True, slots=True)
 class UpOptions:
-    """The flags of `compose up`."""
+    """The flags of `compose up` or `deploy -f`."""
 
     build: bool
     no_build: bool
@@ -69,6 +89,14 @@ class UpOptions:
     timeout_s: float | None
     remove_orphans: bool
     bind_nodes: Sequence[str] = ()
+    allow_detach: bool = False
+    force_conflicts: bool = False
+    is_deploy: bool = False
+    """Whether the leader carries the release out, and rolls all of it back if a part fails."""
+    start_s: float = 0.0
+    """The time that the user allows for the start of a pod, or 0 if none was named."""
+    is_dry_run: bool = False
+    """Whether images are only built, and nothing is written."""
 
 
 class ProjectStartup:
@@ -92,39 +120,44 @@ class ProjectStartup:
 
     async def apply(self, failures: ErrorCollector) -> None:
         """Bring the project's objects up to date. Errors are raised, or counted in `failures`."""
+        options, releases = self._options, self._cluster.releases
+        drafter = await self.prepare()
+        publication = await following.publish(
+            releases, drafter, options.timeout_s, failures, is_supervised=False
+        )
+        if options.wait and not failures.count:
+            awaited = following.awaited_objects(releases, publication.draft.changes)
+            if await waiting.wait_until_ready(self._client, awaited, options.timeout_s, failures):
+                count = len(awaited)
+                click.echo(f"{count} object{' is' if count == 1 else 's are'} ready", err=True)
+
+    async def prepare(self) -> Drafter:
+        """Check the project and build its images, and return what drafts its release."""
         cluster, options = self._cluster, self._options
         with tolerating(Reason.FORBIDDEN):
             self._nodes = (await self._client.list("nodes")).objects
         live = await cluster.objects()
-        target = ConvertOptions(cluster.namespace, self._shares_files(), TOOLS_IMAGE)
-        servers = inventory.servers(live, await cluster.pods())
-        target = replace(
-            target,
-            claim_sizes=inventory.claim_sizes(live),
-            servers=servers,
-            has_pool=await self._has_pool(),
-            shared_claims=inventory.shared_claims(live),
-            compression=inventory.compression(live),
+        target = ConvertOptions(
+            cluster.namespace,
+            self._shares_files(),
+            TOOLS_IMAGE,
+            has_pool=await has_pool(self._client),
+            keeps_bind_claims=options.bind_mounts != "host",
+            rolls_back=options.is_deploy or self._has_release_command(),
+            start_s=options.start_s,
         )
-        draft = self._convert(target)
-        await self._check_ownership(_manifests(draft))
+        first = self._convert(await self._with_live_settings(target, live))
+        await self._check(first)
         self._check_nodes("--bind-node", options.bind_nodes)
         built = await self._builds(live)
         target = replace(target, builds=built, images={name: built[name].image for name in built})
-        await self._create_namespace()
-        target = replace(
-            target, users=await self._users(target), nodes=await self._bind_nodes(draft)
-        )
-        converted = self._convert(target)
-        for warning in converted.warnings:
-            self._warn(warning)
-        await cluster.remove(inventory.replaced(live, [*converted.objects.values()]))
-        apply_options = ApplyOptions(
-            wait=options.wait, timeout_s=options.timeout_s, applyset=cluster.applyset
-        )
-        await run_apply(self._client, _manifests(converted), apply_options, failures)
-        if not failures.count:
-            await self._prune(converted)
+        if not options.is_dry_run:
+            await self._create_namespace()
+            users, nodes = await self._users(target), await self._bind_nodes(first)
+            target = replace(target, users=users, nodes=nodes)
+            await self._extend_applyset(first)
+        commit = await commits.describe(self._project.directory)
+        return lambda _history: self._draft(target, commit)
 
     async def wait_until_started(self) -> None:
         """Wait until the current revision of each service has started a container.
@@ -162,11 +195,75 @@ class ProjectStartup:
     def _convert(self, target: ConvertOptions) -> ComposeConversion:
         return conversion.convert(self._project, self._selected, target, LocalFiles())
 
-    async def _has_pool(self) -> bool:
-        with tolerating(Reason.NOT_FOUND, Reason.FORBIDDEN):
-            storage_class = await self._client.get(claims.CLASSES, replicated.CLASS)
-            return storage_class.provisioner == replicated.DRIVER
-        return False
+    def _has_release_command(self) -> bool:
+        services = self._project.services
+        return any(extension.settings_of(services[name]).release for name in self._selected)
+
+    async def _with_live_settings(
+        self, target: ConvertOptions, live: Sequence[ProjectObject]
+    ) -> ConvertOptions:
+        trees = _trees(live)
+        return replace(
+            drafts.with_live_settings(target, trees),
+            servers=inventory.servers(live, await self._cluster.pods()),
+            compression=inventory.compression(live),
+            host_paths=() if self._options.bind_mounts == "copy" else drafts.host_paths(trees),
+        )
+
+    async def _draft(self, target: ConvertOptions, commit: str) -> ReleaseDraft:
+        options, live = self._options, await self._cluster.objects()
+        trees, target = _trees(live), await self._with_live_settings(target, live)
+        converted = drafts.convert_project(
+            self._project, self._selected, target, LocalFiles(), trees
+        )
+        for warning in converted.warnings:
+            self._warn(warning)
+        replaced = inventory.replaced(live, [*converted.objects.values()])
+        # `up` starts a stopped service, and every release runs a finished one again.
+        restarted = {item.name for item in replaced} | {
+            item.name
+            for item in live
+            if item.kind == "Deployment" and not (options.is_deploy or item.message.spec.replicas)
+        }
+        described = [
+            DescribedObject(
+                each.tree, forced=("image", "replicas") if each.name in restarted else ("image",)
+            )
+            for each in applyset.as_members(self._cluster.applyset, _manifests(converted))
+        ]
+        summary = "deploy" if options.is_deploy else "compose up"
+        settings = DraftOptions(summary, commit, True, options.force_conflicts)
+        stale = self._stale(
+            converted, live, drafts.draft(converted, described, (), trees, settings)
+        )
+        settings = settings._replace(allows_detach=options.allow_detach)
+        removed = [(item.kind, item.name) for item in stale]
+        draft = drafts.draft(converted, described, removed, trees, settings)
+        draft = drafts.keep_jobs(draft, self._kept_jobs(draft, live, replaced))
+        doomed = [*replaced, *(item for item in stale if item not in replaced)]
+        return draft._replace(before_writes=lambda: self._cluster.remove(doomed))
+
+    def _kept_jobs(
+        self, draft: ReleaseDraft, live: Sequence[ProjectObject], replaced: Sequence[ProjectObject]
+    ) -> set[str]:
+        """Return the Jobs that still run, or that a `deploy` without changes need not repeat."""
+        jobs = [item for item in live if item.kind == "Job"]
+        running = {item.name for item in jobs if item not in replaced}
+        digests = {
+            each.name: objects.annotations_of(each.after).get(names.DIGEST_ANNOTATION)
+            for each in draft.changes
+            if each.kind == "Job" and each.after is not None
+        }
+        done = {
+            item.name
+            for item in jobs
+            if conditions.is_true(item.message.status.conditions, "Complete")
+            and item.message.metadata.annotations.get(names.DIGEST_ANNOTATION)
+            == digests.get(item.name)
+        }
+        others = drafts.keep_jobs(draft, running | done).changes
+        is_idle = self._options.is_deploy and not any(map(changes.is_material, others))
+        return (running | done if is_idle else running) & digests.keys()
 
     def _shares_files(self) -> bool:
         """Return whether to mount this machine's paths, which needs all nodes to run on it."""
@@ -201,7 +298,9 @@ class ProjectStartup:
                 self._warn(f"{key}: a bind mount keeps the service on {listed}; {hint}")
         return chosen
 
-    async def _check_ownership(self, manifests: Sequence[ObjectManifest]) -> None:
+    async def _check(self, converted: ComposeConversion) -> None:
+        """Raise ApiError if a name is taken, or if the namespace forbids a pod."""
+        manifests = _manifests(converted)
         existing = await lookups.get_existing(self._client, (item.key for item in manifests))
         for key, message in existing.items():
             if message.metadata.labels.get(names.PROJECT_LABEL) != names.label_value(
@@ -209,6 +308,27 @@ class ProjectStartup:
             ):
                 reason = f'exists in the namespace "{key.namespace}", but not for this project'
                 raise invalid("", f'{key.resource} "{key.name}" {reason}; choose another with -n')
+        applyset.check_membership(self._cluster.applyset, existing)
+        quiet = self._client.managed_by(self._client.manager)
+        quiet.warned = None
+        for manifest in manifests:
+            if (template := objects.template_of(manifest.tree)) and _has_pods(manifest.tree):
+                pod = {"apiVersion": "v1", "kind": "Pod", "spec": template["spec"]}
+                _, message = codec.decode_object(pod | {"metadata": {"generateName": "check-"}})
+                try:
+                    await quiet.create("pods", message, self._cluster.namespace, dry_run=True)
+                except ApiError as error:
+                    if _POD_SECURITY in error.message:
+                        violation = error.message[error.message.index(_POD_SECURITY) :]
+                        raise invalid(manifest.source, f"it {violation}") from None
+
+    async def _extend_applyset(self, converted: ComposeConversion) -> None:
+        members = self._cluster.applyset
+        recorded = applyset.recorded_scope(
+            members, await applyset.read_parent(self._client, members)
+        )
+        scope = recorded.union(applyset.scope_of(_manifests(converted)))
+        await applyset.write_parent(self._client, members, scope)
 
     async def _create_namespace(self) -> None:
         name = self._cluster.namespace
@@ -252,32 +372,52 @@ class ProjectStartup:
         project, builder = self._project, builds.find_builder(self._options.builder, services)
         for name in services:
             builds.check_context(project, name)
-        await self._create_namespace()
+        if not self._options.is_dry_run:
+            await self._create_namespace()
         pusher = push.ImagePusher(self._client, self._cluster.namespace)
         counts = Counter(node.status.nodeInfo.architecture for node in self._nodes)
         platforms, imports = [f"linux/{name}" for name, _ in counts.most_common() if name], True
         with tolerating(*push.UNSUPPORTED if self._nodes else ()):
             platforms, imports = await pusher.platforms(), False
         prefix, results = names.BUILT_IMAGE_PREFIX if imports else names.PUSHED_IMAGE_PREFIX, {}
-        for name in services:
-            platform = builds.choose_platform(platforms, previous.get(name))
-            request = builds.request_of(builder, project, name, platform)
-            repository = prefix + names.object_name(project.name, name)
-            with located(f"services.{name}.build"):
-                async with publisher.build(
-                    builder, request, repository, for_import=imports
-                ) as built:
-                    if imports:
-                        await self._import(built)
-                    else:
-                        click.echo(await built.push(pusher))
-            # Where all nodes are alike, a new node selector would only replace the pods.
-            chosen = platform.removeprefix("linux/") if len(platforms) > 1 else ""
-            architecture = containers.architecture_of(project.services[name]) or chosen
-            results[name] = ServiceBuild(
-                built.image, containers.image_name(project, name), architecture
-            )
+        async with contextlib.AsyncExitStack() as stack:
+            finished: list[tuple[object, publisher.FinishedBuild]] = []
+            for name in services:
+                platform = builds.choose_platform(platforms, previous.get(name))
+                repository = prefix + names.object_name(project.name, name)
+                # Web, workers and tasks often share a build. An imported archive has only one name.
+                inputs = (
+                    project.services[name]["build"],
+                    project.services[name].get("platform"),
+                    platform,
+                )
+                built = next(
+                    (each for key, each in finished if key == inputs and not imports), None
+                )
+                with located(f"services.{name}.build"):
+                    if built is None:
+                        request = builds.request_of(builder, project, name, platform)
+                        building = publisher.build(builder, request, repository, for_import=imports)
+                        finished.append(
+                            (inputs, built := await stack.enter_async_context(building))
+                        )
+                    built = built._replace(image=f"{repository}:{built.image.rpartition(':')[2]}")
+                    await self._store(built, None if imports else pusher)
+                # Where all nodes are alike, a new node selector would only replace the pods.
+                chosen = platform.removeprefix("linux/") if len(platforms) > 1 else ""
+                architecture = containers.architecture_of(project.services[name]) or chosen
+                results[name] = builds.result_of(
+                    built, containers.image_name(project, name), architecture
+                )
         return results
+
+    async def _store(self, built: publisher.FinishedBuild, pusher: ImagePusher | None) -> None:
+        if self._options.is_dry_run:
+            return
+        if pusher is None:
+            await self._import(built)
+        else:
+            click.echo(await built.push(pusher))
 
     async def _import(self, built: publisher.FinishedBuild) -> None:
         nodes = [node.metadata.name for node in self._nodes]
@@ -315,8 +455,10 @@ class ProjectStartup:
             raise invalid(f"services.{name}.user", reason)
         return ids
 
-    async def _prune(self, converted: ComposeConversion) -> None:
-        live = await self._cluster.objects()
+    def _stale(
+        self, converted: ComposeConversion, live: Sequence[ProjectObject], draft: ReleaseDraft
+    ) -> list[ProjectObject]:
+        """Return the objects that nothing needs once the draft is released."""
         known = {names.label_value(name) for name in self._project.services}
         orphans = {item.service for item in live if item.is_workload} - known
         services = {names.label_value(name) for name in self._selected}
@@ -325,7 +467,39 @@ class ProjectStartup:
         elif orphans:
             listed = ", ".join(sorted(orphans))
             self._warn(f"the files no longer have {listed}; remove with --remove-orphans")
-        await self._cluster.remove(inventory.removable(live, services, kept=converted.objects))
+        released = [
+            ProjectObject(each.kind, objects.message_of(each.after))
+            for each in draft.changes
+            if each.after is not None
+        ]
+        others = [item for item in live if (item.kind, item.name) not in converted.objects]
+        doomed = inventory.removable([*released, *others], services, kept=converted.objects)
+        # `app host add --redirect` makes an Ingress that no file describes.
+        described = {
+            key
+            for key, tree in draft.live.items()
+            if objects.DESCRIBED in objects.annotations_of(tree)
+        }
+        added = {
+            ("Ingress", names.redirects_ingress(name)) for _, name in converted.objects
+        } - described
+        return [item for item in doomed if (item.kind, item.name) not in added]
+
+
+async def has_pool(client: Client) -> bool:
+    """Return whether the cluster has the storage class of replicated volumes."""
+    with tolerating(Reason.NOT_FOUND, Reason.FORBIDDEN):
+        storage_class = await client.get(claims.CLASSES, replicated.CLASS)
+        return storage_class.provisioner == replicated.DRIVER
+    return False
+
+
+def _trees(live: Sequence[ProjectObject]) -> dict[ObjectName, Tree]:
+    return {(item.kind, item.name): objects.tree_of(item.message) for item in live}
+
+
+def _has_pods(workload: Tree) -> bool:
+    return bool(workload["spec"].get("replicas", 1))
 
 
 def _manifests(converted: ComposeConversion) -> list[ObjectManifest]:

@@ -172,6 +172,8 @@ def _is_edit(intent: Intent, draft: Draft) -> bool:
     resource = draft.key.resource
     if resource in _UNRECORDED_RESOURCES or intent.subresource in _UNRECORDED_SUBRESOURCES:
         return False
+    if intent.caller is not None and _is_system(intent.caller):
+        return False  # A controller that writes for the user notes its own progress.
     if resource == "pods" and draft.base is None and intent.message is not None:
         return not any(owner.controller for owner in intent.message.metadata.ownerReferences)
     return True

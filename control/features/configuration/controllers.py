@@ -18,7 +18,7 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from holdfast.api import identity, kinds, multimaps
-from holdfast.api.objects import configuration, events, last_good, rollouts
+from holdfast.api.objects import configuration, events, last_good, release_marks, rollouts
 from holdfast.api.objects.configuration import (
     RECORD,
     ConfigurationRecord,
@@ -119,8 +119,9 @@ class ConfigurationController:
         recorded = configuration.record_of(entry.message)
         desired = bindings.desired_record(view, entry, copies)
         is_blocked = bool(copies.missing and timers.rejection)
-        may_roll = not is_blocked and (recorded.pending or desired.renames != recorded.renames)
-        if may_roll and (wait := _wait_for_quiet(view, entry, desired, timers, now)) is not None:
+        must_wait = not is_blocked and (recorded.pending or desired.renames != recorded.renames)
+        must_wait = must_wait and not release_marks.is_being_released(view, entry.message)
+        if must_wait and (wait := _wait_for_quiet(view, entry, desired, timers, now)) is not None:
             return wait
         if copies.missing:
             return _create_copies(entry, copies, timers, now)

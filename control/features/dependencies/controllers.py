@@ -20,7 +20,7 @@ from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.features.dependencies import dependency_states
 from holdfast.api.kinds.indexes import SERVICE_LABEL
 from holdfast.api.messages import ApiObject, copy_of, remove_where
-from holdfast.api.objects import dependencies, events
+from holdfast.api.objects import dependencies, events, release_marks
 from holdfast.api.objects.dependencies import (
     CONTROLLER,
     JOBS,
@@ -150,6 +150,8 @@ class DependencyController:
             new = DependencyStatus(new.started, new.completed)
         elif revision:
             new = _advance(new, revision, unmet, _problem(workload, unmet, lookup), now)
+            if not unmet and new.pending and release_marks.is_being_released(view, workload):
+                new = new.with_started(revision)
         if new != status:
             return _write_status(entry, status, new)
         if new.pending and not unmet and revision:

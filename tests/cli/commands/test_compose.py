@@ -257,7 +257,8 @@ def test_a_service_moves_into_the_pod_whose_network_it_names(
     spec = workload["spec"]["template"]["spec"]
     (vpn,), (app,) = spec["initContainers"], spec["containers"]
     assert "startupProbe" in vpn
-    assert app["env"] == [{"name": "A", "value": "c"}]
+    assert app["envFrom"] == [{"secretRef": {"name": "app-env"}}]
+    assert cluster.run("get", "secret/app-env", "-o=jsonpath={.data}") == '{"A":"Yw=="}'
     assert vpn["volumeMounts"] != app["volumeMounts"]
     row = json.loads(cluster.run(*compose, "ps", "--format=json", "app"))
     assert (row["Name"][:4], row["Image"], row["State"]) == ("vpn-", "app", "running")

@@ -12,6 +12,7 @@ from holdfast.api.features.gateway.gateway import (
     ISSUER_ANNOTATION,
     MAINTENANCE_ANNOTATION,
 )
+from holdfast.api.objects.first_request import FIRST_REQUEST
 from holdfast.api.objects.labels import LAST_APPLIED
 from holdfast.api.objects.rollouts import PROGRESS_DEADLINE
 
@@ -153,6 +154,9 @@ def test_a_release_after_an_undo(site):
     site.run("rollout", "undo", "deployment/web", f"--to-revision={good}")
     deploy(site, "--port=82")
     container(expected)["ports"][0]["containerPort"] = 82
+    container(expected)["env"] = [{"name": "PORT", "value": "82"}]
+    annotations = expected["deployment"]["template"]["metadata"]["annotations"]
+    annotations[FIRST_REQUEST] = f"web=https://{site.namespace}.test:82/"
     assert specs(site) == expected
 
 
@@ -164,7 +168,10 @@ def test_flags_override_edits_without_a_last_applied_configuration(site):
     expected["deployment"]["replicas"] = 2
     probe = container(expected)["readinessProbe"]
     del probe["exec"], expected["deployment"]["template"]["spec"]["affinity"]
+    del expected["deployment"]["template"]["metadata"]["annotations"][FIRST_REQUEST]
+    headers = {"Host": f"{site.namespace}.test", "X-Forwarded-Proto": "https"}
     probe["httpGet"] = {"path": "/up", "port": "http", "scheme": "HTTP"}
+    probe["httpGet"]["httpHeaders"] = [{"name": key, "value": headers[key]} for key in headers]
     assert specs(site) == expected
 
 

@@ -185,7 +185,10 @@ class World:
         if self.before_commit is not None and decision.actions:
             await self.before_commit()
         results = await self.registry.commit(
-            decision.intents, self.writer, atomic=decision.atomic, field_manager=self.field_manager
+            decision.intents,
+            decision.caller or self.writer,
+            atomic=decision.atomic,
+            field_manager=self.field_manager,
         )
         for action, result in zip(decision.actions, results, strict=True):
             event: RecordedEvent | None = action.success_event

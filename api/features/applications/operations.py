@@ -1,0 +1,155 @@
+"""The releases with which a team changes a deployed application, and running its tasks.
+
+Every function raises ApiError. A `Drafter` is for `ReleaseClient.publish`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING
+
+from holdfast.api import identity, users
+from holdfast.api.bulk import lookups
+from holdfast.api.bulk.batching import BulkKey
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.applications import edits
+from holdfast.api.features.applications.application import Application, application_of
+from holdfast.api.features.compose import sites
+from holdfast.api.features.compose.context import ConvertOptions
+from holdfast.api.features.compose.drafts import DraftOptions
+from holdfast.api.features.releases import changes, objects
+from holdfast.api.features.releases.changes import LiveTrees
+from holdfast.api.features.releases.planner import ReleaseDraft
+from holdfast.api.features.releases.publishing import Drafter
+from holdfast.api.features.releases.records import (
+    ObjectChange,
+    ReleasePhase,
+    StoredRelease,
+)
+from holdfast.api.objects import cron_jobs
+
+if TYPE_CHECKING:
+    from holdfast.api.batch.v1.batch_pb2 import Job
+    from holdfast.api.client import Client
+
+_IN_EFFECT = (ReleasePhase.SUCCEEDED, ReleasePhase.RELEASING)
+
+
+def deploying(
+    client: Client,
+    describe: Callable[[LiveTrees], sites.Site],
+    application: Application,
+    target: ConvertOptions,
+    options: DraftOptions,
+) -> Drafter:
+    """Return the drafter of a site's release. `describe` gets its live objects."""
+
+    async def draft(_history: Sequence[StoredRelease]) -> ReleaseDraft:
+        live = await application.trees(client)
+        release = sites.draft(describe(live), target, live, options)
+        await _check_names(client, application, release.changes)
+        return release
+
+    return draft
+
+
+def editing(
+    client: Client,
+    application: Application,
+    summary: str,
+    edit: Callable[[LiveTrees], Sequence[ObjectChange]],
+) -> Drafter:
+    """Return the drafter of a release that makes the changes of a function from `edits`."""
+
+    async def draft(history: Sequence[StoredRelease]) -> ReleaseDraft:
+        live = await application.trees(client)
+        wanted = edit(live)
+        await _check_names(client, application, wanted)
+        return ReleaseDraft(summary, wanted, live, commit=_commit_of(history))
+
+    return draft
+
+
+def undoing(
+    client: Client, application: Application, number: int = 0, *, allows_detach: bool = False
+) -> Drafter:
+    """Return the drafter of a release that returns to release `number`, or to the previous one."""
+
+    async def draft(history: Sequence[StoredRelease]) -> ReleaseDraft:
+        target, undone = undo_range(history, number)
+        live = await application.trees(client)
+        wanted = changes.undo((release.plan() for release in undone), live)
+        if not allows_detach:
+            changes.check_detached(wanted, live)
+        await _check_names(client, application, wanted)
+        summary = f"undo to {target.info.number}" if target else "undo"
+        return ReleaseDraft(summary, wanted, live, commit=target.info.commit if target else "")
+
+    return draft
+
+
+def undo_range(
+    history: Sequence[StoredRelease], number: int = 0
+) -> tuple[StoredRelease | None, list[StoredRelease]]:
+    """Return the release that an undo returns to, and those that it takes back, newest first.
+
+    The first is None for the state in which the oldest release found the application.
+    """
+    effective = [release for release in history if release.state.phase in _IN_EFFECT]
+    # One that is being rolled out has taken over the changes of any unfinished one before it.
+    effective[:-1] = [release for release in effective[:-1] if release.state.is_finished]
+    if not number:
+        if not effective or (len(effective) == 1 and effective[0].plan().is_first):
+            raise ApiError(Reason.NOT_FOUND, "there is no earlier release to return to")
+        return next(iter(effective[-2:-1]), None), effective[-1:]
+    for index, release in enumerate(effective):
+        if release.info.number == number and release.state.is_finished:
+            return release, effective[:index:-1]
+    listed = ", ".join(str(each.info.number) for each in effective if each.state.is_finished)
+    message = f"release {number} is not among those that have succeeded: {listed or 'none'}"
+    raise ApiError(Reason.NOT_FOUND, message)
+
+
+def author_of(release: StoredRelease) -> str:
+    """Return the name of a release's author, in the form that `user add` was given."""
+    prefix = identity.for_service_account(users.HOME, "").name
+    return release.author.name.removeprefix(prefix) if release.author else "<unknown>"
+
+
+async def run_task(client: Client, application: Application, service: str) -> Job:
+    """Start a scheduled task now, and return its Job."""
+    found = await application.objects(client)
+    live = {key: objects.tree_of(message) for key, message in found.items()}
+    task = edits.find_service(live, service)
+    if task["kind"] != "CronJob":
+        listed = ", ".join(name for kind, name in sorted(live) if kind == "CronJob")
+        hint = f"the scheduled tasks are {listed}" if listed else "use `holdfast app run`"
+        raise ApiError(Reason.BAD_REQUEST, f"{service} has no schedule: {hint}")
+    cron_job = await client.get("cronjobs.batch", task["metadata"]["name"], application.namespace)
+    job = cron_jobs.manual_job(cron_job, {"generateName": f"{cron_job.metadata.name[:50]}-manual-"})
+    return await client.create("jobs.batch", objects.message_of(job), application.namespace)
+
+
+def _commit_of(history: Sequence[StoredRelease]) -> str:
+    """Return the commit of the code that runs."""
+    effective = [release for release in history if release.state.phase in _IN_EFFECT]
+    return effective[-1].info.commit if effective else ""
+
+
+async def _check_names(
+    client: Client, application: Application, wanted: Sequence[ObjectChange]
+) -> None:
+    """Raise ApiError if an object that is to be created exists, and belongs to another."""
+    new = (each for each in wanted if each.before is None and each.after is not None)
+    keys = [BulkKey(each.resource, application.namespace, each.name) for each in new]
+    for key, message in (await lookups.get_existing(client, keys)).items():
+        owner = application_of(message.metadata)
+        if owner == application:
+            continue  # A release of another client has just created it.
+        hint = "give another --name"
+        if owner is not None and not owner.is_site:
+            hint = f"it belongs to the Compose project {owner.name}, which `deploy -f` deploys"
+        raise ApiError(
+            Reason.ALREADY_EXISTS,
+            f'{key.resource} "{key.name}" exists, and `deploy` did not create it: {hint}',
+        )

@@ -1,0 +1,82 @@
+"""The settings of a service that Compose lacks, which are under its key `x-holdfast`.
+
+`schema` has checked each value. This module checks that they fit together.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from holdfast.api.features.compose.errors import invalid
+from holdfast.api.features.compose.schema import EXTENSION
+
+if TYPE_CHECKING:
+    from holdfast.api.features.compose.projects import ComposeProject
+
+ISSUER, NO_ISSUER = "letsencrypt", "none"
+HOSTS_MAX = 100
+"""The most hosts, and the most redirects, of a service. It is the limit of one certificate."""
+
+
+class ServiceSettings(NamedTuple):
+    """The value of `x-holdfast`."""
+
+    hosts: Sequence[str] = ()
+    redirects: Sequence[str] = ()
+    """Further hosts, which redirect to the first of `hosts`."""
+    port: int | None = None
+    issuer: str = ISSUER
+    health_path: str = ""
+    release: str = ""
+    """The release command, quoted as for a shell."""
+    schedule: str = ""
+    time_zone: str = ""
+
+
+def settings_of(service: Mapping[str, Any]) -> ServiceSettings:
+    """Return a service's settings, with the defaults."""
+    given = service.get(EXTENSION, {})
+    settings = ServiceSettings(**{k: given[k] for k in ServiceSettings._fields if k in given})
+    return settings._replace(
+        hosts=[*dict.fromkeys(settings.hosts)], redirects=[*dict.fromkeys(settings.redirects)]
+    )
+
+
+def check(project: ComposeProject, name: str, *, is_job: bool) -> None:
+    """Raise ApiError for a setting of a service that could have no effect."""
+    service = project.services[name]
+    given, settings = service.get(EXTENSION, {}), settings_of(service)
+    is_alone = project.pod_of(name) == name
+    is_alone &= all(project.pod_of(other) != name for other in project.services if other != name)
+    is_reachable = project.pod_of(name) == name and service.get("network_mode") != "none"
+    taken = {
+        host
+        for other in project.services
+        if other < name
+        for host in _all_hosts(project.services[other])
+    }
+    repeated = sorted(taken & _all_hosts(service) | {*settings.hosts} & {*settings.redirects})
+    rules = (
+        ("redirects port issuer health_path", not settings.hosts, "it needs hosts"),
+        ("time_zone", not settings.schedule, "it needs a schedule"),
+        ("hosts schedule release", is_job, "the service runs to completion"),
+        ("hosts", bool(settings.schedule), "a service with a schedule serves no requests"),
+        ("hosts", not is_reachable, "the service has no network of its own"),
+        ("schedule release", not is_alone, "the service shares a pod with another"),
+        ("hosts", len(settings.hosts) > HOSTS_MAX, f"there are more than {HOSTS_MAX}"),
+        ("redirects", len(settings.redirects) > HOSTS_MAX, f"there are more than {HOSTS_MAX}"),
+        ("redirects", "*" in "".join(settings.hosts[:1]), "the first host is a wildcard"),
+        ("hosts", bool(repeated), f"{''.join(repeated[:1])} is named twice"),
+    )
+    for keys, applies, reason in rules:
+        for key in keys.split():
+            if applies and key in given:
+                raise invalid(f"{project.source}: services.{name}.{EXTENSION}.{key}", reason)
+
+
+def _all_hosts(service: Mapping[str, Any]) -> set[str]:
+    settings = settings_of(service)
+    return {*settings.hosts, *settings.redirects}

@@ -1,0 +1,150 @@
+"""Convert between live objects and the trees in a release, and find the parts of those trees.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any
+
+from holdfast.api import codec, kinds
+from holdfast.api.client.events import Write, WriteVerb
+from holdfast.api.core.v1.core_pb2 import PodTemplateSpec
+from holdfast.api.features.releases import records
+from holdfast.api.features.releases.merge import Tree, merge
+from holdfast.api.features.releases.records import ObjectName
+from holdfast.api.messages import copy_of
+from holdfast.api.objects import configuration
+from holdfast.api.objects.labels import LAST_APPLIED
+from holdfast.api.objects.release_marks import RELEASE
+
+if TYPE_CHECKING:
+    from holdfast.api.messages import ApiObject, UnknownObject
+
+DESCRIBED = "holdfast.dev/described"
+"""On an object of a Compose project: its manifest in the description that was last released."""
+BOOKKEEPING = (DESCRIBED, LAST_APPLIED, RELEASE, records.FAILURE)
+"""The annotations whose change alone leaves an object as it is."""
+
+
+def tree_of(message: ApiObject) -> Tree:
+    """Return an object without its status, and with only the metadata that a description has."""
+    tree = _to_json(message)
+    tree.pop("status", None)
+    metadata = tree["metadata"]
+    tree["metadata"] = {k: metadata[k] for k in ("name", "labels", "annotations") if k in metadata}
+    return tree
+
+
+def normalized(manifest: Tree) -> Tree:
+    """Return a manifest as `tree_of` would spell it. Raises ApiError if it cannot be decoded."""
+    return tree_of(message_of(manifest))
+
+
+def message_of(tree: Tree, namespace: str = "") -> UnknownObject:
+    """Decode a tree. Raises ApiError."""
+    message: UnknownObject = codec.decode_object(tree)[1]  # type: ignore[assignment]
+    if namespace:
+        message.metadata.namespace = namespace
+    return message
+
+
+def write_of(
+    key: ObjectName, namespace: str, old: Tree | None, new: Tree | None, live: ApiObject | None
+) -> Write | None:
+    """Return the write that takes an object from `old` to `new`, and keeps all other edits.
+
+    None means that there is nothing to write. Raises ApiError if a tree cannot be decoded.
+    """
+    resource, name = records.resource_of(key[0]), key[1]
+    if new is None:
+        uid = "" if live is None else live.metadata.uid
+        return Write(WriteVerb.DELETE, resource, None, namespace, name, uid=uid) if uid else None
+    if live is None:
+        return Write(WriteVerb.CREATE, resource, message_of(new, namespace), namespace, name)
+    current = _to_json(live)
+    if (merged := merge(old or {}, new, current).tree) == current:
+        return None
+    return Write(WriteVerb.UPDATE, resource, message_of(merged, namespace), namespace, name)
+
+
+def annotations_of(tree: Tree) -> Mapping[str, str]:
+    """Return the annotations of an object or a pod template."""
+    annotations: Mapping[str, str] = tree.get("metadata", {}).get("annotations", {})
+    return annotations
+
+
+def annotated(tree: Tree, annotations: Mapping[str, str | None]) -> Tree:
+    """Return a shallow copy with these annotations. None removes one."""
+    merged = {k: v for k, v in {**annotations_of(tree), **annotations}.items() if v is not None}
+    metadata = {key: value for key, value in tree["metadata"].items() if key != "annotations"}
+    return tree | {"metadata": metadata | ({"annotations": merged} if merged else {})}
+
+
+def without_bookkeeping(tree: Tree) -> Tree:
+    """Return a shallow copy without the annotations in `BOOKKEEPING`."""
+    return annotated(tree, dict.fromkeys(BOOKKEEPING))
+
+
+def template_of(tree: Tree | None) -> Tree:
+    """Return the pod template of a workload itself, not a copy, or {} for any other object."""
+    if tree is None or tree["kind"] not in records.WORKLOADS:
+        return {}
+    spec = tree["spec"]["jobTemplate"]["spec"] if tree["kind"] == "CronJob" else tree["spec"]
+    template: Tree = spec["template"]
+    return template
+
+
+def containers_of(tree: Tree | None) -> list[Tree]:
+    """Return all containers of a workload's template, with the init containers first."""
+    spec = template_of(tree).get("spec", {})
+    return [*spec.get("initContainers", ()), *spec.get("containers", ())]
+
+
+def claims_of(tree: Tree | None) -> set[str]:
+    """Return the names of the claims that a workload's containers mount."""
+    mounted = {
+        mount["name"] for each in containers_of(tree) for mount in each.get("volumeMounts", ())
+    }
+    return {
+        volume["persistentVolumeClaim"]["claimName"]
+        for volume in template_of(tree).get("spec", {}).get("volumes", ())
+        if volume["name"] in mounted and "persistentVolumeClaim" in volume
+    }
+
+
+def sources_of(tree: Tree | None) -> dict[ObjectName, str]:
+    """Return the ConfigMaps and Secrets that a workload reads, each with its name in the template.
+
+    The two names differ after `rollout undo`, which puts the names of copies into a template.
+    """
+    if tree is None or not (template := template_of(tree)):
+        return {}
+    record = configuration.record_of(message_of(_header(tree)))
+    origins = {(binding.resource, binding.name): binding.source for binding in record.bindings}
+    used = configuration.used_keys(codec.from_json(PodTemplateSpec, template)[0])
+    return {(configuration.KINDS[key[0]], origins.get(key, key[1])): key[1] for key in used}
+
+
+def with_sources(tree: Tree, renames: Mapping[ObjectName, str]) -> Tree:
+    """Return a workload that reads other ConfigMaps and Secrets."""
+    if not (renames := {key: name for key, name in renames.items() if name != key[1]}):
+        return tree
+    result = normalized(tree)
+    template = template_of(result)
+    by_resource = {(records.resource_of(kind), name): renames[kind, name] for kind, name in renames}
+    message = configuration.renamed(codec.from_json(PodTemplateSpec, template)[0], by_resource)
+    template |= codec.to_json(message)
+    return result
+
+
+def _header(tree: Tree) -> Tree:
+    return {key: tree[key] for key in ("apiVersion", "kind", "metadata")}
+
+
+def _to_json(message: ApiObject) -> Tree:
+    name = message.DESCRIPTOR.name
+    stripped: Any = copy_of(message)  # type: ignore[type-var]
+    stripped.metadata.ClearField("managedFields")
+    return codec.to_json(stripped, kinds.by_kind(records.API_VERSIONS[name], name))

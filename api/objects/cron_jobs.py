@@ -1,0 +1,36 @@
+"""The Job with which a user runs a CronJob once, outside its schedule.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING
+
+from holdfast.api import codec, kinds
+from holdfast.api.objects import owners
+
+if TYPE_CHECKING:
+    from holdfast.api.batch.v1.batch_pb2 import CronJob
+    from holdfast.api.objects.skeletons import Tree
+
+
+def manual_job(cron_job: CronJob, naming: Mapping[str, str]) -> Tree:
+    """Return a Job that a CronJob owns, but that does not count as one of its scheduled runs.
+
+    `naming` has the Job's `name` or `generateName`.
+    """
+    template = codec.to_json(cron_job.spec.jobTemplate)
+    given = template.get("metadata", {})
+    owner = owners.controller_reference(kinds.by_resource("cronjobs.batch"), cron_job)
+    metadata = {
+        **naming,
+        "labels": given.get("labels", {}),
+        "annotations": {
+            "cronjob.kubernetes.io/instantiate": "manual",
+            **given.get("annotations", {}),
+        },
+        "ownerReferences": [codec.to_json(owner)],
+    }
+    return {"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": template["spec"]}

@@ -1,0 +1,26 @@
+"""The marks by which other controllers recognize a workload that a release is changing.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from holdfast.api.messages import ApiObject, ObjectView
+
+RELEASE = "holdfast.dev/release"
+"""On a workload: the name of the release that last changed it."""
+UNFINISHED = "holdfast.dev/release-unfinished"
+"""A label of a release's Secret, which only the release controller removes."""
+
+
+def is_being_released(view: ObjectView, workload: ApiObject) -> bool:
+    """Return whether an unfinished release has written the workload.
+
+    A release writes its objects together, so there is no need to wait for the rest of them.
+    """
+    name = workload.metadata.annotations.get(RELEASE)
+    entry = view.get("secrets", workload.metadata.namespace, name) if name else None
+    return entry is not None and UNFINISHED in entry.message.metadata.labels

@@ -1,0 +1,365 @@
+"""`holdfast app`: everything that a team does with an application after `deploy`."""
+
+from __future__ import annotations
+
+import functools
+import os
+import sys
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from holdfast.api import escapes, phrases
+from holdfast.api.describe.table import format_table
+from holdfast.api.features.applications import application as applications
+from holdfast.api.features.applications import edits, operations, removal
+from holdfast.api.features.applications.application import Application
+from holdfast.api.features.compose import env_files, variables
+from holdfast.api.features.compose.errors import located
+from holdfast.api.features.releases import objects
+from holdfast.api.features.releases.records import CLAIM, ReleasePhase, StepPurpose
+from holdfast.api.kinds import cells
+from holdfast.cli import session, waits
+from holdfast.cli.apply import waiting
+from holdfast.cli.commands.apply import MANAGER
+from holdfast.cli.failures import ErrorCollector
+from holdfast.cli.features.compose import one_off_pods
+from holdfast.cli.features.compose.files import LocalFiles
+from holdfast.cli.features.releases import following, release_flags
+from holdfast.cli.progress import StatusLine
+from holdfast.cli.session import ClusterTarget
+
+if TYPE_CHECKING:
+    from holdfast.api.client import Client
+    from holdfast.api.features.releases.publishing import Drafter
+    from holdfast.api.features.releases.records import StoredRelease
+
+_NAMED_MAX = 5
+_SHELL = ("/bin/sh", "-c", "command -v bash >/dev/null && exec bash; exec sh")
+_service = click.option(
+    "--service", default="", help="Service or process type. Defaults to the one with the hosts."
+)
+_services = click.option(
+    "--service",
+    "services",
+    multiple=True,
+    help="Service to change. Defaults to all that run the web service's code. May be repeated.",
+)
+
+
+@click.group("app")
+def command() -> None:
+    """Manage an application that `deploy` or `compose up` has made.
+
+    Each change is a release, which is rolled back if it fails, and which later deploys keep.
+    """
+
+
+def with_application(function: Callable[..., Awaitable[None]]) -> Callable[..., None]:
+    """Add -a and the connection flags to a coroutine `function(client, application, ...)`."""
+
+    @click.option(
+        "-a",
+        "--app",
+        "app_name",
+        default="",
+        help="Application. Defaults to the namespace's only one.",
+    )
+    @session.flags
+    @functools.wraps(function)
+    def connected(target: ClusterTarget, app_name: str, **given: Any) -> None:
+        async def work(client: Client) -> None:
+            application = await applications.find(client, target.namespace, app_name)
+            await function(client, application, **given)
+
+        session.run(target, work, MANAGER)
+
+    return connected
+
+
+async def release(
+    client: Client, application: Application, drafter: Drafter, timeout_s: float
+) -> None:
+    """Make a release and follow it. Exit with 1 unless it succeeds."""
+    failures = ErrorCollector()
+    draft, _ = await following.publish(
+        application.releases(client), drafter, timeout_s or None, failures
+    )
+    if not draft.changes:
+        click.echo("nothing needs to change", err=True)
+    failures.exit_if_failed()
+
+
+@command.command("list")
+@click.option("-A", "--all-namespaces", is_flag=True, help="List those of all namespaces.")
+@session.connected
+async def list_applications(client: Client, target: ClusterTarget, *, all_namespaces: bool) -> None:
+    """List the applications, with their releases and hosts."""
+    rows = []
+    for application in await applications.find_all(
+        client, "" if all_namespaces else target.namespace
+    ):
+        found, history = (
+            await application.objects(client),
+            await application.releases(client).history(),
+        )
+        deployments = [message for (kind, _), message in found.items() if kind == "Deployment"]
+        ready = sum(each.status.readyReplicas for each in deployments)
+        wanted = sum(each.spec.replicas for each in deployments)
+        served = edits.all_hosts(
+            {key: objects.tree_of(found[key]) for key in found if key[0] == "Ingress"}
+        )
+        latest = f"{history[-1].info.number} ({_status(history[-1])})" if history else "<none>"
+        listed = phrases.join_first([*served], _NAMED_MAX) or "<none>"
+        rows.append([application.namespace, application.name, f"{ready}/{wanted}", latest, listed])
+    if not rows:
+        click.echo("No applications found. Make one with `holdfast deploy`.", err=True)
+        return
+    first = 0 if all_namespaces else 1
+    _print_table(
+        ["NAMESPACE", "NAME", "READY", "RELEASE", "HOSTS"][first:], [row[first:] for row in rows]
+    )
+
+
+@command.command("releases")
+@with_application
+async def list_releases(client: Client, application: Application) -> None:
+    """List the last releases, with their commits and authors."""
+    history = await application.releases(client).history()
+    if not history:
+        click.echo("No releases found. The next `holdfast deploy` makes the first.", err=True)
+        return
+    rows = [
+        [
+            str(each.info.number),
+            _status(each),
+            cells.age(each.secret.metadata.creationTimestamp, time.time()),
+            operations.author_of(each),
+            each.info.commit or "<none>",
+            ": ".join(filter(None, (each.info.summary, each.state.message))),
+        ]
+        for each in history
+    ]
+    _print_table(["RELEASE", "STATUS", "AGE", "AUTHOR", "COMMIT", "DESCRIPTION"], rows)
+    state, number = history[-1].state, history[-1].info.number
+    if state.phase is ReleasePhase.RELEASING:
+        step = history[-1].plan().steps[state.step]
+        for _, job in step.awaited if step.purpose is StepPurpose.COMMAND else ():
+            cancel = f"holdfast delete job {job} -n {application.namespace}"
+            click.echo(
+                f"Release {number} is running its release command. To end both: {cancel}", err=True
+            )
+
+
+@command.command("undo")
+@click.argument("number", type=click.IntRange(1), required=False)
+@release_flags.allow_detach
+@release_flags.timeout
+@with_application
+async def undo(client: Client, application: Application, number: int | None, **opts: Any) -> None:
+    """Return to the images, variables and configuration of the previous release, or of NUMBER.
+
+    It runs no release command, and changes no data.
+    """
+    drafter = operations.undoing(
+        client, application, number or 0, allows_detach=opts["allow_detach"]
+    )
+    await release(client, application, drafter, opts["timeout"])
+
+
+@command.command("variables")
+@_service
+@click.option("--show-values", is_flag=True, help="Print the values too, as an env file.")
+@with_application
+async def list_variables(
+    client: Client, application: Application, service: str, *, show_values: bool
+) -> None:
+    """List the names of the application's variables."""
+    live = await application.trees(client)
+    for name, value in sorted(edits.variables_of(live, edits.find_service(live, service)).items()):
+        click.echo(env_files.format_line(name, value) if show_values else name)
+
+
+@command.command("set")
+@click.argument("assignments", metavar="[KEY[=VALUE]...]", nargs=-1)
+@click.option(
+    "--env-file",
+    type=click.Path(allow_dash=True),
+    help="File of KEY=VALUE lines, or - for standard input.",
+)
+@_services
+@release_flags.timeout
+@with_application
+async def set_variables(
+    client: Client, application: Application, assignments: Sequence[str], **opts: Any
+) -> None:
+    """Set variables, and release the application with them.
+
+    For a KEY without a value, it asks for one, which keeps a secret out of your shell's history.
+    """
+    values: dict[str, bytes | None] = {}
+    if opts["env_file"]:
+        data = LocalFiles().read(opts["env_file"])
+        with located(opts["env_file"]):
+            values |= env_files.parse(variables.decode(data), os.environ, {}, session.warn)
+    for name, equals, value in (text.partition("=") for text in assignments):
+        if not equals and not sys.stdin.isatty():
+            raise click.UsageError(
+                "write KEY=VALUE, or give --env-file: there is no terminal to ask on"
+            )
+        values[name] = os.fsencode(
+            value if equals else click.prompt(name, hide_input=True, err=True)
+        )
+    if not values:
+        raise click.UsageError("name a variable, such as DEBUG=0, or give --env-file")
+    await _change_variables(client, application, "set", values, opts)
+
+
+@command.command("unset")
+@click.argument("keys", metavar="KEY...", nargs=-1, required=True)
+@_services
+@release_flags.timeout
+@with_application
+async def unset_variables(
+    client: Client, application: Application, keys: Sequence[str], **opts: Any
+) -> None:
+    """Remove variables, and release the application without them."""
+    await _change_variables(client, application, "unset", dict.fromkeys(keys), opts)
+
+
+async def _change_variables(
+    client: Client,
+    application: Application,
+    verb: str,
+    values: dict[str, bytes | None],
+    opts: dict[str, Any],
+) -> None:
+    summary = f"{verb} {phrases.join_first(sorted(values), _NAMED_MAX)}"
+    edit = functools.partial(edits.change_variables, values=values, services=opts["services"])
+    await release(
+        client, application, operations.editing(client, application, summary, edit), opts["timeout"]
+    )
+
+
+@command.group("host")
+def host_command() -> None:
+    """List, add and remove the host names of an application."""
+
+
+@host_command.command("list")
+@with_application
+async def list_hosts(client: Client, application: Application) -> None:
+    """List the hosts, and where they redirect to."""
+    served = edits.all_hosts(await application.trees(client))
+    _print_table(["HOST", "REDIRECT"], [[host, url or "<none>"] for host, url in served.items()])
+
+
+@host_command.command("add")
+@click.argument("host")
+@click.option(
+    "--redirect", is_flag=True, help="Redirect it to the main host instead of serving it."
+)
+@_service
+@release_flags.timeout
+@with_application
+async def add_host(client: Client, application: Application, host: str, **opts: Any) -> None:
+    """Serve the application under another HOST, with a certificate if it has HTTPS."""
+    edit = functools.partial(
+        edits.add_host, host=host, service=opts["service"], redirects=opts["redirect"]
+    )
+    drafter = operations.editing(client, application, f"add host {host}", edit)
+    await release(client, application, drafter, opts["timeout"])
+    for (kind, name), message in (await application.objects(client)).items():
+        if kind == "Ingress" and any(rule.host == host for rule in message.spec.rules):
+            entries = message.status.loadBalancer.ingress
+            addresses = ", ".join(filter(None, (each.ip or each.hostname for each in entries)))
+            why = f"holdfast why ingress/{name} -n {application.namespace}"
+            click.echo(
+                f"Point {host} at {addresses or 'the gateway'} in DNS, and check it with: {why}",
+                err=True,
+            )
+
+
+@host_command.command("remove")
+@click.argument("host")
+@release_flags.timeout
+@with_application
+async def remove_host(client: Client, application: Application, host: str, timeout: float) -> None:
+    """Stop serving or redirecting HOST."""
+    edit = functools.partial(edits.remove_host, host=host)
+    await release(
+        client,
+        application,
+        operations.editing(client, application, f"remove host {host}", edit),
+        timeout,
+    )
+
+
+@command.command("run", context_settings={"allow_interspersed_args": False})
+@click.argument("arguments", metavar="[COMMAND [ARG...]]", nargs=-1, type=click.UNPROCESSED)
+@_service
+@one_off_pods.flags
+@with_application
+async def run(
+    client: Client, application: Application, arguments: Sequence[str], **opts: Any
+) -> None:
+    """Run a command, or a shell, in a new pod with the same image, variables and volumes."""
+    workload = edits.find_service(await application.trees(client), opts["service"])
+    opts["rm"] = True
+    code = await one_off_pods.run(
+        client, application.namespace, workload, arguments or _SHELL, opts
+    )
+    click.get_current_context().exit(code)
+
+
+@command.command("run-task")
+@click.argument("service")
+@waits.duration_option(
+    "--timeout", default="1h", help="How long to wait for the task, or 0 for no limit."
+)
+@with_application
+async def run_task(client: Client, application: Application, service: str, timeout: float) -> None:
+    """Run the scheduled task SERVICE now, and print the end of its log."""
+    job, failures = await operations.run_task(client, application, service), ErrorCollector()
+    name = job.metadata.name
+    click.echo(f"job.batch/{name} created")
+    awaited = following.awaited_object(application.releases(client), ("Job", name))
+    if await waiting.wait_until_ready(client, [awaited], timeout or None, failures):
+        await following.print_log(
+            application.releases(client), f"batch.kubernetes.io/job-name={name}"
+        )
+    failures.exit_if_failed()
+
+
+@command.command("remove")
+@click.option("--delete-data", is_flag=True, help="Also delete the volumes, with all their data.")
+@click.option("-y", "--yes", is_flag=True, help="Do not ask for confirmation.")
+@with_application
+async def remove(client: Client, application: Application, *, delete_data: bool, yes: bool) -> None:
+    """Delete the application, with its releases, certificates and images, but not its data."""
+    claims = [name for kind, name in await application.objects(client) if kind == CLAIM]
+    if delete_data and claims and not yes and sys.stdin.isatty():
+        click.confirm(f"Delete all data in {', '.join(claims)}?", abort=True, err=True)
+    async with StatusLine(f"removing {application.name}") as progress:
+        kept = await removal.remove(
+            client,
+            application,
+            lambda name: progress.echo(f"{name} deleted"),
+            with_data=delete_data,
+        )
+    if kept:
+        reason = f"To delete them: holdfast app remove --delete-data {application.flags}"
+        reason = "Other pods mount them." if delete_data else reason
+        session.warn(f"the variables and these volumes were kept: {', '.join(kept)}. {reason}")
+
+
+def _status(stored: StoredRelease) -> str:
+    is_watched = stored.state.is_live and stored.state.phase is ReleasePhase.RELEASING
+    return "Watching" if is_watched else stored.state.phase
+
+
+def _print_table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
+    printable = [[escapes.printable(cell) for cell in row] for row in rows]
+    click.echo("\n".join(format_table(header, printable)))

@@ -1,0 +1,15 @@
+"""Adds `deploy` and `app` to the table of commands."""
+
+from holdfast.cli.extensions import CommandTable
+
+
+def register(commands: CommandTable) -> None:
+    """Add the commands of this feature, without importing them."""
+    commands["deploy"] = (
+        f"{__package__}.deploy",
+        "Build a folder or a Compose file, and release it.",
+    )
+    commands["app"] = (
+        f"{__package__}.app",
+        "Undo a release, set variables and hosts, and run commands.",
+    )

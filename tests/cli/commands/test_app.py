@@ -1,0 +1,199 @@
+"""Test `deploy -f` and `holdfast app` as a user with the role `edit`, on hollow nodes.
+
+Hollow nodes have no gateway, so a deploy with hosts ends with an Ingress that is not ready.
+"""
+
+from __future__ import annotations
+
+import itertools
+import json
+
+import pytest
+import yaml
+
+from tests.cli.commands.test_compose import EDITOR
+
+pytestmark = pytest.mark.timeout(240)
+
+_numbers = itertools.count()
+WINDOW = {"update_config": {"monitor": "1s"}}
+
+
+class Team:
+    def __init__(self, cluster, files):
+        self.cluster, self.files = cluster, files
+
+    def attempt(self, *arguments, **options):
+        return self.cluster.attempt("--as=dev", *arguments, **options)
+
+    def run(self, *arguments, **options):
+        return self.cluster.run("--as=dev", *arguments, **options)
+
+    def refused(self, *arguments, **options):
+        return self.cluster.refused("--as=dev", *arguments, **options)
+
+    def write(self, services, **sections):
+        project = {"name": "shop", "services": services, **sections}
+        (self.files / "compose.yaml").write_text(yaml.safe_dump(project))
+
+    def deploy(self, *flags):
+        return self.attempt("deploy", "-f", "compose.yaml", *flags)
+
+    def get(self, name):
+        return json.loads(self.run("get", name, "-ojson"))
+
+    def container(self, name):
+        return self.get(name)["spec"]["template"]["spec"]["containers"][0]
+
+    def pods(self):
+        return set(self.run("get", "pods", "-oname").split())
+
+    def releases(self):
+        return [line.split()[1] for line in self.run("app", "releases").splitlines()[1:]]
+
+
+@pytest.fixture
+def team(shared_cluster, files):
+    cluster = shared_cluster.inside(f"app-{next(_numbers)}")
+    cluster.run("apply", "-f-", stdin=EDITOR)
+    yield Team(cluster, files)
+    cluster.run("delete", "namespace", cluster.namespace, "--wait=false")
+
+
+def services(image="app:1", release="true"):
+    code = {"image": image, "environment": {"PASSWORD": "secret"}, "restart": "always"}
+    return {
+        "worker": code
+        | {"depends_on": ["db"], "deploy": WINDOW, "x-holdfast": {"release": release}},
+        "task": code | {"command": "true", "restart": "no", "x-holdfast": {"schedule": "@yearly"}},
+        "db": {"image": "db", "restart": "always", "volumes": ["data:/data:nocopy"]},
+    }
+
+
+def test_releases_an_undo_and_the_removal_of_a_project(team):
+    team.write(services(), volumes={"data": None})
+    first = team.deploy()
+    assert first.code == 0, first.err
+    assert first.lines.index("deployment.apps/db created") < first.lines.index(
+        "deployment.apps/worker created"
+    )
+    assert "secret" not in team.cluster.run("get", "deployments,cronjobs", "-oyaml").replace(
+        "secretRef", ""
+    ).replace("secrets", "")
+    again = team.deploy()
+    assert again.code == 0 and {line.split()[1] for line in again.lines} == {"unchanged"}
+
+    team.write(services("app:2", release="false"), volumes={"data": None})
+    failed = team.deploy()
+    assert (
+        failed.code == 1 and "release 2 was rolled back: the release command failed" in failed.err
+    )
+    assert team.container("deployment/worker")["image"] == "app:1"
+    assert "release 2 was rolled back" in team.attempt("why", "deployment/worker").out
+
+    team.write(services("app:2"), volumes={"data": None})
+    assert team.deploy().code == 0
+    assert "name one of task, db, worker" in team.refused("app", "set", "A=1", "--service=web")
+    team.run("app", "set", "--env-file=-", stdin='COLOR="dark\nred"\n')
+    shown = team.run("app", "variables", "--service=worker", "--show-values")
+    assert shown == 'COLOR="dark\\nred"\nPASSWORD=secret\n'
+    assert "job.batch/task-manual-" in team.run("app", "run-task", "task")
+    assert "the scheduled tasks are task" in team.refused("app", "run-task", "db")
+
+    team.run("app", "undo", "1")
+    assert team.container("deployment/worker")["image"] == "app:1"
+    assert team.run("app", "variables", "--service=worker") == "PASSWORD\n"
+    assert team.releases() == ["Succeeded", "Failed", "Succeeded", "Succeeded", "Succeeded"]
+    assert team.run("app", "releases").splitlines()[-1].split()[3:] == [
+        "dev",
+        "<none>",
+        "undo",
+        "to",
+        "1",
+    ]
+    assert "not among those that have succeeded: 1, 3, 4, 5" in team.refused("app", "undo", "2")
+    assert team.run("app", "list").splitlines()[1].split()[:3] == ["shop", "2/2", "5"]
+    assert team.cluster.run("compose", "ps", "-q", "db")
+
+    kept = team.attempt("app", "remove")
+    assert "these volumes were kept: shop-data" in kept.err and not team.pods()
+    team.run("app", "remove", "--delete-data")
+    left = team.run("get", "all,pvc,secrets,configmaps,networkpolicies", "-oname")
+    assert set(left.split()) <= {"configmap/kube-root-ca.crt", "persistentvolumeclaim/shop-data"}
+
+
+def test_a_project_is_taken_over_without_a_restart(team):
+    described = {"web": {"image": "app:1", "environment": {"A": "1", "B": "1"}, "expose": [80]}}
+    team.write(described)
+    namespace = f"--namespace={team.cluster.namespace}"
+    team.run("apply", "--wait", "-f-", stdin=team.run("compose", "convert", namespace))
+    team.run("set", "env", "deployment/web", "B=2")
+    team.run("rollout", "status", "deployment/web")
+    revisions = team.run("get", "replicasets", "-oname")
+    team.run("compose", "up", "--wait", namespace)
+    assert team.deploy().code == 0
+    assert team.run("get", "replicasets", "-oname") == revisions
+
+    described["web"] |= {"image": "app:2", "deploy": WINDOW}
+    team.write(described)
+    assert "sets B itself" in team.deploy().err
+    container = team.container("deployment/web")
+    assert container["env"] == [{"name": "B", "value": "2"}]
+    assert container["envFrom"] == [{"secretRef": {"name": "web-env"}}]
+    revisions = team.run("get", "replicasets", "-oname")
+    team.run("compose", "up", "--wait")
+    assert team.run("get", "replicasets", "-oname") == revisions
+
+
+def test_hosts_that_were_added_outlive_a_deploy(team):
+    web = {"image": "app:1", "ports": ["80:8000"], "deploy": WINDOW}
+    team.write({"web": web | {"x-holdfast": {"hosts": ["a.test"], "issuer": "cluster-ca"}}})
+    assert "release 1 has succeeded" in team.deploy("--timeout=8s").err
+    assert team.container("deployment/web")["ports"] == [
+        {"name": "http", "containerPort": 8000, "protocol": "TCP"}
+    ]
+    team.run("app", "host", "add", "b.test")
+    team.run("app", "host", "add", "www.a.test", "--redirect")
+    assert "unchanged" in team.deploy("--dry-run=server").out
+    assert "deleted" not in team.deploy("--dry-run=server").out
+    team.run("app", "host", "remove", "a.test")
+    assert [line.split() for line in team.run("app", "host", "list").splitlines()[1:]] == [
+        ["b.test", "<none>"],
+        ["www.a.test", "https://b.test"],
+    ]
+    assert team.get("ingress/web")["spec"]["tls"][0]["hosts"] == ["b.test"]
+    assert "the only host" in team.refused("app", "host", "remove", "b.test")
+    assert "not a lowercase DNS name" in team.refused("app", "host", "add", "B C")
+
+
+def test_a_claim_that_replaced_a_bind_mount_stays(team):
+    team.write({"app": {"image": "app", "restart": "always", "volumes": ["./storage:/storage"]}})
+    up = "compose", "up", "-d", f"--namespace={team.cluster.namespace}"
+    team.run(*up)
+    (team.files / "storage").mkdir()
+    (team.files / "storage/.gitkeep").touch()
+    again = team.attempt(*up)
+    assert "deployment.apps/app unchanged" in again.out and "still replaces" in again.err
+    assert "--allow-detach" in team.attempt(*up, "--bind-mounts=host").err
+
+
+def test_a_forbidden_pod_is_refused_before_the_build(team):
+    label = "pod-security.kubernetes.io/enforce=baseline"
+    team.cluster.run("label", "namespace", team.cluster.namespace, label)
+    team.write({"web": {"build": ".", "ports": ["80:80"]}})
+    error = team.refused("deploy", "-f", "compose.yaml")
+    assert error.startswith("services.web: it violates PodSecurity") and "hostPort" in error
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        (("deploy", "-f", "compose.yaml", "--port=1"), "--port is for a folder"),
+        (("deploy", "--image=a", "--volume=media"), '--volume: "media" is not a path'),
+        (("deploy", "--image=a"), "the first deploy needs --host"),
+        (("app", "releases"), "has no application"),
+    ],
+)
+def test_wrong_input_gets_one_sentence(team, arguments, message):
+    result = team.attempt(*arguments)
+    assert result.code and message in result.err
