@@ -39,7 +39,7 @@ class ProbeCause(StrEnum):
     HOST_REJECTED = "HostRejected"
 
 
-def is_refusal(message: str) -> bool:
+def is_connection_refused(message: str) -> bool:
     """Return whether the failure of a network probe says that its connection was refused."""
     return _REFUSED in message.lower()
 

@@ -7,6 +7,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING
 
 from holdfast.api.objects import readiness
@@ -23,6 +24,15 @@ _LOST_BY_RUNTIME = "Unknown"
 RESTARTED_BY_OPERATION = "RestartedByOperation"
 """The reason in the terminated state of a container that an Operation restarted."""
 _STOPS = (RESTARTED_BY_OPERATION, readiness.NODE_STOPPED, STATUS_UNKNOWN, _LOST_BY_RUNTIME)
+
+_EXEC_FAILURE = re.compile(
+    r"(exec /.{1,256}|\S{1,64} exec user process caused|.{0,8}exec container process .{1,300}"
+    r"|(/usr)?(/bin/)?env: .{1,256})"
+    r": (exec format error|no such file or directory|permission denied).{0,80}"
+    r"(\n.{0,20}env: use -.{1,80})?",
+    re.IGNORECASE,
+)
+"""The words of the OCI runtimes, and of `env` in a script's first line."""
 
 
 def was_stopped(termination: core.ContainerStateTerminated) -> bool:
@@ -53,3 +63,12 @@ def ended_with_node(pod: core.Pod) -> bool:
     return pod.status.reason == NODE_SHUTDOWN or (
         not pod.status.reason and any(map(was_stopped, ends))
     )
+
+
+def is_exec_failure(output: str) -> bool:
+    """Return whether a container's whole output says that its command could not be executed.
+
+    A runtime reports a start as successful before it calls execve. If that call fails, as for a
+    foreign architecture or a missing interpreter, the reason appears only in the container's log.
+    """
+    return _EXEC_FAILURE.fullmatch(output.strip()) is not None

@@ -207,7 +207,7 @@ def unready_message(status: core.ContainerStatus, events: Sequence[core.Event]) 
     return ""
 
 
-def probe_finding(pod: core.Pod, events: Sequence[core.Event]) -> str:
+def unready_cause(pod: core.Pod, events: Sequence[core.Event]) -> str:
     """Return what the node found out about an unready container, or "".
 
     The text goes into other objects, so it omits the output of probes, which may quote secrets.

@@ -341,7 +341,7 @@ class InstructionExecutor:
             and record.stopping is None
             and time.time() >= record.started_at + LISTENERS_AFTER_S
         ):
-            message = await listeners.explain_refusal(
+            message = await listeners.explain_failure(
                 runtime, machine.sandbox_id, machine.pod, record.spec, probe, ip, message
             )
         is_fatal = ok is False and not instruction.kind.decides_readiness

@@ -67,7 +67,7 @@ class ProbeState:
         self._successes = self._failures = 0
         self._eager_s = self.period_s if self.ok else _EAGER_FIRST_S
         self._sent_at = 0.0
-        self._reported = ""  # The last failure for which `is_new_finding` held.
+        self._reported = ""  # The last failure for which `is_new_cause` held.
         self._counts_at = -math.inf  # Failures of probes sent before this time do not count.
 
     @property
@@ -108,17 +108,17 @@ class ProbeState:
             self._eager_s *= 2
         return not is_eager or self.fatal
 
-    def is_new_finding(self, message: str) -> bool:
+    def is_new_cause(self, message: str) -> bool:
         """Return whether a failure deserves an Event at once, and if so, remember it.
 
         That is one which says more than that the container is still starting.
         """
-        if message == self._reported or not self._is_finding(message):
+        if message == self._reported or not self._names_cause(message):
             return False
         self._reported = message
         return True
 
-    def _is_finding(self, message: str) -> bool:
+    def _names_cause(self, message: str) -> bool:
         return bool(probe_failures.listeners_in(message))
 
     def _fail(self) -> None:
@@ -154,5 +154,5 @@ class FirstRequestState(ProbeState):
         self._event_at = now + _FIRST_REQUEST_EVENT_S
         return True
 
-    def _is_finding(self, message: str) -> bool:
-        return super()._is_finding(message) or not probe_failures.is_refusal(message)
+    def _names_cause(self, message: str) -> bool:
+        return super()._names_cause(message) or not probe_failures.is_connection_refused(message)

@@ -401,7 +401,7 @@ def _probe_finished(state: PodState, event: events.ProbeFinished, now: float, ou
         return
     was_ok = probe_state.ok
     needs_event = probe_state.record_result(event.ok, now)
-    needs_event |= event.ok is False and probe_state.is_new_finding(event.message)
+    needs_event |= event.ok is False and probe_state.is_new_cause(event.message)
     # A container that is shutting down is expected to fail its probe, so that gets no Event.
     if needs_event and record.stopping is None:
         outcome = "failed" if event.ok is False else "errored and resulted in unknown state"

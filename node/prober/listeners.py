@@ -8,7 +8,7 @@ from holdfast.node.prober.probes import resolve_port
 from holdfast.runtime.interface import ContainerRuntimeError, Runtime
 
 
-async def explain_refusal(
+async def explain_failure(
     runtime: Runtime,
     sandbox_id: str,
     pod: core.Pod,
@@ -22,7 +22,7 @@ async def explain_refusal(
     A pod on the host network gets no explanation, which would disclose the node's sockets.
     """
     port = _own_port(probe, container)
-    if not port or pod.spec.hostNetwork or not probe_failures.is_refusal(message):
+    if not port or pod.spec.hostNetwork or not probe_failures.is_connection_refused(message):
         return message
     try:
         sockets = await runtime.listening_sockets(sandbox_id)

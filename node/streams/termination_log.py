@@ -3,6 +3,8 @@
 Each run of a container gets a new file on the host, mounted at `terminationMessagePath`. With
 `terminationMessagePolicy: FallbackToLogsOnError`, the last log lines become the message of a
 container that fails without writing to that file. The size limits are the kubelet's.
+
+With any policy, the log becomes the message if it only says that the command could not be executed.
 """
 
 from __future__ import annotations
@@ -11,6 +13,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.objects.terminations import is_exec_failure
 from holdfast.node.dependencies import NodeDependencies
 from holdfast.node.machine import events
 from holdfast.node.machine.events import Event
@@ -29,6 +32,8 @@ LOG_BYTES_MAX = 2 << 10
 LOG_LINES_MAX = 80
 LOG_BLOCK_BYTES = 64 << 10
 """How much of a log's end is read: enough for LOG_BYTES_MAX of text or for LOG_LINES_MAX lines."""
+EXEC_FAILURE_CODES, EXEC_FAILURE_S = (1, 126, 127, 255), 5.0
+"""The exit codes of a command that could not be executed, and how soon it ends at most."""
 
 
 def prepare(file: Path) -> None:
@@ -98,8 +103,20 @@ class TerminationMessages:
         if not text and _falls_back(record.spec, event.exit_code):
             due_at = self._timers.now() + logs.IDLE_S
             self._timers.at(due_at, self._deliver_from_log, machine, event, record.restarts)
+        elif not text and _may_be_exec_failure(event, record.started_at):
+            self._deliver_with_exec_failure(machine, event, record.restarts, True)
         else:
             self._deliver_with_message(uid, event, text)
+
+    def _deliver_with_exec_failure(
+        self, machine: PodMachine, event: events.ContainerExited, attempt: int, may_wait: bool
+    ) -> None:
+        text = _read_log_tail(self._deps.node_context, machine.pod, event.container, attempt)
+        if not text and may_wait:
+            due_at = self._timers.now() + logs.IDLE_S
+            self._timers.at(due_at, self._deliver_with_exec_failure, machine, event, attempt, False)
+        else:
+            self._deliver_with_message(machine.uid, event, text if is_exec_failure(text) else "")
 
     def _deliver_from_log(
         self, machine: PodMachine, event: events.ContainerExited, attempt: int
@@ -113,6 +130,11 @@ class TerminationMessages:
 
 def _falls_back(spec: core.Container, exit_code: int) -> bool:
     return exit_code != 0 and spec.terminationMessagePolicy == "FallbackToLogsOnError"
+
+
+def _may_be_exec_failure(event: events.ContainerExited, started_at: float) -> bool:
+    is_short = event.finished_at - started_at < EXEC_FAILURE_S
+    return is_short and event.exit_code in EXEC_FAILURE_CODES
 
 
 def _join_messages(runtime: str, container: str) -> str:

@@ -1,17 +1,21 @@
 """Diagnoses a NetworkPolicy: the pods that it selects, and its peers that select nothing.
 
+It also names the policies that keep a failing pod from a Service that it is meant to reach.
+
 Pure module: no I/O, clock or randomness.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from functools import cache, partial
 from ipaddress import ip_address
 from itertools import chain, islice
 from typing import TYPE_CHECKING
 
 from holdfast.api import selectors
+from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.features.networkpolicy import connectivity
 from holdfast.api.features.networkpolicy.connectivity import (
     DecisionBasis,
@@ -21,10 +25,12 @@ from holdfast.api.features.networkpolicy.connectivity import (
 )
 from holdfast.api.ip_families import parse_address
 from holdfast.api.network_defaults import CLUSTER_DNS_IP
-from holdfast.api.objects import fault_events, intorstring, network_policy, readiness
+from holdfast.api.objects import fault_events, intorstring, network_policy, owners, readiness
 from holdfast.api.objects.network_policy import EGRESS, INGRESS
-from holdfast.control.planning import event_history
-from holdfast.control.planning.diagnosis import generic
+from holdfast.api.objects.rollouts import ROLLED_BACK
+from holdfast.control.features.networkpolicy import service_references
+from holdfast.control.planning import event_history, workloads
+from holdfast.control.planning.diagnosis import generic, services
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_count, format_names
 from holdfast.control.planning.diagnosis.result import (
     Diagnosis,
@@ -36,7 +42,6 @@ from holdfast.control.planning.diagnosis.rules import HealthRules
 from holdfast.control.store.commands import Key
 
 if TYPE_CHECKING:
-    from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.api.networking.v1.networking_pb2 import NetworkPolicy
     from holdfast.control.cache import CacheEntry
 
@@ -47,6 +52,18 @@ Beyond that, the remaining peers are assumed to select something.
 """
 GATEWAYS_MAX = 8
 """The most gateway nodes whose connections to a pod are decided."""
+SERVICE_DENIED = "ServiceDenied"
+"""The reason for a pod that policies keep from a Service which its configuration names."""
+SERVERS_MAX, PORTS_MAX, DENIALS_MAX = 3, 16, 3
+"""The most pods and ports of such a Service that are decided, and the most Services reported."""
+_SYMPTOMS = (
+    "ContainerExited",
+    "Initializing",
+    "ProbeNotPassed",
+    "LivenessProbeFailed",
+    "StartupProbeFailed",
+)
+"""The reasons with which a pod may fail because it cannot reach something."""
 _ANY_GATEWAY = connectivity.ConnectionEnd(is_gateway=True)
 
 
@@ -60,6 +77,8 @@ def register(rules: HealthRules) -> None:
         rank=None,
     )
     rules.events[fault_events.DENIED] = _read_denial
+    rules.extend(["pods"], _add_to_pod)
+    rules.extend(workloads.ROLLING, _add_to_workload)
 
 
 def namespace_labels(context: DiagnosisContext, namespace: str) -> Mapping[str, str]:
@@ -374,3 +393,148 @@ def _bridges(context: DiagnosisContext) -> set[str]:
     """Return the bridge addresses of all gateway nodes."""
     nodes = (entry.message for entry in context.cluster.list("nodes"))
     return set(chain.from_iterable(map(network_policy.gateway_bridge_addresses, nodes)))
+
+
+def _add_to_pod(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
+    """Add the denied Services of a pod whose failure they may explain."""
+    if all(problem.reason not in _SYMPTOMS for problem in diagnosis.problems):
+        return
+    denied = denied_services(context, entry)
+    if denied.problems:
+        # Waits and lists show only the first problem.
+        first = diagnosis.problems[0]
+        detail = "; ".join((first.detail or first.cause, *denied.causes))
+        diagnosis.problems[0] = replace(first, detail=detail)
+        diagnosis.include(denied)
+
+
+def _add_to_workload(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
+    """Add the denied Services of a revision that was rolled back, whose pods are gone."""
+    if not context.is_brief and readiness.is_true(entry.message.status.conditions, ROLLED_BACK):
+        diagnosis.include(denied_services(context, entry))
+
+
+def denied_services(context: DiagnosisContext, entry: CacheEntry) -> Diagnosis:
+    """Return a notice for each Service that a pod is meant to reach, but that policies deny.
+
+    `entry` is a pod, or a workload that stands for its template. Call this only if it has a
+    problem, because a pod need not use every Service that its variables name. As with
+    `why connection`, the caller must be allowed to list the policies.
+    """
+    diagnosis, namespace = Diagnosis(), entry.key.namespace
+    if not context.once(_has_policies):
+        return diagnosis
+    pod: core.Pod = entry.message
+    if entry.key.resource != "pods":
+        template = workloads.template_of(entry)
+        pod = core.Pod(metadata=template.metadata, spec=template.spec)
+        pod.metadata.namespace, pod.metadata.name = entry.key[1:]
+    known: dict[object, list[service_references.ServiceReference]] = context.once(_references)
+    owner = (entry.key.resource == "pods" and entry.owner) or entry.key  # Its pods are alike.
+    if owner not in known:
+        known[owner] = service_references.find(context, pod, entry.message)
+    source = connectivity.pod_end(pod, namespace_labels(context, namespace))
+    reported: set[Key] = set()
+    for service, port in known[owner]:
+        if service.key in reported or len(reported) == DENIALS_MAX:
+            continue
+        if policies := _denying_policies(context, source, service, port):
+            reported.add(service.key)
+            prefix = "" if service.key.namespace == namespace else f"{service.key.namespace}/"
+            name = f"{prefix}service/{service.key.name}"
+            offered = [item.port for item in service.message.spec.ports if item.protocol == "TCP"]
+            shown_port = port if port in offered else next(iter(offered), "PORT")
+            diagnosis.note(
+                SERVICE_DENIED,
+                f"NetworkPolicy {format_names(policies)} denies the connection to {name}, which "
+                "the pod's configuration names",
+                "print a policy that allows this connection",
+                f"holdfast why connection {_lasting_name(context, entry)} {name}:{shown_port} "
+                f"-n {namespace}",
+            )
+    return diagnosis
+
+
+def _has_policies(context: DiagnosisContext) -> bool:
+    return bool(context.cluster.list(network_policy.RESOURCE))
+
+
+def _references(_: DiagnosisContext) -> dict[object, list[service_references.ServiceReference]]:
+    return {}
+
+
+def _lasting_name(context: DiagnosisContext, entry: CacheEntry) -> str:
+    """Return "kind/name" of a pod's Deployment, which outlives a rollback, or of the object."""
+    owner = owners.controller_of(entry.message.metadata)
+    if owner is not None and owner.kind == "ReplicaSet":
+        replica_set = context.get(workloads.SETS, entry.key.namespace, owner.name)
+        parent = owners.controller_of(replica_set.message.metadata) if replica_set else None
+        if parent is not None and parent.kind == "Deployment":
+            return f"deployment/{parent.name}"
+    return context.object_name(entry)
+
+
+def _denying_policies(
+    context: DiagnosisContext,
+    source: connectivity.ConnectionEnd,
+    service: CacheEntry[core.Service],
+    port: int,
+) -> list[str]:
+    """Return the policies that deny a Service's TCP port, or all of its ports if `port` is 0.
+
+    The result is empty if any of those connections may be allowed.
+    """
+    namespace = service.key.namespace
+    evaluator = context.once(_readable_policies, source.namespace, namespace)
+    names: dict[str, None] = {}
+    for server in context.once(_servers, service):
+        version = source.address.version if source.address else None
+        end = connectivity.pod_end(server.message, namespace_labels(context, namespace), version)
+        for number in _target_ports(context, source, service.message, end, port)[:PORTS_MAX]:
+            decision = evaluator.decide(PolicyConnection(source, end, "TCP", number))
+            denials = [side for side in decision if not side.allowed and not side.needs_address]
+            if not denials:
+                return []
+            names |= {name: None for side in denials for name in side.policies}
+    return [name.removeprefix(f"{source.namespace}/") for name in names]
+
+
+def _readable_policies(context: DiagnosisContext, *namespaces: str) -> PolicyEvaluator:
+    return PolicyEvaluator(
+        entry.message
+        for namespace in dict.fromkeys(namespaces)
+        if namespace and context.may("list", network_policy.RESOURCE, namespace)
+        for entry in context.list(network_policy.RESOURCE, namespace)
+    )
+
+
+def _servers(context: DiagnosisContext, service: CacheEntry) -> list[CacheEntry]:
+    compared = islice(services.selected_pods(context, service), COMPARED_MAX)
+    return [*islice(filter(None, compared), SERVERS_MAX)]
+
+
+def _target_ports(
+    context: DiagnosisContext,
+    source: connectivity.ConnectionEnd,
+    service: core.Service,
+    server: connectivity.ConnectionEnd,
+    port: int,
+) -> list[int]:
+    """Return the ports of a Service's pod at which a connection to `port`, or to any, arrives."""
+    offered = [item for item in service.spec.ports if item.protocol == "TCP"]
+    if service.spec.clusterIP != "None":
+        named = [item for item in offered if item.port == port] or offered
+        return [connectivity.target_port(server, item) for item in named]
+    if port:  # Clients connect to the pods of a headless Service without translation.
+        return [port]
+    if offered:
+        return [connectivity.target_port(server, item) for item in offered]
+    # Any port may be meant, so try each one that a rule could allow.
+    in_rules = (
+        item.port.intVal
+        for namespace in {source.namespace, server.namespace} - {""}
+        for policy in context.list(network_policy.RESOURCE, namespace)
+        for rule in network_policy.written_rules(policy.message)
+        for item in rule.ports
+    )
+    return sorted({0, *in_rules, *(number for _, _, number in server.named_ports)})

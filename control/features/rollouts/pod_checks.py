@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.objects import readiness, rollouts, terminations
 from holdfast.control.planning import event_history
-from holdfast.control.planning.pod_problems import probe_finding, status_problem
+from holdfast.control.planning.pod_problems import status_problem, unready_cause
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -110,12 +110,12 @@ def examine(
     counted_from: float,
     now: float,
     excused: RestartCounts = MappingProxyType({}),
-    finding_of: Callable[[core.Pod], str] = lambda _: "",
+    cause_of: Callable[[core.Pod], str] = lambda _: "",
 ) -> PodHealth:
     """Examine the new pods. No deadline starts before `counted_from`.
 
     `start_errors` is that field of the previous result, and `excused` is from `excused_restarts`.
-    `finding_of` returns what the node found out about a pod, and is called only for a failure.
+    `cause_of` returns what the node found out about a pod, and is called only for a failure.
     """
     has_ready_pod = any(readiness.pod_ready(placed.pod) for placed in pods)
     first_seen: dict[str, float] = {}
@@ -132,7 +132,7 @@ def examine(
                 cause = f"{ended.reason or 'Error'}, exit code {ended.exitCode}"
                 text = f'container "{status.name}" restarted {crashes} times ({cause})'
                 return PodHealth(
-                    _with_finding(f"pod {name}: {text}", finding_of(pod)), None, first_seen
+                    _with_cause(f"pod {name}: {text}", cause_of(pod)), None, first_seen
                 )
         if readiness.pod_ready(pod):
             continue
@@ -150,16 +150,16 @@ def examine(
     due_at, failure, pod = min(deadlines, key=lambda deadline: deadline[:2])
     if due_at > now:
         return PodHealth("", due_at, first_seen)
-    return PodHealth(_with_finding(failure, finding_of(pod)), None, first_seen)
+    return PodHealth(_with_cause(failure, cause_of(pod)), None, first_seen)
 
 
-def node_finding(view: ClusterView, pod: core.Pod) -> str:
+def reported_cause(view: ClusterView, pod: core.Pod) -> str:
     """Return what a pod's Events add to its status, such as the port on which it listens, or ""."""
-    return probe_finding(pod, event_history.events_for(view, pod.metadata.uid))
+    return unready_cause(pod, event_history.events_for(view, pod.metadata.uid))
 
 
-def _with_finding(failure: str, finding: str) -> str:
-    return (f"{failure}; {finding}" if finding else failure)[:MESSAGE_CHARACTERS_MAX]
+def _with_cause(failure: str, cause: str) -> str:
+    return (f"{failure}; {cause}" if cause else failure)[:MESSAGE_CHARACTERS_MAX]
 
 
 def _container_statuses(pod: core.Pod) -> Iterator[core.ContainerStatus]:

@@ -343,7 +343,7 @@ class _Review:
             rollout.excused_at,
             now,
             restarts,
-            lambda pod: pod_checks.node_finding(self._view, pod),
+            lambda pod: pod_checks.reported_cause(self._view, pod),
         )
         rollout.start_errors = examined.start_errors
         nodes = rollout.nodes | {pod.spec.nodeName for pod in self._pods[new.key.name]} - {""}

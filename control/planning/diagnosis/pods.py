@@ -17,7 +17,14 @@ from typing import TYPE_CHECKING
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.kinds.columns import pods as pod_columns
 from holdfast.api.messages import copy_of
-from holdfast.api.objects import affinity, fault_events, probe_failures, readiness, requests
+from holdfast.api.objects import (
+    affinity,
+    fault_events,
+    probe_failures,
+    readiness,
+    requests,
+    terminations,
+)
 from holdfast.api.objects.probe_failures import ProbeCause
 from holdfast.api.objects.storage import claims
 from holdfast.control.planning import event_history, pod_problems
@@ -27,6 +34,7 @@ from holdfast.control.planning.diagnosis import (
     nodes,
     pod_states,
     signals,
+    start_failures,
     storage,
 )
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
@@ -84,6 +92,10 @@ _PROBE_HINTS = {
     ProbeCause.HOST_REJECTED: "add the host to those that the application accepts, or name a "
     "health path (`--health-path`, or `health_path` in a Compose file)",
 }
+_FATAL_PROBE_HINT = (
+    "check the probe's port, path or command; if the application needs longer to start, give it a "
+    "startupProbe that allows for that"
+)
 UNSCHEDULED = "Unscheduled"
 """The reason for a pod that waits for the scheduler to find a node."""
 COMPARED_MAX = 200
@@ -302,6 +314,10 @@ def _add_container_hints(
         return
     if waiting.reason == "CreateContainerConfigError":
         diagnosis.suggest("create what is missing, or correct the container's env; it then starts")
+    if waiting.reason == "CreateContainerError" and (
+        hint := start_failures.hint(status.name, waiting.message)
+    ):
+        diagnosis.suggest(hint)
     running, terminated = status.state.HasField("running"), status.state.HasField("terminated")
     termination = status.state.terminated if terminated else status.lastState.terminated
     probe = pod_problems.find_fatal_probe(status, container, context.events(entry), context.now)
@@ -313,25 +329,30 @@ def _add_container_hints(
             LogSource(*entry.key[1:], status.name, previous=failed and not terminated)
         )
     message = "" if status.ready else pod_problems.unready_message(status, context.events(entry))
-    probe_causes = probe_failures.causes_in(message)
-    for cause in probe_causes:
-        diagnosis.suggest(_PROBE_HINTS[cause])
-    if failed and termination.reason == "OOMKilled":
+    hints = [_PROBE_HINTS[cause] for cause in probe_failures.causes_in(message)]
+    if probe and not (failed and termination.reason == "OOMKilled"):
+        hints = hints or [_FATAL_PROBE_HINT]
+    elif failed:
+        hints.append(_exit_hint(pod, container, termination))
+    for hint in filter(None, hints):
+        diagnosis.suggest(hint)
+
+
+def _exit_hint(
+    pod: core.Pod, container: core.Container, termination: core.ContainerStateTerminated
+) -> str:
+    """Return what to do about the way in which a container ended, or ""."""
+    name = container.name
+    if termination.reason == "OOMKilled":
         limit = container.resources.limits.get("memory")
         current_limit = f" (now {limit.string})" if limit is not None else ""
-        diagnosis.suggest(f"raise the memory limit of container {status.name}{current_limit}")
-    elif probe:
-        if not probe_causes:
-            diagnosis.suggest(
-                "check the probe's port, path or command; if the application needs longer to "
-                "start, give it a startupProbe that allows for that"
-            )
-    elif failed and termination.reason == "StartError":
-        diagnosis.suggest(f"check that the command of container {status.name} exists in its image")
-    elif failed and not termination.exitCode and pod.spec.restartPolicy == "Always":
-        diagnosis.suggest(
-            "keep the container's main process in the foreground, or run work that ends as a Job"
-        )
+        return f"raise the memory limit of container {name}{current_limit}"
+    if termination.reason == "StartError" or terminations.is_exec_failure(termination.message):
+        fallback = f"check the command, the mounts and the securityContext of container {name}"
+        return start_failures.hint(name, termination.message) or fallback
+    if not termination.exitCode and pod.spec.restartPolicy == "Always":
+        return "keep the container's main process in the foreground, or run work that ends as a Job"
+    return ""
 
 
 def _add_pull_hint(waiting: core.ContainerStateWaiting, diagnosis: Diagnosis) -> None:

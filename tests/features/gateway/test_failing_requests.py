@@ -35,6 +35,11 @@ from tests.features.gateway.controllers.ingress.cluster import backend, ingress,
 from tests.features.gateway.test_gateway import URL, ExplainedWorld, populate
 from tests.features.gateway.traffic import TrafficLeader, series
 from tests.features.networkpolicy.test_connections import named, only_default
+from tests.features.networkpolicy.test_denied_services import (
+    DENIED,
+    add_isolated_database,
+    make_unready,
+)
 
 
 class MeasuredWorld(ExplainedWorld):
@@ -282,3 +287,20 @@ async def test_an_http_route_takes_the_annotations(shop: MeasuredWorld) -> None:
     assert (await shop.ask("http://api.example/")).startswith(
         "in maintenance: visitors outside 192.0.2.7/32 get 503; without that: served by service/web"
     )
+
+
+async def test_a_policy_that_denies_the_database_is_named(shop: MeasuredWorld) -> None:
+    def add_variable(workload: Any) -> None:
+        workload.spec.template.spec.containers[0].env.add(name="DB_HOST", value="db")
+
+    await shop.change(DEPLOYMENTS, "web", add_variable)
+    await add_isolated_database(shop)
+    await shop.wait(20)
+    await shop.assert_all_say(DENIED, 0)
+    current = next(item for item in shop.all("replicasets.apps") if item.spec.replicas)
+    shop.report(0, 20, controller=f"ReplicaSet/{current.metadata.name}")
+    await shop.assert_all_say(DENIED)
+    await make_unready(shop)
+    planner = Planner(shop.cache, dependencies(shop))
+    planner.lead(PlacementView().table)
+    assert DENIED in str(await planner.why(INGRESSES, "default", "shop", bool))

@@ -13,6 +13,7 @@ from holdfast.api.rollout import history, status
 from holdfast.control.store import formats
 from holdfast.control.store.commands import ANY, Commit, StoreWrite
 from tests.control.controllers.world import World, template
+from tests.control.planning.test_diagnosis import report
 from tests.features.rollouts.releases import (
     AUTO,
     CANARY,
@@ -27,6 +28,24 @@ from tests.features.rollouts.releases import (
 
 all_kinds = pytest.mark.parametrize("resource", RESOURCES)
 OLD, NEW = {"web:1": 4}, {"web:2": 4}
+
+
+async def test_a_rollback_says_where_the_pod_listens() -> None:
+    release = await Release.create(DEPLOYMENTS, AUTO)
+    await release.update("broken")
+    sentence = "it listens on port 3000, not on 8080"
+    for pod in (pod for pod in release.pods if image_of(pod) == "broken"):
+
+        def start(message: Any) -> None:
+            message.status.containerStatuses.add(
+                name="main", started=True
+            ).state.running.SetInParent()
+
+        await release.world.change("pods", pod.metadata.name, start, "status")
+        failure = f"Readiness probe failed: connection refused; {sentence}"
+        await report(release.world, pod, "Unhealthy", failure, "main")
+    await release.world.wait(601)
+    assert release.failure.endswith(f"; {sentence}")
 
 
 @all_kinds

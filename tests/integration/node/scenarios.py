@@ -35,6 +35,7 @@ from tests.integration.node import (
     pulling,
     self_fencing,
     shutdown,
+    start_failures,
     static_pods,
     workloads,
 )
@@ -292,6 +293,7 @@ SCENARIOS = {
         *lifecycle.SCENARIOS,
         *self_fencing.SCENARIOS,
         *shutdown.SCENARIOS,
+        *start_failures.SCENARIOS,
         *static_pods.SCENARIOS,
         *workloads.SCENARIOS,
     )

@@ -68,7 +68,7 @@ async def test_failures(response: str | None, text: str) -> None:
     assert text in message
 
 
-async def test_a_refusal() -> None:
+async def test_a_refused_connection() -> None:
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         ok, message = await send(closed.getsockname()[1])

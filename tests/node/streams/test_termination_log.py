@@ -110,3 +110,15 @@ def test_only_the_files_of_the_last_two_runs_are_kept(tmp_path):
     for attempt in range(5):
         termination_log.prepare(mounts.termination_file(tmp_path, "main", attempt))
     assert {path.name for path in (tmp_path / "termination" / "main").iterdir()} == {"3", "4"}
+
+
+async def test_a_failed_exec_becomes_the_message_with_any_policy(tmp_path):
+    line = "exec /app: exec format error"
+    logged = cri_log(line, "stderr")
+    message = await termination_message(tmp_path, custom_pod=pod(policy="File"), logged=logged)
+    assert message == f"{line}\n"
+
+
+async def test_a_log_with_more_than_a_failed_exec_stays_private(tmp_path):
+    logged = cri_log("exec /app: exec format error") + cri_log("private")
+    assert not await termination_message(tmp_path, custom_pod=pod(policy="File"), logged=logged)

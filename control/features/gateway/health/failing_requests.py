@@ -22,6 +22,7 @@ from holdfast.control.cache.indexes import OWNER
 from holdfast.control.features.gateway.health import gateway_api, ingresses, policies
 from holdfast.control.features.gateway.health.wording import owner_key
 from holdfast.control.features.gateway.traffic.series import SeriesTable
+from holdfast.control.features.networkpolicy import health as network_policies
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import services
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_count, format_names
@@ -285,8 +286,15 @@ class FailingRequests:
         ):
             symptom += f", or they failed the verification of {format_names(tls_policies)}"
             hint = "check that the pods serve TLS, with a certificate for the policy's names and CA"
-        cause.note(failure.symptom, f"the pods of service/{name} {symptom}", hint)
-        if pod := self._sample_pod(namespace, failure.controllers[0]):
+        pod = self._sample_pod(namespace, failure.controllers[0])
+        is_served = failure.symptom not in (RequestSymptom.UNREACHED, RequestSymptom.REFUSED)
+        denied = (
+            network_policies.denied_services(context, pod) if pod and is_served else Diagnosis()
+        )
+        text = "; ".join((f"the pods of service/{name} {symptom}", *denied.causes))
+        cause.note(failure.symptom, text, hint)
+        cause.hints += denied.hints
+        if pod:
             containers = pod.message.spec.containers
             server = next((item for item in containers if item.ports), containers[0])
             cause.logs.append(LogSource(namespace, pod.key.name, server.name, previous=False))
