@@ -32,6 +32,7 @@ nav:
   - Deploy:
       - guides/apply.md
       - guides/deploy.md
+      - guides/moving.md
       - guides/users.md
       - guides/compose.md
       - guides/workloads.md

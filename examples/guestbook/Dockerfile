@@ -7,4 +7,5 @@ ENV PGHOST=database PGUSER=postgres PGCONNECT_TIMEOUT=3
 USER 999
 EXPOSE 8080
 STOPSIGNAL SIGTERM
-ENTRYPOINT ["sh", "-c", "trap 'exit 0' TERM; busybox httpd -f -p 8080 -h /www & wait"]
+ENTRYPOINT []
+CMD ["sh", "-c", "trap 'exit 0' TERM; busybox httpd -f -p 8080 -h /www & wait"]

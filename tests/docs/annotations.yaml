@@ -154,6 +154,9 @@ sections:
       nat-address: Node | The address that its connections come from, if it is [behind NAT](../guides/wireguard.md#machines-behind-nat).
       network-report: Node | The stage, public keys, broken paths and failed probes that its netproxy publishes.
       reached-by-peers: Node | It is unreachable, but other nodes reach its pods.
+      described: An object of a Compose project | Its manifest in the description that was last [released](../guides/deploy.md#your-own-changes).
+      release release-failure: Workload | The release that last changed it, and one that was rolled back.
+      release-info release-state release-author: A release's Secret | Its number and commit, its progress, and who made it.
       restored-from: Any object | The backup that it came from.
       restores-claim: A restore's helper | The claim that it works for.
       standby standby-data standby-incoming: A standby's objects | Their standby, and the data that a claim has or is receiving.
@@ -168,6 +171,8 @@ sections:
       batch.kubernetes.io/job-completion-index batch.kubernetes.io/job-index-failure-count batch.kubernetes.io/job-index-ignored-failure-count: Pod | Its index in a Job, and that index's earlier failures.
       compose.holdfast.dev/ports: Deployment | The ports of a Compose service, for `expose --host`.
       compose.holdfast.dev/built-as: Deployment, Job | The name in the Compose file for which each built image stands.
+      compose.holdfast.dev/release-command: Workload | Its [release command](../guides/deploy.md#releases).
+      compose.holdfast.dev/procfile compose.holdfast.dev/process: A site's Deployment, pod template | Its Procfile, and its process type.
       compose.holdfast.dev/digest: Job, pod template | The digest of the Compose definitions with which it restarts.
       control-plane.alpha.kubernetes.io/leader endpoints.kubernetes.io/over-capacity: Endpoints | It serves a leader election, or it is truncated.
       csi.alpha.kubernetes.io/node-id: VolumeAttachment | The driver's name for the node.
@@ -205,7 +210,7 @@ others: >
   csi.storage.k8s.io/* endpoints.kubernetes.io/managed-by endpointslice.kubernetes.io/managed-by
   endpointslice.kubernetes.io/skip-mirror external-provisioner.volume.kubernetes.io/finalizer
   failure-domain.* helm.sh/chart holdfast.dev/ holdfast.dev/[A-Z]* holdfast.dev/backup-data
-  holdfast.dev/alert-receiver
+  holdfast.dev/alert-receiver holdfast.dev/release-of holdfast.dev/release-unfinished
   holdfast.dev/backup-repository holdfast.dev/being-copied holdfast.dev/clone-source
   holdfast.dev/cluster holdfast.dev/container-hash holdfast.dev/data holdfast.dev/data-on-node
   holdfast.dev/dependencies holdfast.dev/federation holdfast.dev/gateway-for holdfast.dev/grpc

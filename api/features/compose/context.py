@@ -77,7 +77,10 @@ class ConvertOptions:
     """The build behind each of `images`."""
     site: SiteLayout | None = None
     secret_variables: Container[str] = ()
-    """The services whose variables go into a Secret. Those of the others stay in the template."""
+    """The services whose variables go into a Secret, and whose Traefik routes wait for the port.
+
+    The others get the pod template that `convert` prints, which running pods may still have.
+    """
     secrets: Container[str] = ()
     """The names of the Secrets that the project already has."""
     ports: Mapping[str, int] = field(default_factory=dict)

@@ -297,6 +297,8 @@ async def _build(client: Client, site: Site, dockerfile: Path, opts: dict[str, A
     async with publisher.build(builder, request, repository) as built:
         if opts["dry_run"] == "none":
             click.echo(await built.push(pusher), err=not opts["output"].table)
+        else:
+            session.warn(f"{built.image} was not pushed, so only a deploy makes it available")
         build = builds.result_of(built, "", "")
     return replace(
         site, image=build.image, build=build, architecture=platform.removeprefix("linux/")

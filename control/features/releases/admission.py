@@ -34,7 +34,10 @@ def _prepare(new: Secret, old: Secret | None, context: RequestContext) -> None:
         errors.forbidden("type", "only `holdfast deploy` and `holdfast app` create releases")
         raise invalid("Secret", new.metadata.name, errors)
     state = release.state
-    if records.STATE not in new.metadata.annotations:
+    if context.caller.is_system_component and not state.is_finished:
+        # A controller that copies Secrets, as a Placement's does, must not lend its permissions.
+        state = state._replace(phase=ReleasePhase.FAILED, message="it is an unfinished copy")
+    elif records.STATE not in new.metadata.annotations:
         state = ReleaseState(since=context.now)
     elif not state.is_finished:
         # A restored release must not run its command on data from another moment.

@@ -15,6 +15,7 @@ from holdfast.api.features.compose.traefik.routes import LabelRoute, RouterReade
 from holdfast.api.features.compose.traefik.rules import RuleMatch
 from holdfast.api.features.gateway import gateway, policies
 from holdfast.api.features.gateway.ingress.annotations import NGINX_PREFIX
+from holdfast.api.features.releases import objects
 
 
 def convert(conversion: ComposeConversion) -> None:
@@ -143,6 +144,15 @@ def _add_backend(conversion: ComposeConversion, service: str, routes: Iterable[L
     spec = {"selector": selector, "ports": [{"name": f"tcp-{n}", "port": n} for n in ports]}
     conversion.add(origin, "Service", name, {"spec": spec}, service)
     project = conversion.project
+    workload = conversion.objects.get(("Deployment", names.object_name(project.pod_of(service))))
+    # Like the move of its variables, this waits for a release that replaces the pods anyway.
+    for container in objects.containers_of(workload):
+        if (
+            container["name"] == names.object_name(service)
+            and service in conversion.options.secret_variables
+        ):
+            probe = {"tcpSocket": {"port": ports[0]}, "periodSeconds": 1}
+            container.setdefault("readinessProbe", probe)
     if "networks" in project.services[project.pod_of(service)]:  # Others must not become isolated.
         policy = policies.admitting(selector, ports)
         conversion.add(origin, "NetworkPolicy", name, {"spec": policy}, service)
