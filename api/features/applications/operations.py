@@ -99,7 +99,7 @@ def undo_range(
     # One that is being rolled out has taken over the changes of any unfinished one before it.
     effective[:-1] = [release for release in effective[:-1] if release.state.is_finished]
     if not number:
-        if not effective or (len(effective) == 1 and effective[0].plan().is_first):
+        if not effective or effective[-1].plan().is_first:
             raise ApiError(Reason.NOT_FOUND, "there is no earlier release to return to")
         return next(iter(effective[-2:-1]), None), effective[-1:]
     for index, release in enumerate(effective):

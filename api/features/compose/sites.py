@@ -143,9 +143,9 @@ def draft(
             wanted[web] = old_style
     described = []
     for key in _in_order(converted):
-        each = DescribedObject(wanted[key], bases.get(key, wanted[key]))
+        each = DescribedObject(wanted[key], bases.get(key, wanted[key]), stated=("args",))
         if key[0] in ("Secret", CLAIM):
-            each = each._replace(base=None)
+            each = DescribedObject(each.manifest)
         elif key == ("Ingress", site.name):
             each = each._replace(base=each.manifest, edit=partial(_edit_ingress, requested))
         elif key[0] in WORKLOADS and site.variables is not None:
@@ -153,9 +153,9 @@ def draft(
         described.append(each)
     removed = [key for key in bases if key[0] == "Deployment" and key not in wanted and key in live]
     release = drafts.draft(converted, described, removed, live, options)
-    # The hosts are edited, not merged, so an Ingress's differences from its manifest say nothing.
-    warnings = [text for text in release.warnings if not text.startswith(f"ingress/{site.name}:")]
-    return release._replace(warnings=[*_warnings(requested, site, converted, live), *warnings])
+    return release._replace(
+        warnings=[*_warnings(requested, site, converted, live), *release.warnings]
+    )
 
 
 def _in_order(converted: ComposeConversion) -> list[ObjectName]:

@@ -13,7 +13,7 @@ from typing import NamedTuple
 from holdfast.api import kinds, phrases
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.releases import objects, records
-from holdfast.api.features.releases.merge import EditConflict, Tree, merge, reduced
+from holdfast.api.features.releases.merge import AllFields, EditConflict, Tree, merge, reduced
 from holdfast.api.features.releases.records import (
     CLAIM,
     ObjectChange,
@@ -44,6 +44,8 @@ class DescribedObject(NamedTuple):
     """The fields that get the described value even if that is not new."""
     edit: Callable[[Tree], None] | None = None
     """Changes an existing object in place, where a merge cannot say what is meant."""
+    stated: Container[str] = AllFields()
+    """The fields that the user has described. An edit of any other one contradicts nothing."""
 
 
 class ObjectUpdate(NamedTuple):
@@ -80,9 +82,15 @@ def update_of(described: DescribedObject, live: Tree | None) -> ObjectUpdate:
     marks = {
         LAST_APPLIED: _serialize(applied),
         objects.DESCRIBED: _serialize(wanted) if is_recorded else None,
+        records.FAILURE: None,
     }
     change = ObjectChange(kind, name, live, objects.annotated(after, marks), live)
-    return ObjectUpdate(change, _describe_conflicts(change, conflicts))
+    reported = [
+        each
+        for each in conflicts
+        if not each.is_kept or each.path.rpartition(".")[2] in described.stated
+    ]
+    return ObjectUpdate(change, _describe_conflicts(change, reported))
 
 
 def manifest_of(change: ObjectChange, namespace: str) -> Tree:

@@ -50,17 +50,12 @@ def plan_release(
     name = records.release_name(application, number)
     completed = changes.complete(draft.changes, draft.live, superseded and superseded.plan(), name)
     has_served = any(each.state.phase is ReleasePhase.SUCCEEDED for each in history)
-    # Objects that are older than the first release may well be serving.
-    is_first = not has_served and (
-        _was_first(history[-1]) if history else not _has_deployment(draft.live)
-    )
+    has_workloads = any(kind in records.WORKLOADS for kind, _ in draft.live)
+    # Workloads that are older than the first release may well be serving.
+    is_first = not has_workloads or (bool(history) and not has_served and _was_first(history[-1]))
     supersedes = superseded.info.number if superseded else 0
     info = ReleaseInfo(number, draft.summary, draft.commit, supersedes)
     return info, ReleasePlan(draft.plan_steps(completed, name), is_first)
-
-
-def _has_deployment(live: LiveTrees) -> bool:
-    return any(kind == "Deployment" for kind, _ in live)
 
 
 def _was_first(release: StoredRelease) -> bool:

@@ -43,8 +43,13 @@ async def run(
     from holdfast.api import codec
     from holdfast.api.features.compose import containers, names, one_off, short_forms
     from holdfast.api.features.compose.errors import located
+    from holdfast.api.features.releases import objects
     from holdfast.cli import interactive
 
+    is_exclusive = workload["spec"].get("strategy", {}).get("type") == "Recreate"
+    if is_exclusive and objects.claims_of(workload) and not (command or opts.get("entrypoint")):
+        name = workload["metadata"]["name"]
+        raise click.UsageError(f"name a command: a second {name} must not run on the same volume")
     template = one_off.template_for(workload, command, container_name)
     attached = attachment(no_tty=opts["no_tty"]) | {"rm": opts["rm"]}
     (container,) = template["spec"]["containers"]

@@ -114,6 +114,7 @@ def test_releases_an_undo_and_the_removal_of_a_project(team):
     assert "not among those that have succeeded: 1, 3, 4, 5" in team.refused("app", "undo", "2")
     assert team.run("app", "list").splitlines()[1].split()[:3] == ["shop", "2/2", "5"]
     assert team.cluster.run("compose", "ps", "-q", "db")
+    assert "a second db must not run" in team.refused("compose", "run", "db", code=2)
 
     kept = team.attempt("app", "remove")
     assert "these volumes were kept: shop-data" in kept.err and not team.pods()
