@@ -52,7 +52,9 @@ class CronSchedule(NamedTuple):
             return float(int(moment) + self.every_s)
         if not self.expression:
             return None
-        return next(CronSim(self.expression, datetime.fromtimestamp(int(moment), zone))).timestamp()
+        # In the repeated hour of autumn, cronsim begins with runs in that hour's first pass.
+        runs = CronSim(self.expression, datetime.fromtimestamp(int(moment), zone))
+        return next(time for run in runs if (time := run.timestamp()) > moment)
 
     def latest(self, since: float, now: float, zone: ZoneInfo = UTC) -> float | None:
         """Return the last run after `since` and no later than `now`, or None if there is none."""
@@ -62,7 +64,11 @@ class CronSchedule(NamedTuple):
         if not self.expression:
             return None
         search_from = datetime.fromtimestamp(int(now) + 1, zone)
-        fire_time = next(CronSim(self.expression, search_from, reverse=True)).timestamp()
+        earlier = CronSim(self.expression, search_from, reverse=True)
+        fire_time = next(time for run in earlier if (time := run.timestamp()) <= now)
+        # Searching backwards from the repeated hour misses the later runs of its first pass.
+        while (following := self.after(fire_time, zone)) is not None and following <= now:
+            fire_time = following
         return fire_time if fire_time > since else None
 
 

@@ -131,6 +131,14 @@ RESTART_DELAY_LIMIT_S = 300
     "--max-pods", default=110, show_default=True, help="Number of pods that can run on this node."
 )
 @click.option(
+    "--pod-max-pids",
+    type=click.IntRange(0, 4194304),
+    default=0,
+    metavar="NUMBER",
+    help="Number of processes and threads that a pod can have. The default, 0, means 8192,"
+    " or half of the machine's limit if that is less.",
+)
+@click.option(
     "--no-usage-history",
     is_flag=True,
     help="Do not keep the last day's usage of the node and its pods.",
@@ -435,6 +443,7 @@ def _build_config(options: SimpleNamespace) -> NodeConfig:
         capacity=_quantities(options.capacity, "--capacity"),
         reserved=_quantities(options.reserved, "--reserved"),
         max_pods=options.max_pods,
+        pod_max_pids=options.pod_max_pids,
         usage_history=not options.no_usage_history,
         kubelet_port=options.kubelet_port,
         cluster_dns=tuple(options.cluster_dns) or (CLUSTER_DNS_IP,),

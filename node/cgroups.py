@@ -44,6 +44,13 @@ class ContainerCgroup(NamedTuple):
     """The runtime's ID of the container or sandbox."""
 
 
+class PidLimits(NamedTuple):
+    """The most processes and threads, where 0 means no limit."""
+
+    pod: int = 0
+    all_pods: int = 0
+
+
 class CgroupManager:
     """Creates and removes the pod cgroups below one root.
 
@@ -61,6 +68,7 @@ class CgroupManager:
         self.mount = mount
         self.systemd = False  # The runtime's cgroup driver decides this.
         self.runtime = traits.DEFAULT  # It names the cgroups inside a pod's.
+        self.pid_limits = PidLimits()
         self.version = 2 if (mount / "cgroup.controllers").exists() else 1
 
     def select_driver(self, *, systemd: bool) -> None:
@@ -70,13 +78,15 @@ class CgroupManager:
     def prepare(self, uid: str, limits: PodLimits) -> None:
         """Create a pod's cgroup and set its limits. Raises OSError."""
         if self.systemd:
-            _systemctl("set-property", "--runtime", self._slice(uid), *slices.properties(limits))
+            properties = (*slices.properties(limits), *_tasks_max(self.pid_limits.pod))
+            _systemctl("set-property", "--runtime", self._slice(uid), *properties)
             return
         path = f"{self._root}/pod{uid}"
         if self.version == 2:
             self._prepare_v2(path, limits)
         else:
             self._prepare_v1(path, limits)
+        self._limit_pids(path, self.pid_limits.pod)
 
     def has(self, controller: str) -> bool:
         """Return whether the host has this cgroup controller."""
@@ -85,21 +95,22 @@ class CgroupManager:
         return (self.mount / controller).is_dir()
 
     def limit_all_pods(self, memory_bytes: int) -> None:
-        """Limit the memory of all pods together, to protect the system's reservation.
+        """Limit the memory and the processes of all pods together, to protect the system.
 
         Raises OSError.
         """
         if self.systemd:
-            _systemctl(
-                "set-property", "--runtime", slices.root(self._root), f"MemoryMax={memory_bytes}"
-            )
-        elif self.version == 2:
+            properties = (f"MemoryMax={memory_bytes}", *_tasks_max(self.pid_limits.all_pods))
+            _systemctl("set-property", "--runtime", slices.root(self._root), *properties)
+            return
+        if self.version == 2:
             self._enable(self._root)
             _write(self.mount / self._root / "memory.max", str(memory_bytes))
         elif self.has("memory"):
             group = self.mount / "memory" / self._root
             group.mkdir(parents=True, exist_ok=True)
             _write(group / "memory.limit_in_bytes", str(memory_bytes))
+        self._limit_pids(self._root, self.pid_limits.all_pods)
 
     def remove(self, uid: str) -> None:
         """Remove a pod's cgroup and whatever the runtime left in it. Blocks for up to 0.2 s."""
@@ -236,6 +247,12 @@ class CgroupManager:
         memory = str(limits.memory_limit_bytes) if limits.memory_limit_bytes else "max"
         _write(group / "memory.max", memory)
 
+    def _limit_pids(self, path: str, limit: int) -> None:
+        if limit and self.has("pids"):
+            group = self.mount / ("pids" if self.version == 1 else "") / path
+            group.mkdir(parents=True, exist_ok=True)
+            _write(group / "pids.max", str(limit))
+
     def _enable(self, path: str) -> None:
         """Create a v2 cgroup and enable the controllers that limit pods."""
         (self.mount / path).mkdir(parents=True, exist_ok=True)
@@ -281,6 +298,10 @@ def _pids_below(group: Path) -> set[int]:
         with contextlib.suppress(OSError):  # It is being removed, or is a threaded cgroup.
             pids.update(map(int, Path(directory, "cgroup.procs").read_bytes().split()))
     return set() if all(map(tasks.is_waiting_init, pids)) else pids
+
+
+def _tasks_max(limit: int) -> list[str]:
+    return [f"TasksMax={limit}"] if limit else []
 
 
 def _systemctl(*arguments: str) -> None:

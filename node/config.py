@@ -85,3 +85,5 @@ class NodeConfig:
     """The node's ExternalIPs, or None to detect its public address."""
     has_external_flag: bool = False
     """Whether `external_ips` was given. Otherwise only a new data directory allows detection."""
+    pod_max_pids: int = 0
+    """The most processes and threads of a pod, or 0 for the default."""

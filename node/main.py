@@ -54,6 +54,7 @@ from holdfast.node.object_cache import NodeObjectCache
 from holdfast.node.renewal import CertificateRenewal
 from holdfast.node.specs import node_allocatable
 from holdfast.node.specs.builder import NodeContext
+from holdfast.node.stats import pid_limits
 from holdfast.node.timers import SteadyClock, TimerHeap
 from holdfast.node.uplink.session import ClonedMachineError
 from holdfast.runtime import traits
@@ -257,6 +258,8 @@ def build_dependencies(config: NodeConfig, clock: SteadyClock) -> NodeDependenci
     shared_root = f"/holdfast/{config.name}"
     cgroup_root = config.cgroup_root or shared_root
     cgroups = CgroupManager(cgroup_root, earlier=shared_root)
+    machine_pids = pid_limits.machine_limit(cgroups.mount)
+    cgroups.pid_limits = pid_limits.choose(machine_pids, config.pod_max_pids)
     host_ip, *additional_ips = (config.address or host.address()).split(",")
     node_context = NodeContext(
         node_name=config.name,

@@ -66,6 +66,8 @@ PACED_PODS_MIN = 100
 """A decision that creates fewer pods than this is never followed by a pause."""
 COMMITS_MAX = 2
 """The most commits of one controller in flight: one is prepared while another is written."""
+SPINS_MAX, SPIN_PAUSE_S = 2000, 0.1
+"""How often a key may continue at once without a write, and how long it then rests each time."""
 CONFLICTS = (Reason.CONFLICT, Reason.ALREADY_EXISTS, Reason.NOT_FOUND)
 """The errors which mean that another writer was faster."""
 
@@ -108,6 +110,8 @@ class ControllerWorker:
         self.webhook_waits: dict[asyncio.Task[None], None] = {}  # commits that wait for webhooks
         self.initial_keys: set[ReconcileKey] | None = None
         """The keys of the objects that existed at the start, until each has been reconciled."""
+        self.spins: dict[ReconcileKey, int] = {}
+        """How often in a row each key has asked to continue at once, without a write."""
 
 
 class ControllerRunner:
@@ -292,11 +296,22 @@ class ControllerRunner:
                 decisions.append((key, decision))
                 writes += len(decision.actions)
             else:
-                self.failures.clear(worker.controller.name, key)
-                worker.queue.finish(key, ReconcileResult.DONE, self._clock(), decision.requeue_at)
+                self._finish_without_writes(worker, key, decision, now)
         if decisions:
             self._start_commit(worker, decisions)
         return reconciled > 0
+
+    def _finish_without_writes(
+        self, worker: ControllerWorker, key: ReconcileKey, decision: Decision, started_at: float
+    ) -> None:
+        """Finish a key. One that keeps requeuing itself at once is slowed down, and reported."""
+        name, now, pause_s = worker.controller.name, self._clock(), 0.0
+        if worker.spins.get(key, 0) >= SPINS_MAX and _has_more_work(decision, started_at):
+            self.failures.record(name, key, "it reconciles again and again without a change", now)
+            pause_s = SPIN_PAUSE_S
+        else:
+            self.failures.clear(name, key)
+        worker.queue.finish(key, ReconcileResult.DONE, now, decision.requeue_at, pause_s=pause_s)
 
     def _start_commit(
         self, worker: ControllerWorker, decisions: Sequence[tuple[ReconcileKey, Decision]]
@@ -332,7 +347,10 @@ class ControllerRunner:
             worker.queue.finish(key, ReconcileResult.FAILED, now)
             return None
         finally:
-            if worker.initial_keys and not _has_more_work(decision, now):
+            spins = worker.spins.pop(key, 0) if worker.spins else 0
+            if _has_more_work(decision, now):
+                worker.spins[key] = spins + 1
+            elif worker.initial_keys:
                 worker.initial_keys.discard(key)
         for event in decision.events:
             self._recorder.record(event)

@@ -12,14 +12,15 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 
 from holdfast.api.metrics.histogram import BucketCounts
+from holdfast.api.objects.fault_events import PID_LIMIT
 from holdfast.api.side_work import log_failure
 from holdfast.node.agent import log_rotation
 from holdfast.node.dependencies import NodeDependencies
 from holdfast.node.logs import archive
-from holdfast.node.machine.instructions import AnyPodEvent
+from holdfast.node.machine.instructions import AnnotatedPodEvent, AnyPodEvent
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.metrics.exporter import NodeExporter
-from holdfast.node.stats import full_volumes
+from holdfast.node.stats import full_volumes, pid_limits
 from holdfast.node.stats.collector import UsageRecorder
 
 
@@ -61,6 +62,7 @@ class AgentObservability:
                     (log_rotation.EVERY_S, self._rotate_logs, "logs not rotated"),
                     (archive.EVERY_S, self._maintain_archive, "log archive not maintained"),
                     (full_volumes.EVERY_S, self._check_volumes, "volumes not checked"),
+                    (pid_limits.EVERY_S, self._check_pids, "processes not counted"),
                 ):
                     group.create_task(_repeat(every_s, work, failure))
         finally:
@@ -73,6 +75,13 @@ class AgentObservability:
     async def _maintain_archive(self) -> None:
         if self._deps.log_archive.is_due(now := time.time()):
             await asyncio.to_thread(self._deps.log_archive.maintain, now)
+
+    async def _check_pids(self) -> None:
+        cgroups, machines = self._deps.cgroups, dict(self._machines)
+        if not machines or not any(cgroups.pid_limits):
+            return
+        for uid, message in await asyncio.to_thread(list, pid_limits.shortages(cgroups, machines)):
+            self._record(machines[uid], AnnotatedPodEvent("Warning", PID_LIMIT, message, ()))
 
     async def _check_volumes(self) -> None:
         pod_directory = self._deps.node_context.pod_directory

@@ -90,3 +90,15 @@ def test_invalid_schedules_are_rejected(schedule: str, why: str) -> None:
 def test_invalid_time_zones_are_rejected(name: str) -> None:
     with pytest.raises(ValueError, match="unknown time zone"):
         cron.zone(name)
+
+
+@pytest.mark.parametrize("text", ["30 2 * * *", "*/20 2 * * *", "10 * * * *", "0 1-3 * * *"])
+@pytest.mark.parametrize("night", ["2026-10-24T23:00", "2026-03-28T23:00"])
+def test_runs_are_in_order_while_the_clocks_change(text: str, night: str) -> None:
+    schedule, zone, start = cron.parse(text), cron.zone("Europe/Berlin"), epoch_seconds(night)
+    runs = [start - 2 * 86400]
+    while runs[-1] < start + 86400:
+        runs.append(schedule.after(runs[-1], zone))
+    for now in range(int(start), int(start) + 4 * 3600, 300):
+        assert schedule.after(now, zone) == min(run for run in runs if run > now)
+        assert schedule.latest(0, now, zone) == max(run for run in runs if run <= now)

@@ -129,6 +129,7 @@ SETTINGS = {
     "labels": SettingSpec({}, _labels),
     "taints": SettingSpec([], _list_of(_TAINT)),
     "max_pods": SettingSpec(110, _number(0, 65535)),
+    "pod_max_pids": SettingSpec(0, _number(0, 4194304)),
     "usage_history": SettingSpec(True, _boolean),
     "kubelet_port": SettingSpec(10250, _number(0, 65535)),
     "log_archive_size": SettingSpec(None, _optional(_SIZE, None)),

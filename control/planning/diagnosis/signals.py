@@ -14,6 +14,7 @@ from holdfast.api.objects import readiness
 from holdfast.api.objects.fault_events import (
     DENIED,
     DENIED_CLIENT,
+    PID_LIMIT,
     VOLUME_FULL,
     full_claim,
 )
@@ -33,20 +34,20 @@ if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.control.cache import CacheEntry
 
-REASONS = {VOLUME_FULL: 45.0, DENIED: 150.0}
+REASONS = {VOLUME_FULL: 45.0, PID_LIMIT: 45.0, DENIED: 150.0}
 """For each reason, the seconds for which an Event applies: a little over two repetitions."""
 SHOWN_MAX = 3
 """The most Events that are reported for one pod."""
 
 
 def diagnose(context: DiagnosisContext, entry: CacheEntry, *, as_server: bool = True) -> Diagnosis:
-    """Report a pod's full volumes and denied connections. `as_server` includes incoming ones."""
+    """Report the faults in a pod's Events. `as_server` includes denied incoming connections."""
     namespace, name = entry.key[1:]
     outgoing = context.by_index("events", DENIED_CLIENT, f"{namespace}/{name}")
     own = [
         event
         for event in context.by_index("events", INVOLVED, entry.message.metadata.uid)
-        if event.message.reason == VOLUME_FULL or (as_server and event.message.reason == DENIED)
+        if event.message.reason in REASONS and (as_server or event.message.reason != DENIED)
     ]
     diagnosis, created_at = Diagnosis(), entry.message.metadata.creationTimestamp.seconds
     current = (
@@ -54,7 +55,9 @@ def diagnose(context: DiagnosisContext, entry: CacheEntry, *, as_server: bool = 
         for event in dict.fromkeys((*outgoing, *own))
         if event_history.seen_at(event.message) >= created_at
     )
-    problems = sorted(filter(None, current), key=lambda problem: problem.reason != VOLUME_FULL)
+    problems = sorted(
+        filter(None, current), key=lambda problem: problem.reason not in (VOLUME_FULL, PID_LIMIT)
+    )
     diagnosis.problems = problems[:SHOWN_MAX]
     diagnosis.hints = [*dict.fromkeys(item.step for item in diagnosis.problems if item.step)]
     return diagnosis
@@ -80,6 +83,18 @@ def read_full_volume(_context: DiagnosisContext, entry: CacheEntry) -> HealthPro
         step=DiagnosisHint("delete files from the volume, or make it larger"),
         subject=Key("pods", namespace, event.involvedObject.name),
         origins=(Key(claims.CLAIMS, namespace, claim),) if claim else (),
+    )
+
+
+def read_pid_limit(_context: DiagnosisContext, entry: CacheEntry) -> HealthProblem:
+    """Return the problem that a PIDLimitReached Event reports."""
+    hint = "restart the pod if it leaks them, or else raise the node's setting pod_max_pids"
+    return HealthProblem(
+        PID_LIMIT,
+        event_history.message_of(entry.message),
+        ProblemState.LASTING,
+        step=DiagnosisHint(hint),
+        subject=Key("pods", entry.key.namespace, entry.message.involvedObject.name),
     )
 
 

@@ -263,3 +263,30 @@ async def test_congestion_pauses_a_large_workload_but_not_a_small_one() -> None:
             world.now += 1
             await asyncio.sleep(0.01)
             runner.enqueue(controller, ())  # The runner does not notice that the clock has jumped.
+
+
+class Spinner:
+    """A controller that asks for a time in the past, for as long as `spins` is set."""
+
+    name = "spinner"
+    interval_s = 0.0
+
+    def __init__(self) -> None:
+        self.event_handlers = {"configmaps": own_key}
+        self.count, self.spins = 0, True
+
+    def reconcile(self, _view: ClusterView, _key: ReconcileKey, now: float) -> Decision:
+        self.count += 1
+        return Decision(requeue_at=now - 60 if self.spins else None)
+
+
+async def test_a_key_that_spins_is_slowed_down_and_reported() -> None:
+    world, spinner = await World().boot(), Spinner()
+    await world.create("configmaps", {"metadata": {"name": "a", "namespace": "default"}})
+    async with running(world, [spinner]) as (runner, _):
+        await until(world, lambda: runner.failures.by_controller.get("spinner"))
+        count, end = spinner.count, world.now + 1
+        await until(world, lambda: world.now >= end)
+        assert 0 < spinner.count - count <= 1 + 1 / runner_module.SPIN_PAUSE_S
+        spinner.spins = False
+        await until(world, lambda: not runner.failures.by_controller["spinner"])

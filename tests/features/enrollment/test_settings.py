@@ -37,6 +37,7 @@ MOST = yaml.safe_load("""
 {ipv6_address: "fd00::1", service_cidr: "fd00:96::/112,10.97.0.0/16", port: 444,
  pod_cidr: "fd00:244::/56,10.245.0.0/16", store: "etcd://a:1,b:2/x?ca=/etc/ca.pem",
  labels: {zone: a, rack: 7}, taints: ["a=b:NoSchedule"], max_pods: "20", usage_history: "no",
+ pod_max_pids: 500,
  kubelet_port: 0, log_archive_size: 0, log_archive_age: 24h, floating_address: 192.0.2.9,
  control_plane_endpoint: "api:443", tls_sans: ["*.example", "::1"], dns_servers: [192.0.2.53],
  proxy_mode: iptables, log_level: debug, rebalance: 3, dashboard: false, tracing: false,

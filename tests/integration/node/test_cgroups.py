@@ -12,7 +12,9 @@ from pathlib import Path
 import pytest
 
 from holdfast.node.agent import _orphans
-from holdfast.node.cgroups import CgroupManager, ContainerCgroup
+from holdfast.node.cgroups import CgroupManager, ContainerCgroup, PidLimits
+from holdfast.node.specs.limits import PodLimits
+from holdfast.node.stats import pid_limits
 from tests.node.agent.harness import AgentHarness
 from tests.node.agent.test_agent import pod, running
 
@@ -85,3 +87,35 @@ def test_stuck_runc_init_is_killed_with_its_pod(cgroups: CgroupManager) -> None:
         cgroups.remove("a")
         assert not (hierarchy(cgroups) / cgroups.path("a")).exists()
         assert init.wait(5) == -9
+
+
+@pytest.mark.parametrize(
+    ("limits", "message"),
+    [
+        (PidLimits(1, 9), "it has 1 processes and threads, and a pod may have 1"),
+        (PidLimits(0, 1), "the most on its node, whose pods have 1 of the 1 that they may have"),
+    ],
+)
+def test_a_pod_at_a_limit_of_processes_cannot_fork_and_is_named(
+    cgroups: CgroupManager, limits: PidLimits, message: str
+) -> None:
+    cgroups.pid_limits = limits
+    cgroups.limit_all_pods(1 << 30)
+    for uid in "ab":
+        cgroups.prepare(uid, PodLimits(2, 0, 0))
+    assert not [*pid_limits.shortages(cgroups, "ab")]
+    with idle_process(cgroups, ContainerCgroup("a", "app"), "server"):
+        ((uid, text),) = pid_limits.shortages(cgroups, "ab")
+        assert uid == "a" and text.endswith(message)
+        procs = hierarchy(cgroups) / cgroups.path("a", "app") / "cgroup.procs"
+        script = f"echo $$ >{procs}; /bin/true; /bin/true"
+        assert "fork" in subprocess.run(["sh", "-c", script], capture_output=True, text=True).stderr
+    cgroups.sweep(set())
+    for controller in ("cpu", "memory") if cgroups.version == 1 else ():
+        (cgroups.mount / controller / cgroups.top).rmdir()
+
+
+def test_the_default_limits_of_processes_leave_room_for_the_system() -> None:
+    assert pid_limits.choose(4194304, 0) == (8192, 3774874)
+    assert pid_limits.choose(2000, 0) == (1000, 1500)
+    assert pid_limits.choose(2000, 5) == (5, 1500)

@@ -21,6 +21,8 @@ holdfast_follow_address: false
 holdfast_labels: {}
 holdfast_taints: []
 holdfast_max_pods: 110
+# The most processes and threads of a pod. 0 means the default, which is at most 8192.
+holdfast_pod_max_pids: 0
 # Whether to keep a day of usage for `holdfast top --since` and the dashboard.
 holdfast_usage_history: true
 # The port on which Prometheus and metrics-server scrape a node. 0 disables it.

@@ -30,7 +30,7 @@ holdfast_must_join: >-
 # The settings and flags of `holdfast init` and `join`. Each name is that of a variable.
 holdfast_setting_names: >-
   name address ipv6_address external_address follow_address service_cidr pod_cidr port store labels
-  taints max_pods usage_history kubelet_port log_archive_size log_archive_age open_ports
+  taints max_pods pod_max_pids usage_history kubelet_port log_archive_size log_archive_age open_ports
   floating_address control_plane_endpoint tls_sans dns_servers proxy_mode pod_routing log_level
   placement rebalance dashboard tracing otlp_endpoint otlp_protocol otlp_headers_file
   gateway_trace_ratio state_metrics api_workers node_monitor_grace_period
