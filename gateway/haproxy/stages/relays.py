@@ -17,6 +17,20 @@ _RELAY = """\
     option abortonclose
     http-request set-header x-holdfast-client %[var(txn.certificate)]"""
 
+_LOG_LOST_REQUEST = """\
+.if version_atleast(3.0)
+    acl was_begun var(txn.was_begun) -m found
+    tcp-response inspect-delay 24d
+    tcp-response content set-var(txn.was_begun) bool(1) if { status lt 200 }
+    http-response unset-var(txn.was_begun)
+    http-after-response set-log-level info if was_begun { status 502 }
+.endif
+"""
+"""Logs a request whose second pass has ended after only an interim response.
+
+That pass logs nothing if it has reused the pod's connection, as unanswered.lua explains.
+"""
+
 
 def binds(port: int, private: str) -> str:
     """Return the router's sockets for relayed requests."""
@@ -34,6 +48,7 @@ def sections(port: int, private: str) -> str:
 backend relay{port} from internal
 {_RELAY}
     http-request set-log-level silent
+{_LOG_LOST_REQUEST}\
     http-reuse never
     timeout tunnel 1h
     use-server upgrade if {{ req.hdr(upgrade) -m found }}

@@ -146,7 +146,7 @@ class Client:
                 parser.receive_data(await self._reader.read(65536))
             elif isinstance(event, h11.Response):
                 status, received = event.status_code, joined(event.headers)
-            else:
+            elif isinstance(event, h11.Data):
                 content += event.data
         return Reply(status, received, content)
 

@@ -67,6 +67,9 @@ class FailingPod:
                     reset_on_close(writer)
                 elif action == "garble":
                     writer.write(b"no response\r\n\r\n")
+                elif action == "hint":
+                    writer.write(b"HTTP/1.1 103 Early Hints\r\n\r\n")
+                    await asyncio.sleep(0.05)
                 if action in ("garble", "stall"):
                     await reader.read()
                 if action != "answer" and (action != "close-reused" or is_reused):
@@ -231,6 +234,20 @@ async def test_a_request_that_outlasts_a_reload_is_logged(site, pod):
     await until(lambda: pod.outcomes("/wait"))
     (fields,) = (fields for fields in pod.log if "/wait" in fields)
     assert fields[9:] == ["https://a.test/reset", "Some", "browser"]
+
+
+@pytest.mark.parametrize("action", ["hint", "close"])
+async def test_a_relayed_get_that_fails_is_logged_once(site, pod, action):
+    path = f"/{action}/{uuid.uuid4()}"
+    async with connect(site.ports["http"]) as client:
+        assert (await client.get("cached.test", "/answer")).status == 200
+        await site.plane.put(*frontend("added", free_port()))
+        # This leaves an idle connection in the new worker.
+        assert (await site.get("cached.test", "/answer")).status == 200
+        assert (await client.get("cached.test", path)).status == 502
+    await site.get("cached.test", f"/answer{path}")
+    await until(lambda: pod.outcomes(path) and pod.outcomes(f"/answer{path}"))
+    assert [status for status, _ in pod.outcomes(path)] == ["502"]
 
 
 async def test_a_post_leaves_the_clients_connection_open(site):
