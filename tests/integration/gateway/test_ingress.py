@@ -341,8 +341,9 @@ def test_an_editor_gets_compression_error_pages_and_maintenance(
     response = visit(f"site.test{long_path}")
     assert response.body == f"b {long_path} site.test"
     assert response.headers["Content-Encoding"] == "gzip"
-    for target in ("site.test/", f"root.test{long_path}"):
-        assert "Content-Encoding" not in visit(target).headers
+    small = visit()  # HAProxy 3.0 has no minimum size.
+    assert (small.body, small.headers["Content-Encoding"]) == ("b / site.test", "gzip")
+    assert "Content-Encoding" not in visit(f"root.test{long_path}").headers
 
     (pages := tmp_path / "pages").mkdir()
     (pages / "error.html").write_text("<p>Désolé: {{status}}", "utf-16")
