@@ -71,6 +71,7 @@ nav:
       - guides/node-failure.md
       - guides/backup.md
       - guides/restore.md
+      - guides/application-data.md
       - guides/upgrade.md
       - guides/machines.md
       - guides/runtimes.md

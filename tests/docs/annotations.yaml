@@ -123,6 +123,7 @@ sections:
       added-resources: Node | The extended resources that clients added.
       canary-traffic rollout-state last-good-configuration: Revision | Its share of the requests, the state of its rollout, and the configuration with which it worked.
       certificate-order: Secret | The order that its certificate came from.
+      set-by: BackupSchedule | The user who last set a [team's own schedule](../guides/application-data.md#back-up-every-night).
       certificate-renewal: Secret | When its issuer wants the certificate [replaced](../guides/certificates.md#revoked-certificates).
       completed: Pod, Deployment | It has completed under `may-complete`.
       completed-before-restore: Job | It was complete in the backup.
@@ -211,6 +212,7 @@ others: >
   endpointslice.kubernetes.io/skip-mirror external-provisioner.volume.kubernetes.io/finalizer
   failure-domain.* helm.sh/chart holdfast.dev/ holdfast.dev/[A-Z]* holdfast.dev/backup-data
   holdfast.dev/alert-receiver holdfast.dev/release-of holdfast.dev/release-unfinished
+  holdfast.dev/backup-before-release holdfast.dev/data-restore
   holdfast.dev/backup-repository holdfast.dev/being-copied holdfast.dev/clone-source
   holdfast.dev/cluster holdfast.dev/container-hash holdfast.dev/data holdfast.dev/data-on-node
   holdfast.dev/dependencies holdfast.dev/federation holdfast.dev/gateway-for holdfast.dev/grpc

@@ -42,6 +42,12 @@ FINALIZER = "holdfast.dev/backup-data"
 """Keeps a deleted Backup until its data has been deleted from the repository."""
 DELETE_DATA = "holdfast.dev/delete-data"
 """With the value "true", users may delete a completed Backup, and thereby its data."""
+OFFER = "holdfast.dev/backup-repository"
+"""The annotation of a Namespace that names the repository to which its team can take backups."""
+TEAM_LABEL = "holdfast.dev/backup-of"
+"""The label of a team's own Backups and schedule. Its value is the namespace."""
+RELEASE_LABEL = "holdfast.dev/backup-before-release"
+"""The label of a team's Backups that were taken before a release command."""
 SAVED_ANNOTATION = "holdfast.dev/last-backup"
 OLD_S = 7 * 86400.0
 """The age from which a cluster's newest backup is too old, if no schedule says otherwise."""
@@ -198,13 +204,30 @@ def cluster_uid(view: ObjectView) -> str:
     return str(entry.message.metadata.uid) if entry else ""
 
 
+def team_of(message: Backup | BackupSchedule) -> str:
+    """Return the namespace of the team that made a backup or a schedule for itself, or ""."""
+    return message.metadata.labels.get(TEAM_LABEL, "")
+
+
+def missing_offer(namespace: str, repository: str = "") -> str:
+    """Return the error for a team that has not been offered a repository."""
+    return (
+        "an administrator must first offer the repository: holdfast annotate namespace"
+        f" {namespace} {OFFER}={repository or 'NAME'}"
+    )
+
+
 def schedule_history(view: ObjectView, schedule: BackupSchedule, cluster: str) -> list[Backup]:
-    """Return the backups that a cluster made for a schedule in its repository, oldest first."""
+    """Return the backups that a cluster made for a schedule in its repository, oldest first.
+
+    A team's schedule has only the team's backups, so it can expire no others.
+    """
     history = [
         entry.message
         for entry in view.by_index(BACKUPS, BY_SCHEDULE, schedule.metadata.name)
         if entry.message.spec.repository == schedule.spec.template.repository
         and entry.message.status.cluster in ("", cluster)
+        and team_of(schedule) in ("", team_of(entry.message))
     ]
     return sorted(history, key=age_order)
 

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import grpc
 
+from holdfast.api.authorization.v1.authorization_pb2 import SelfSubjectAccessReview
 from holdfast.api.backups.v1.backups_pb2 import Backup
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import backups_pb2 as wire
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
 
 ATTEMPTS_MAX = 60
 RETRY_S = 0.5
+_REVIEWS = "selfsubjectaccessreviews.authorization.k8s.io"
 _TRANSIENT = (Reason.NOT_LEADER, Reason.UNAVAILABLE, Reason.TOO_MANY_REQUESTS)
 
 
@@ -43,6 +45,15 @@ def read_objects(
 def verify(client: Client, name: str) -> AsyncGenerator[wire.BackupVerifyReply, None]:
     """Have the leader read all data of a backup, and yield each part that is intact."""
     return _stream(client, "Verify", wire.BackupVerifyRequest(name=name))
+
+
+async def may_create(client: Client, resource: str, namespace: str) -> bool:
+    """Return whether the user may create objects of a resource."""
+    review = SelfSubjectAccessReview()
+    attributes = review.spec.resourceAttributes
+    attributes.verb, attributes.namespace = "create", namespace
+    attributes.resource, _, attributes.group = resource.partition(".")
+    return bool((await client.create(_REVIEWS, review)).status.allowed)
 
 
 async def _stream(client: Client, method: str, request: Message) -> AsyncGenerator[Any, None]:

@@ -27,7 +27,7 @@ from holdfast.cli.progress import StatusLine
 from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
-    from holdfast.api.backups.v1.backups_pb2 import Backup, BackupSpec
+    from holdfast.api.backups.v1.backups_pb2 import Backup, BackupScheduleSpec, BackupSpec
     from holdfast.api.client import Client
     from holdfast.cli.features.backups.repositories import CredentialFiles
     from holdfast.cli.output.printer import OutputFormat
@@ -241,8 +241,8 @@ def _print_result(backup: Backup) -> None:
 
 
 @command.command("schedule")
-@click.argument("name")
-@click.option("--cron", required=True, help='When to back up, such as "0 3 * * *" or @hourly.')
+@click.argument("name", default="")
+@click.option("--cron", help='When to back up, such as "0 3 * * *" or @hourly.')
 @click.option("--time-zone", help="Time zone of --cron, such as Europe/Paris. Defaults to UTC.")
 @click.option(
     "--keep",
@@ -251,40 +251,81 @@ def _print_result(backup: Backup) -> None:
 )
 @click.option("--keep-for", callback=specs.seconds, help="Age at which to delete one, such as 30d.")
 @click.option("--replace", is_flag=True, help="Replace all settings of an existing schedule.")
+@click.option(
+    "--remove", is_flag=True, help="Delete the namespace's own schedule. Its backups stay."
+)
 @session.flags
 @specs.flags
 def schedule(target: ClusterTarget, spec: BackupSpec, name: str, **options: Any) -> None:
     """Create a BackupSchedule, which takes backups and deletes the old ones.
 
     The newest good backup is always kept. Use `holdfast get backupschedules` to list schedules.
+
+    Without NAME, it sets the namespace's own schedule, for which the role edit and an offered
+    repository are enough. Without --cron too, it shows that schedule.
     """
-    from holdfast.api.backups.v1.backups_pb2 import BackupRetention, BackupSchedule
+    from holdfast.api.backups.v1.backups_pb2 import BackupRetention, BackupScheduleSpec
+    from holdfast.cli.features.backups import team_schedules
+
+    if options["cron"] is None:
+        has_contents = any(field.name != "namespaces" for field, _ in spec.ListFields())
+        has_settings = any(value for flag, value in options.items() if flag != "remove")
+        if (
+            name
+            or has_contents
+            or has_settings
+            or list(spec.namespaces) not in ([], [target.namespace])
+        ):
+            hint = "--remove takes only -n" if options["remove"] else "Missing option '--cron'."
+            raise click.UsageError(hint)
+        action = team_schedules.remove if options["remove"] else team_schedules.show
+        session.run(target, lambda client: action(client, target.namespace))
+        return
+    if options["remove"]:
+        raise click.UsageError("--remove takes only -n")
+    if not name and not spec.namespaces:
+        spec.namespaces.append(target.namespace)
+    wanted = BackupScheduleSpec(
+        schedule=options["cron"],
+        timeZone=options["time_zone"] or None,
+        retention=BackupRetention(count=options["keep"], maxAgeSeconds=options["keep_for"]),
+        template=spec,
+    )
 
     async def work(client: Client) -> None:
-        await specs.choose_repository(client, spec)
-        new = BackupSchedule()
-        new.metadata.name, new.spec.schedule = name, options["cron"]
-        if options["time_zone"]:
-            new.spec.timeZone = options["time_zone"]
-        retention = BackupRetention(count=options["keep"], maxAgeSeconds=options["keep_for"])
-        new.spec.retention.CopyFrom(retention)
-        new.spec.template.CopyFrom(spec)
-        try:
-            await client.create(backups.SCHEDULES, new)
-            click.echo(f"backupschedule.holdfast.dev/{name} created")
-        except ApiError as error:
-            if error.reason is not Reason.ALREADY_EXISTS:
-                raise
-            if not options["replace"]:
-                raise ApiError(error.reason, f"{error.message}; add --replace") from None
-            new.metadata.CopyFrom((await client.get(backups.SCHEDULES, name)).metadata)
-            new.metadata.ClearField("resourceVersion")  # Its status may change at any time.
-            await client.update(backups.SCHEDULES, new)
-            click.echo(f"backupschedule.holdfast.dev/{name} replaced")
+        if not name or not await _write_schedule(client, name, wanted, replace=options["replace"]):
+            await team_schedules.write(client, wanted, name, replace=options["replace"])
         await specs.warn_of_missing_namespaces(client, spec)
         await specs.warn_of_missing_claims(client, spec)
 
     session.run(target, work)
+
+
+async def _write_schedule(
+    client: Client, name: str, spec: BackupScheduleSpec, *, replace: bool
+) -> bool:
+    """Create or replace a schedule. Return False if the user has no role for schedules."""
+    from holdfast.api.backups.v1.backups_pb2 import BackupSchedule
+    from holdfast.api.features.backups.client import may_create
+
+    if not await may_create(client, backups.SCHEDULES, ""):
+        return False
+    new = BackupSchedule(spec=spec)
+    new.metadata.name = name
+    await specs.choose_repository(client, new.spec.template)
+    try:
+        await client.create(backups.SCHEDULES, new)
+        click.echo(f"backupschedule.holdfast.dev/{name} created")
+    except ApiError as error:
+        if error.reason is not Reason.ALREADY_EXISTS:
+            raise
+        if not replace:
+            raise ApiError(error.reason, f"{error.message}; add --replace") from None
+        new.metadata.CopyFrom((await client.get(backups.SCHEDULES, name)).metadata)
+        new.metadata.ClearField("resourceVersion")  # Its status may change at any time.
+        await client.update(backups.SCHEDULES, new)
+        click.echo(f"backupschedule.holdfast.dev/{name} replaced")
+    return True
 
 
 @command.command("list")

@@ -63,7 +63,7 @@ async def collect_backup(scope: CheckScope) -> BackupFact | None:
         age_matters = not backups.are_waived(namespace)
         with tolerating(Reason.NOT_FOUND, Reason.NOT_BUILT, Reason.FORBIDDEN):
             schedules = (await client.list(backups.SCHEDULES, stale=True)).objects
-            age_matters &= all(schedule.spec.suspend for schedule in schedules)
+            age_matters &= all(item.spec.suspend or backups.team_of(item) for item in schedules)
     now = time.time()
     created_at = namespace.metadata.creationTimestamp.seconds
     age_s = None if backup_time is None else now - backup_time
@@ -93,7 +93,11 @@ async def survey(
                 problems.setdefault(name, problem.detail)
             elif problem.reason == "BackupWarning" and (backup := newest.get(problem.object.name)):
                 problems.setdefault(name, f"in its newest backup, {backups.summary(backup)}")
-    own = (item for item in good.values() if item.status.cluster == namespace.metadata.uid)
+    own = (
+        item
+        for item in good.values()
+        if item.status.cluster == namespace.metadata.uid and not backups.team_of(item)
+    )
     taken = (last_backup.recorded_time(namespace), *map(backups.taken_at, own))
     return max(filter(None, taken), default=None), tuple(problems.items())
 

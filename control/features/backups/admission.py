@@ -37,6 +37,8 @@ if TYPE_CHECKING:
     from holdfast.api.standbys.v1.standbys_pb2 import Standby
     from holdfast.control.controllers.reconcile import ClusterView
 
+SET_BY = "holdfast.dev/set-by"
+"""Names who set a team's schedule, so that another user can take it over with the same spec."""
 _PATH = f"metadata.annotations[{restores.SOURCE_CLAIM}]"
 
 
@@ -97,19 +99,20 @@ class BackupScheduleStrategy(_BackupKindStrategy):
     def allocate(
         self, new: BackupSchedule, old: BackupSchedule | None, context: RequestContext
     ) -> list[StoreWrite]:
-        if old is None or new.spec != old.spec:
+        if old is None or new.spec != old.spec or _is_taken_over(new, old, context):
             _record_creator(new.status, context.caller)
         return []
 
     def admit(
         self, new: BackupSchedule, old: BackupSchedule | None, context: RequestContext
     ) -> None:
-        if old is not None and new.spec == old.spec:
+        if old is not None and new.spec == old.spec and not _is_taken_over(new, old, context):
             return
         _admit(backups.SCHEDULES, new.metadata.name, new.spec.template.namespaces, context)
         if old is not None:  # The new retention also applies to the existing backups.
             _admit(backups.SCHEDULES, new.metadata.name, old.spec.template.namespaces, context)
-        _admit_history(new.metadata.name, context)
+        if not backups.team_of(new):  # A team's schedule expires only the team's backups.
+            _admit_history(new.metadata.name, context)
 
 
 class BackupStrategy(_BackupKindStrategy):
@@ -166,6 +169,14 @@ class BackupStrategy(_BackupKindStrategy):
             if not decision.allowed:
                 message = f"spec.schedule needs the permission to change it: {decision.reason}"
                 raise ApiError(Reason.FORBIDDEN, message, backups.BACKUPS, new.metadata.name)
+
+
+def _is_taken_over(new: BackupSchedule, old: BackupSchedule, context: RequestContext) -> bool:
+    """Return whether a team's schedule changes hands although its spec stays the same."""
+    if backups.team_of(new) != backups.team_of(old):
+        return True
+    is_renewed = new.metadata.annotations.get(SET_BY) != old.metadata.annotations.get(SET_BY)
+    return is_renewed and not context.caller.is_controller
 
 
 def _admit_history(schedule: str, context: RequestContext) -> None:

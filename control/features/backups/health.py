@@ -16,7 +16,7 @@ from holdfast.api.features.operations import operations
 from holdfast.api.objects import conditions
 from holdfast.api.objects.storage import claims
 from holdfast.api.recovery_steps import RecoveryStep, shell_line
-from holdfast.control.features.backups import hooks, lost_objects, schedule_health
+from holdfast.control.features.backups import hooks, lost_objects, schedule_health, team_health
 from holdfast.control.planning.diagnosis import nodes, storage
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_count, format_names
 from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState
@@ -58,6 +58,7 @@ def register(rules: HealthRules) -> None:
     rules.add(backups.BACKUPS, diagnose_backup, configuration=diagnose_configuration)
     rules.add(standbys.RESOURCE, diagnose_standby)
     rules.extend([operations.RESOURCE], _mute_hook)
+    rules.extend(["namespaces"], team_health.add_schedule)
     rules.cluster_rules.append(_diagnose_age)
     rules.deletion_limits_s[backups.BACKUPS] = TRANSFER_S
     rules.populators.append((_add_restore, restores.CONDITION))
@@ -216,7 +217,8 @@ def _diagnose_age(context: DiagnosisContext) -> dict[str, Diagnosis]:
     ):
         return {}
     saved_at = backups.saved_at(entry.message)
-    if newest_at := max([saved_at or 0, *map(backups.taken_at, context.once(_good_backups))]):
+    good = (item for item in context.once(_good_backups) if not backups.team_of(item))
+    if newest_at := max([saved_at or 0, *map(backups.taken_at, good)]):
         due_at = newest_at + backups.OLD_S
         cause = f"the newest backup was taken {context.ago(newest_at)}"
     else:

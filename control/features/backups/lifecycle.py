@@ -27,6 +27,7 @@ from holdfast.control.controllers.reconcile import (
     WriteAction,
     own_key,
 )
+from holdfast.control.features.backups import team_rules
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
@@ -41,6 +42,8 @@ OVERDUE_S_MIN = 3600
 OUTAGE_S_MIN = 2 * 86400
 """A longer time in which two scheduled backups were missed does not make the others older."""
 IN_USE_RECHECK_S = 10.0
+WITHDRAWN_RECHECK_S = 30.0
+"""How often a team's schedule that has stopped checks whether it may go on."""
 
 
 def event(message: ApiObject, reason: str, text: str, *, warning: bool = False) -> RecordedEvent:
@@ -94,22 +97,27 @@ class BackupScheduleController:
         since = cron.counted_from(last_at or schedule.metadata.creationTimestamp.seconds, now)
         due_at = None if schedule.spec.suspend else plan.latest(since, now, zone)
         actions: list[WriteAction] = []
+        withdrawal = team_rules.withdrawal(view, schedule)
         if due_at is not None:
             name, exists = _name_for(view, schedule, due_at)
             if exists:  # The time is recorded only now, so a rejected Backup is tried again.
                 since = last_at = int(due_at)
                 self._rejections.pop(key.name, None)
-            elif all(map(backups.is_finished, history)):
+            elif not withdrawal and all(map(backups.is_finished, history)):
                 actions.append(self._creation(schedule, name))
         next_at = None if schedule.spec.suspend else plan.after(since, zone)
         expiry_actions, expiry_at = _expire(view, schedule, history, now)
+        rejection = self._rejections.get(key.name, "")
+        if withdrawal:
+            expiry_actions, expiry_at = [], now + WITHDRAWN_RECHECK_S
+            rejection = withdrawal if due_at else ""
         overdue_at = _overdue_at(schedule, history)
 
         def set_status(copy: BackupSchedule) -> None:
             copy.status.observedGeneration = copy.metadata.generation
             _set_time(copy.status, "lastScheduleTime", last_at)
             _set_time(copy.status, "nextScheduleTime", next_at)
-            _report(copy, history, self._rejections.get(key.name, ""), now >= overdue_at, now)
+            _report(copy, history, rejection, now >= overdue_at, now)
 
         actions += [*expiry_actions, *updates.update_object(entry, set_status, "status").actions]
         later = (time for time in (next_at, expiry_at, overdue_at) if time and time > now)
@@ -118,6 +126,8 @@ class BackupScheduleController:
     def _creation(self, schedule: BackupSchedule, name: str) -> WriteAction:
         backup = Backup(spec=schedule.spec.template)
         backup.metadata.name, backup.spec.schedule = name, schedule.metadata.name
+        if team := backups.team_of(schedule):
+            backup.metadata.labels.update({backups.TEAM_LABEL: team})
         creator = backups.creator(schedule.status.creator)
         return WriteAction(
             Intent(IntentVerb.CREATE, backups.BACKUPS, "", name, backup, caller=creator),

@@ -11,10 +11,14 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from holdfast.api.features.backups import backups
+
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup
 
 RUNNING_MAX = 4
+TEAMS_RUNNING_MAX = RUNNING_MAX - 1
+"""The backups of all teams together leave a place for an administrator's."""
 
 
 @dataclass(slots=True)
@@ -23,6 +27,8 @@ class BackupQueue:
 
     running: dict[str, Backup] = field(default_factory=dict)
     """The backups that have started, by UID."""
+    waiting: dict[str, Backup] = field(default_factory=dict)
+    """The backups that wait for their turn, by UID."""
     deleting: set[str] = field(default_factory=set)
     """The repositories that have data to delete. They get their turn between two backups."""
 
@@ -34,11 +40,26 @@ class BackupQueue:
         """Return what a backup must wait for, or ""."""
         spec = backup.spec
         for other in self.running.values():
-            theirs = other.spec.namespaces
-            if not (spec.namespaces and theirs and set(theirs).isdisjoint(spec.namespaces)):
+            if _overlap(backup, other):
                 return f'waiting for backup "{other.metadata.name}" of the same namespaces'
+        if backups.team_of(backup) and (obstacle := self._team_obstacle(backup)):
+            return obstacle
         if len(self.running) >= RUNNING_MAX:
             return f"waiting, because {RUNNING_MAX} backups are running"
         if spec.repository in self.deleting and self.is_idle(spec.repository):
             return "waiting while old backups are deleted from the repository"
         return ""
+
+    def _team_obstacle(self, backup: Backup) -> str:
+        if sum(bool(backups.team_of(item)) for item in self.running.values()) >= TEAMS_RUNNING_MAX:
+            return f"waiting, because {TEAMS_RUNNING_MAX} backups of teams are running"
+        # A backup of the whole cluster needs a moment in which no other one runs.
+        for other in self.waiting.values() if backup.spec.schedule else ():
+            if not backups.team_of(other) and _overlap(backup, other):
+                return f'waiting for backup "{other.metadata.name}" of the same namespaces'
+        return ""
+
+
+def _overlap(first: Backup, second: Backup) -> bool:
+    ours, theirs = first.spec.namespaces, second.spec.namespaces
+    return not (ours and theirs and set(theirs).isdisjoint(ours))

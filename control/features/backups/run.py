@@ -118,6 +118,7 @@ class BackupRun:
             await progress.store()
         finally:
             self._term.queue.running.pop(backup.metadata.uid, None)
+            self._term.queue.waiting.pop(backup.metadata.uid, None)
             self._term.notify()
         has_failed = backup.status.phase == BackupPhase.FAILED
         text = backups.summary(backup)
@@ -220,10 +221,12 @@ class BackupRun:
         while backup.metadata.uid not in term.queue.running:
             change = term.next_change
             if obstacle := term.queue.obstacle(backup):
+                term.queue.waiting[backup.metadata.uid] = backup
                 self._progress.describe(obstacle)
                 await self._progress.store()
                 await change.wait()
             else:
+                term.queue.waiting.pop(backup.metadata.uid, None)
                 term.queue.running[backup.metadata.uid] = backup
         backup.status.phase = BackupPhase.RUNNING
         self._progress.describe("opening the repository")

@@ -16,6 +16,7 @@ from holdfast.api.features.backups import backups
 from holdfast.api.features.backups.backups import BackupPhase
 from holdfast.api.features.backups.restore.objects import RESTORED_FROM
 from holdfast.api.recovery_steps import RecoveryStep, shell_line
+from holdfast.control.features.backups import team_rules
 from holdfast.control.features.backups.admission import permission_problem
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
@@ -34,8 +35,9 @@ PAUSE_S = 30
 
 
 def has_active_schedule(context: DiagnosisContext) -> bool:
-    """Return whether any schedule is not suspended."""
-    return any(not entry.message.spec.suspend for entry in context.cluster.list(backups.SCHEDULES))
+    """Return whether any schedule, other than a team's own, is not suspended."""
+    schedules = (entry.message for entry in context.cluster.list(backups.SCHEDULES))
+    return any(not item.spec.suspend and not backups.team_of(item) for item in schedules)
 
 
 def writable_command(repository: str) -> str:
@@ -48,10 +50,16 @@ def check_active(context: DiagnosisContext, schedule: BackupSchedule, diagnosis:
     view, name = context.cluster, schedule.metadata.name
     history = backups.schedule_history(view, schedule, backups.cluster_uid(view))
     origins: tuple[Key, ...] = (Key(backups.REPOSITORIES, "", schedule.spec.template.repository),)
+    if withdrawal := team_rules.withdrawal(view, schedule):
+        hint = "if the team is to have no schedule, delete it"
+        command = shell_line("holdfast", "delete", f"backupschedule/{name}")
+        cause = f"it has stopped, because {withdrawal}"
+        diagnosis.report("ScheduleStopped", cause, hint, command, blocks=False, is_quiet=True)
+        return
     if failure := backups.failed_condition(schedule):
         reason, cause, since = failure.reason, failure.message, failure.lastTransitionTime.seconds
         origins += workloads.guards_in(cause, "")
-    elif since := _missed_at(schedule, history, context.now):
+    elif since := missed_at(schedule, history, context.now):
         reason = "BackupMissed"
         cause = f"the backup that was due {context.ago(since)} has not started"
     else:
@@ -100,7 +108,7 @@ def check_suspended(
     )
 
 
-def _missed_at(schedule: BackupSchedule, history: Sequence[Backup], now: float) -> int:
+def missed_at(schedule: BackupSchedule, history: Sequence[Backup], now: float) -> int:
     """Return since when a backup should be running, in Unix seconds, or 0."""
     if unfinished := [backup for backup in history if not backups.is_finished(backup)]:
         status = unfinished[0].status

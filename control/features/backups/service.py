@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import aclosing
 from functools import cached_property
 from pathlib import Path
@@ -77,9 +77,24 @@ class RepositoryBackupsService:
 
             return streaming_handler(f"Backups/{name}", authenticate, request_type, stream)
 
-        create = flow_controlled(flow_control, leader_only(require, self._teams.create))
+        def for_team(
+            name: str, request_type: type[Message], call: Callable[[Any, Identity], Awaitable[Any]]
+        ) -> grpc.RpcMethodHandler[Any, Any]:
+            guarded = flow_controlled(flow_control, leader_only(require, call))
+            return unary(f"Backups/{name}", authenticate, request_type, guarded)
+
+        teams = self._teams
         methods = {
-            "CreateForTeam": unary("Backups/CreateForTeam", authenticate, BackupSpec, create),
+            "CreateForTeam": for_team("CreateForTeam", BackupSpec, teams.create),
+            "SetTeamSchedule": for_team(
+                "SetTeamSchedule", wire.TeamScheduleChange, teams.set_schedule
+            ),
+            "GetTeamSchedule": for_team(
+                "GetTeamSchedule", wire.TeamScheduleRequest, teams.get_schedule
+            ),
+            "DeleteTeamSchedule": for_team(
+                "DeleteTeamSchedule", wire.TeamScheduleRequest, teams.delete_schedule
+            ),
             "List": method(
                 "List", wire.BackupListRequest, lambda *call: self._reader.list_backups(*call)
             ),

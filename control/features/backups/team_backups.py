@@ -1,7 +1,7 @@
 """Lets a team back up its namespace, without any permission for the cluster's Backups.
 
-An administrator offers a repository with an annotation of the Namespace, which a team cannot write.
-The Backup is admitted like any other, and its hooks run as the user who asked for it.
+`team_rules` decides what it may write. The Backup or BackupSchedule is then admitted like any
+other, and its hooks run as the user who asked for it.
 """
 
 from __future__ import annotations
@@ -10,24 +10,27 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from holdfast.api import identity
-from holdfast.api.backups.v1.backups_pb2 import Backup, BackupSpec
+from holdfast.api.backups.v1.backups_pb2 import Backup, BackupSchedule, BackupSpec
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backups
+from holdfast.api.objects.storage.claims import CLAIMS
+from holdfast.control.access import authorize
+from holdfast.control.features.backups import team_rules
 from holdfast.control.features.backups.admission import permission_problem
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
-    from holdfast.control.cache import Cache
+    from holdfast.api.rpc.v1 import backups_pb2 as wire
+    from holdfast.control.cache import Cache, CacheEntry
     from holdfast.control.registry import Registry
 
-OFFER = "holdfast.dev/backup-repository"
-TEAM_LABEL = "holdfast.dev/backup-of"
-KEPT_MAX = 10
-"""How many of a team's completed backups stay when it begins another."""
+OFFER = backups.OFFER
+TEAM_LABEL = backups.TEAM_LABEL
+KEPT_MAX = team_rules.KEPT_MAX
 
 
 class TeamBackups:
-    """Creates the Backups of teams, one at a time."""
+    """Writes the Backups and the schedules of teams, one at a time. The methods raise ApiError."""
 
     def __init__(self, cache: Cache, registry: Registry) -> None:
         self._cache = cache
@@ -35,50 +38,68 @@ class TeamBackups:
         self._lock = asyncio.Lock()
 
     async def create(self, spec: BackupSpec, caller: identity.Identity) -> Backup:
-        """Begin a backup, and delete the team's oldest and failed ones. Raises ApiError."""
-        backup = self._offered(spec, caller)
+        """Begin a backup, and delete the team's oldest and failed ones."""
+        backup = team_rules.offered_backup(self._cache, spec, caller)
         async with self._lock:
-            earlier = [
-                entry
-                for entry in self._cache.list(backups.BACKUPS)
-                if entry.labels.get(TEAM_LABEL) == spec.namespaces[0] and not entry.is_deleting
-            ]
-            if running := [each for each in earlier if not backups.is_finished(each.message)]:
-                raise ApiError(
-                    Reason.CONFLICT, f'the backup "{running[0].key.name}" is still running'
-                )
+            for entry in team_rules.team_backups(self._cache, spec.namespaces[0]):
+                if not backups.is_finished(entry.message):
+                    message = f'the backup "{entry.key.name}" is still running'
+                    raise ApiError(Reason.CONFLICT, message)
+            expired = [*map(Intent.deletion_of, team_rules.displaced_by(self._cache, backup))]
             intent = Intent(IntentVerb.CREATE, backups.BACKUPS, "", "", backup)
-            (result,) = await self._registry.commit([intent], caller)
-            if isinstance(result, ApiError):
-                raise result
-            earlier.sort(key=lambda each: each.created)
-            kept = [each for each in earlier if not backups.unreadable_reason(each.message)][
-                -KEPT_MAX:
-            ]
-            if expired := [Intent.deletion_of(each) for each in earlier if each not in kept]:
+            created: Backup = (await self._commit(intent, caller)).message
+            if expired:
                 await self._registry.commit(expired, identity.for_controller("backup"))
-        assert result.entry is not None
-        created: Backup = result.entry.message
         return created
 
-    def _offered(self, spec: BackupSpec, caller: identity.Identity) -> Backup:
-        if len(spec.namespaces) != 1 or spec.schedule:
-            message = "without a role for Backups, you can back up one namespace: give -n"
-            raise ApiError(Reason.FORBIDDEN, message)
-        if spec.HasField("activeDeadlineSeconds") or spec.HasField("retrySeconds"):
-            message = "other backups wait for yours, so only an administrator can set time limits"
-            raise ApiError(Reason.FORBIDDEN, message)
-        if problem := permission_problem(caller, spec.namespaces, self._cache):
+    async def set_schedule(
+        self, request: wire.TeamScheduleChange, caller: identity.Identity
+    ) -> BackupSchedule:
+        """Create or replace the team's schedule, which then runs as the caller."""
+        async with self._lock:
+            schedule = team_rules.offered_schedule(self._cache, request.spec, caller)
+            name, verb = schedule.metadata.name, IntentVerb.CREATE
+            if old := team_rules.schedule_of(self._cache, backups.team_of(schedule)):
+                if not request.replace:
+                    message = f'the namespace already has its schedule, "{name}"'
+                    raise ApiError(Reason.ALREADY_EXISTS, message)
+                verb, schedule.metadata.uid = IntentVerb.UPDATE, old.message.metadata.uid
+            intent = Intent(verb, backups.SCHEDULES, "", name, schedule)
+            written: BackupSchedule = (await self._commit(intent, caller)).message
+        return written
+
+    async def get_schedule(
+        self, request: wire.TeamScheduleRequest, caller: identity.Identity
+    ) -> BackupSchedule:
+        """Return the team's schedule. Only those who could have written the hooks see them."""
+        authorize(caller, "list", CLAIMS, namespace=request.namespace, view=self._cache)
+        schedule = BackupSchedule()
+        schedule.CopyFrom(self._schedule(request.namespace).message)
+        schedule.metadata.ClearField("managedFields")
+        if permission_problem(caller, [request.namespace], self._cache):
+            schedule.metadata.ClearField("annotations")
+            schedule.spec.template.ClearField("hooks")
+        return schedule
+
+    async def delete_schedule(
+        self, request: wire.TeamScheduleRequest, caller: identity.Identity
+    ) -> BackupSchedule:
+        """Delete the team's schedule, also if the offer was withdrawn. Its backups stay."""
+        if problem := permission_problem(caller, [request.namespace], self._cache):
             raise ApiError(Reason.FORBIDDEN, problem)
-        entry = self._cache.get("namespaces", "", namespace := spec.namespaces[0])
-        offered = entry.message.metadata.annotations.get(OFFER) if entry else None
-        if not offered or spec.repository not in ("", offered):
-            message = (
-                f"an administrator must first offer the repository: holdfast annotate namespace"
-                f" {namespace} {OFFER}={spec.repository or 'NAME'}"
-            )
-            raise ApiError(Reason.FORBIDDEN, message)
-        backup = Backup(spec=spec)
-        backup.spec.repository, backup.metadata.generateName = offered, f"{namespace}-"
-        backup.metadata.labels.update({TEAM_LABEL: namespace})
-        return backup
+        entry = self._schedule(request.namespace)
+        await self._commit(Intent.deletion_of(entry), caller)
+        return entry.message
+
+    def _schedule(self, namespace: str) -> CacheEntry[BackupSchedule]:
+        if entry := team_rules.schedule_of(self._cache, namespace):
+            return entry
+        message = f'the namespace "{namespace}" has no schedule of its own: create one with --cron'
+        raise ApiError(Reason.NOT_FOUND, message)
+
+    async def _commit(self, intent: Intent, caller: identity.Identity) -> CacheEntry:
+        (result,) = await self._registry.commit([intent], caller)
+        if isinstance(result, ApiError):
+            raise result
+        assert result.entry is not None
+        return result.entry

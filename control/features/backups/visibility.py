@@ -38,9 +38,9 @@ def reduce(backup: Backup, may_read: Callable[[str], bool]) -> Backup | None:
     visible.volumes.extend(item for item in status.volumes if may_read(item.namespace))
     visible.skipped.extend(item for item in status.skipped if may_read(item.namespace))
     visible.omitted.extend(item for item in status.omitted if item.namespace in namespaces)
-    # The messages can name the objects of other namespaces.
+    # The messages can name the objects of other namespaces, unless the team took the backup.
     if status.phase == backups.BackupPhase.FAILED:
-        visible.message = HIDDEN
+        visible.message = status.message if backups.team_of(backup) in namespaces else HIDDEN
     if backups.damage(backup):
         message = f"the backup is damaged: {HIDDEN}"
         visible.conditions.add(type=backups.VERIFIED, status="False", message=message)

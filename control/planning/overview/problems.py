@@ -246,6 +246,9 @@ async def _examine_all(
         if resource not in ("nodes", *workloads.OWNERS):
             async for entry in scope.entries(resource):
                 yield entry, scope.examine(entry)
+    namespace = scope.cache.get(deletions.NAMESPACES, "", scope.namespace)
+    if namespace is not None and not namespace.is_deleting:  # Rules add what concerns its team.
+        yield namespace, scope.examine(namespace)
     async for stuck in _examine_deletions(scope):
         yield stuck
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import dataclasses
 import json
 import shutil
 from collections.abc import Iterator
@@ -118,6 +119,36 @@ def test_a_tenant_reads_only_what_they_may_list(lab: Cluster) -> None:
     assert {namespace for _, namespace in received} == {"", "default"}
     assert ("secrets", "default") not in received
     assert "secrets" in {item.resource for item in replies[-1].withheld}
+
+
+def test_a_team_has_a_schedule_of_its_own(lab: Cluster, tmp_path: Path) -> None:
+    def user(name: str, role: str = "edit") -> Cluster:
+        lab.run("user", "add", name, "-n", "shop", f"--role={role}", f"--file={tmp_path / name}")
+        return dataclasses.replace(lab, kubeconfig=tmp_path / name, namespace="shop")
+
+    ada, bob, eve = user("ada"), user("bob"), user("eve", "view")
+    show, daily = ("backup", "schedule"), ("backup", "schedule", "--cron=@daily")
+    assert "must first offer the repository" in ada.refused(*daily, "nightly", "-nshop")
+    lab.run("annotate", "namespace", "shop", "holdfast.dev/backup-repository=main")
+    assert "no schedule of its own" in ada.refused(*show)
+    assert "one backup an hour" in ada.refused(*show, "--cron=* * * * *")
+    assert "team-shop created" in ada.run(
+        *daily, "nightly", "-nshop", "-l", "a=b", "--before=dump -p word"
+    )
+    assert "add --replace" in ada.refused(*daily)
+    assert "dump -p word" in bob.run(*show) and "dump" not in eve.run(*show)
+    for flags in (["--remove"], ["--cron=@weekly", "--replace"], ["-n", "default"]):
+        assert "forbidden" in eve.refused(*show, *flags)
+    assert "replaced" in ada.run(*daily, "--keep=3", "--replace")
+    lab.run("user", "remove", "ada")
+    assert "ada, who may no longer" in (answer := bob.attempt("why")).out, answer
+    bob.run(*daily, "--keep=3", "--replace")
+    assert "kube-system:bob" in bob.run(*show)
+    assert "schedule" not in bob.run("why")
+    assert "removed" in bob.run(*show, "--remove")
+    bob.run(*daily)
+    lab.run("delete", "namespace", "shop")
+    until(lambda: not items(lab, "backupschedules"), "the schedule is deleted", WAIT_S)
 
 
 def test_a_schedule_takes_and_expires_backups(lab: Cluster, tmp_path: Path) -> None:

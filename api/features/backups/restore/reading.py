@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 import orjson
 
 from holdfast.api import codec, kinds
-from holdfast.api.authorization.v1.authorization_pb2 import SelfSubjectAccessReview
 from holdfast.api.bulk import lookups
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.errors import ApiError, Reason, tolerating
@@ -23,7 +22,6 @@ if TYPE_CHECKING:
 
 OBJECTS_BYTES_MAX = 512 << 20
 """The most JSON that one restore holds in memory."""
-_REVIEWS = "selfsubjectaccessreviews.authorization.k8s.io"
 
 
 async def make_plan(client: Client, backup: Backup, scope: RestoreScope) -> plan.RestorePlan:
@@ -36,11 +34,11 @@ async def make_plan(client: Client, backup: Backup, scope: RestoreScope) -> plan
     groups: dict[tuple[str, str], list[BulkKey]] = {}
     for item in prepared.items:
         groups.setdefault(item.key[:2], []).append(item.key)
-    may_create_all = await _may_create(client, "*.*", "")
+    may_create_all = await backup_calls.may_create(client, "*.*", "")
     existing: dict[BulkKey, JsonObject] = {}
     forbidden = set()
     for group, keys in groups.items():
-        if not may_create_all and not await _may_create(client, *group):
+        if not may_create_all and not await backup_calls.may_create(client, *group):
             forbidden.add(group)
         try:
             existing |= await _read_existing(client, keys)
@@ -91,11 +89,3 @@ async def _read_existing(client: Client, keys: list[BulkKey]) -> dict[BulkKey, J
             return {}  # Its CRD is not restored yet.
         raise
     return {key: codec.to_json(message) for key, message in messages.items()}
-
-
-async def _may_create(client: Client, resource: str, namespace: str) -> bool:
-    review = SelfSubjectAccessReview()
-    attributes = review.spec.resourceAttributes
-    attributes.verb, attributes.namespace = "create", namespace
-    attributes.resource, _, attributes.group = resource.partition(".")
-    return bool((await client.create(_REVIEWS, review)).status.allowed)
