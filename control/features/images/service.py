@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections import Counter
 from collections.abc import AsyncIterator, Iterator
 from typing import TYPE_CHECKING
@@ -16,6 +17,7 @@ from holdfast.api.identity import MEMBERS, Identity
 from holdfast.api.images.v1.images_pb2 import StoredImage
 from holdfast.api.rpc.v1 import image_store_pb2 as wire
 from holdfast.control.features.images import policy
+from holdfast.control.informer import wait_until
 from holdfast.control.registry import image_references
 from holdfast.control.rpc.interceptors import Context, bidirectional_handler, leader_only, unary
 
@@ -25,6 +27,8 @@ if TYPE_CHECKING:
 
 STALL_S = 60.0
 """How long an upload may send nothing."""
+RECOVERY_S = 300.0
+"""How long a pull waits for layers that are being read from a backup."""
 
 
 class ImageStoreService:
@@ -103,11 +107,30 @@ class ImageStoreService:
         if all(blob.digest != request.digest for blob in stored.spec.blobs):
             raise ApiError(Reason.CONFLICT, "the image was replaced during the pull")
         blobs, home = await self._blobs(), stored.metadata.namespace
-        if not request.offset:
+        if not request.offset and await blobs.fetch(home, [request.digest]):
+            await self._wait_for_recovery(stored)
             await blobs.fetch(home, [request.digest])
         return wire.BlobChunk(
             data=await blobs.store.read_chunk(home, request.digest, request.offset)
         )
+
+    async def _wait_for_recovery(self, stored: StoredImage) -> None:
+        """Wait until the leader has looked for the layers of a restored image.
+
+        A pull that failed instead would be repeated only after the node's back-off.
+        """
+
+        def is_examined() -> bool:
+            entry = self._cache.get(
+                images.RESOURCE, stored.metadata.namespace, stored.metadata.name
+            )
+            return entry is None or bool(
+                entry.message.status.copies or entry.message.status.message
+            )
+
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(RECOVERY_S):
+                await wait_until(self._cache, is_examined, images.RESOURCE)
 
     async def _replicate(self, request: wire.BlobDigests, caller: Identity) -> wire.MissingBlobs:
         _require_member(caller)

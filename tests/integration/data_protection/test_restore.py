@@ -6,6 +6,7 @@ import signal
 
 import pytest
 
+from tests.machines.light import public_images
 from tests.machines.light.clusters import HOLDFAST, cluster
 from tests.waiting import until
 
@@ -163,3 +164,19 @@ def test_an_application_comes_back_with_its_data(tmp_path):
         assert "Wrote 0 of 0 objects" in run(lab, f"{command} {password}")
         assert_application_is_back(lab, "shop")
         assert get(lab, "service/db")["spec"] == service
+
+
+def test_a_restored_pod_waits_for_the_layers_of_its_image(tmp_path):
+    archive = public_images.archive("busybox:1.37")
+    (password := tmp_path / "password").write_text("correct horse")
+    with cluster() as lab:
+        run(lab, "up --detach")
+        run(lab, "create namespace shop")
+        run(lab, f"image push {archive} box:1 -n shop")
+        run(lab, "run box -n shop --image holdfast.internal/box:1 -- sleep 9999")
+        run(lab, f"backup repository add main {tmp_path / 'repository'} --password-file {password}")
+        run(lab, "backup create first -n shop")
+        run(lab, "restore first -n shop --to-namespace copy --no-wait --yes")
+        run(lab, f"wait pod/box -n copy --for=condition=Ready --timeout={WAIT_S}s")
+        events = get(lab, "events", "copy")["items"]
+        assert [event["message"] for event in events if event["type"] == "Warning"] == []
