@@ -460,7 +460,7 @@ SUITES = (
     ),
     LongSuite(
         "addons",
-        8,
+        11,
         "cert-manager, Flux, the Prometheus operator, Kueue and CloudNativePG in real pods",
         tests=("tests/clients/addons",),
         needs_go=True,

@@ -33,6 +33,8 @@ class AddonCluster:
 
     def __init__(self, lab: Cluster, kubectl: Path) -> None:
         self._lab = lab
+        self.host = lab.home
+        """The network namespace of the machine that runs the cluster."""
         self._kubectl = (str(kubectl), f"--cache-dir={lab.data_dir.parent / 'kubectl-cache'}")
 
     def run(self, *argv: str, stdin: str = "") -> str:

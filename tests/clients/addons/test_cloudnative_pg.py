@@ -1,22 +1,34 @@
-"""CloudNativePG fails over to a PostgreSQL replica, and loses no committed row."""
+"""CloudNativePG fails over without losing a committed row, and recovers to a point in time."""
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+import yaml
 
 from holdfast.runtime.images.archive import LayerEntry
 from tests.clients.addons import builds
 from tests.clients.addons.clusters import TEST_TIMEOUT_S, AddonCluster, addon_cluster, until
+from tests.integration.data_protection.storage_servers import s3_server
+from tests.machines.light.clusters import NODE_ADDRESS
 from tests.machines.light.public_images import Recipe
+from tests.suites import ROOT
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(TEST_TIMEOUT_S)]
 
 MODULE = "github.com/cloudnative-pg/cloudnative-pg"
-POSTGRESQL = Recipe(packages=("postgresql",))
+RECIPES = {
+    "postgresql": Recipe(packages=("postgresql",)),
+    "barman": Recipe(
+        packages=("postgresql", "barman-cli-cloud"),
+        environment={"PYTHONPYCACHEPREFIX": "/run/pycache"},  # The packages have no bytecode.
+    ),
+}
+GUIDE = ROOT / "docs/guides/application-data.md"
 DATABASE = """
 apiVersion: postgresql.cnpg.io/v1
 kind: Cluster
@@ -60,10 +72,16 @@ ROWS_PER_PRIMARY = 10
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[AddonCluster]:
+    with _operator_cluster("postgresql", tmp_path) as cluster:
+        yield cluster
+
+
+@contextlib.contextmanager
+def _operator_cluster(recipe: str, tmp_path: Path) -> Iterator[AddonCluster]:
     # The operator looks for its own program under the name of each architecture it supports.
     link = LayerEntry(f"operator/manager_{builds.architecture()}", link="/manager")
     images = builds.image("cloudnative-pg", f"{MODULE}/cmd/manager", "/manager", link)
-    images["postgresql"] = builds.archive("postgresql", POSTGRESQL)
+    images["postgresql"] = builds.archive(recipe, RECIPES[recipe])
     source = builds.source(MODULE)
     version = source.name.partition("@v")[2]
     with addon_cluster(images, tmp_path) as cluster:
@@ -95,9 +113,55 @@ def test_a_failover_loses_no_committed_row(cluster: AddonCluster) -> None:
     until(lambda: committed <= _stored_rows(cluster, old_primary), "the old primary catches up")
 
 
-def _postgresql_image() -> str:
+def test_recovery_to_a_point_in_time_as_the_guide_describes(tmp_path: Path) -> None:
+    with (
+        _operator_cluster("barman", tmp_path) as cluster,
+        s3_server(tmp_path / "s3", NODE_ADDRESS, cluster.host.entering) as storage,
+    ):
+        endpoint = storage.url.removeprefix("s3:").removesuffix("/backups/cluster")
+        for name, value in zip(("key-id", "secret-key"), storage.credentials.values(), strict=True):
+            (tmp_path / name).write_bytes(value)
+        files = (f"--from-file={tmp_path / name}" for name in ("key-id", "secret-key"))
+        cluster.kubectl("create", "secret", "generic", "archive", *files)
+        cluster.apply_when_admitted(_from_guide("database.yaml", endpoint))
+        cluster.wait("condition=Ready", "cluster/db")
+        cluster.wait("condition=LastBackupSucceeded", "cluster/db")
+
+        # These rows are in no base backup, so only the archived log can bring them back.
+        _query(cluster, "db-1", "CREATE TABLE numbers AS SELECT generate_series(1, 3) AS n")
+        now = """SELECT to_char(now() AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"')"""
+        (target,) = _query(cluster, "db-1", now)
+        _query(cluster, "db-1", "DELETE FROM numbers WHERE n < 3; INSERT INTO numbers VALUES (4)")
+        (segment,) = _query(cluster, "db-1", "SELECT pg_walfile_name(pg_switch_wal())")
+        archived = f"SELECT last_archived_wal >= '{segment}' FROM pg_stat_archiver"
+        until(lambda: _query(cluster, "db-1", archived) == ["t"], "the log is archived")
+
+        cluster.apply(_from_guide("recovered.yaml", endpoint, target))
+        cluster.wait("condition=Ready", "cluster/recovered")
+        assert _stored_rows(cluster, "service/recovered-rw") == {"1", "2", "3"}
+        assert _stored_rows(cluster, "service/db-rw") == {"3", "4"}
+        assert cluster.get("secret/recovered-app")["data"]["uri"]
+
+
+def _from_guide(file: str, endpoint: str, target_time: str = "") -> str:
+    """Return a manifest of the guide, with this test's server, time and image."""
+    text = GUIDE.read_text().partition(f"```yaml\n# {file}\n")[2].partition("```")[0]
+    documents = list(yaml.safe_load_all(text.replace("https://s3.example.com", endpoint)))
+    spec = documents[0]["spec"]
+    spec |= {"imageName": _postgresql_image("barman"), "postgresUID": 999, "postgresGID": 999}
+    spec["postgresql"] = {"parameters": {"jit": "off"}}
+    spec["probes"] = {  # as in DATABASE, for a busy machine
+        "liveness": {"timeoutSeconds": 30, "failureThreshold": 10},
+        "readiness": {"timeoutSeconds": 30},
+    }
+    if target_time:
+        spec["bootstrap"]["recovery"]["recoveryTarget"]["targetTime"] = target_time
+    return yaml.safe_dump_all(documents)
+
+
+def _postgresql_image(recipe: str = "postgresql") -> str:
     """Return the image's name. The operator takes PostgreSQL's major version from the tag."""
-    content = builds.archive("postgresql", POSTGRESQL).read_bytes()
+    content = builds.archive(recipe, RECIPES[recipe]).read_bytes()
     match = re.search(rb"usr/lib/postgresql/(\d+)/bin", content)
     assert match
     return f"ghcr.io/cloudnative-pg/postgresql:{match[1].decode()}"

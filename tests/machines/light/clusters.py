@@ -19,6 +19,8 @@ from tests.machines.claims import claim
 from tests.machines.namespaces import COMMAND_S, ROOT, Namespace
 
 HOLDFAST = str(ROOT / ".venv/bin/holdfast")
+NODE_ADDRESS = "198.51.100.2"
+"""The address that `node_address` gives the node."""
 LOG_TAIL = 3_000
 """How many characters from the end of the supervisor's log to quote when a command fails."""
 
@@ -117,7 +119,7 @@ def node_address(lab: Cluster) -> Iterator[None]:
     """Give the node an address, on a link that leads nowhere. Loopback cannot be an endpoint."""
     script = (
         "link add uplink type veth peer name downlink",
-        "address add 198.51.100.2/24 dev uplink",
+        f"address add {NODE_ADDRESS}/24 dev uplink",
         "link set uplink up",
         "link set downlink up",
         "route add default dev uplink",
