@@ -50,7 +50,7 @@ FEATURES = (
 )
 """The features, in the order in which they register."""
 DEPENDENCIES = {
-    "applications": ("compose", "gateway", "images", "releases"),
+    "applications": ("backups", "compose", "gateway", "images", "releases"),
     "backups": (
         "alerts",
         "federation",
@@ -58,11 +58,12 @@ DEPENDENCIES = {
         "images",
         "network",
         "operations",
+        "releases",
         "storagepool",
         "volumes",
     ),
     "builtin_objects": ("backups", "federation", "volumes"),
-    "compose": ("gateway", "images", "releases"),
+    "compose": ("backups", "gateway", "images", "releases"),
     "configuration": ("rollouts",),
     "enrollment": ("storagepool",),
     "federation": ("gateway", "objectives"),
@@ -72,7 +73,10 @@ DEPENDENCIES = {
     "network": ("federation",),
     "networkpolicy": ("network",),
     "nodepools": ("enrollment", "machines", "network", "storagepool", "volumes"),
-    "releases": ("rollouts",),
+    "releases": (
+        "backups",
+        "rollouts",
+    ),
     "rollouts": ("objectives",),
     "rotation": ("gateway",),
     "storagepool": ("backups", "machines", "network", "volumes"),

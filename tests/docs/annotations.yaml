@@ -122,6 +122,7 @@ sections:
       alerts-origin: AlertReceiver, ClusterAlertReceiver | Identifies its cluster and namespace. Anywhere else, it is [paused](../guides/alerts.md#restores-and-standbys).
       added-resources: Node | The extended resources that clients added.
       canary-traffic rollout-state last-good-configuration: Revision | Its share of the requests, the state of its rollout, and the configuration with which it worked.
+      copied-from: An application's objects | The namespace of which they are [a copy](../guides/application-data.md#make-a-staging-copy).
       certificate-order: Secret | The order that its certificate came from.
       set-by: BackupSchedule | The user who last set a [team's own schedule](../guides/application-data.md#back-up-every-night).
       certificate-renewal: Secret | When its issuer wants the certificate [replaced](../guides/certificates.md#revoked-certificates).

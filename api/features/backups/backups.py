@@ -5,7 +5,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from enum import StrEnum
 from typing import TYPE_CHECKING
 
@@ -48,6 +48,10 @@ TEAM_LABEL = "holdfast.dev/backup-of"
 """The label of a team's own Backups and schedule. Its value is the namespace."""
 RELEASE_LABEL = "holdfast.dev/backup-before-release"
 """The label of a team's Backups that were taken before a release command."""
+TEAM_KEPT_MAX = 10
+"""How many completed backups of a group without a schedule stay when a team begins another."""
+CONSISTENT_PAUSE_S = 30
+"""The longest pause of pods in the backups that Holdfast takes for an application."""
 SAVED_ANNOTATION = "holdfast.dev/last-backup"
 OLD_S = 7 * 86400.0
 """The age from which a cluster's newest backup is too old, if no schedule says otherwise."""
@@ -209,6 +213,12 @@ def team_of(message: Backup | BackupSchedule) -> str:
     return message.metadata.labels.get(TEAM_LABEL, "")
 
 
+def is_requested(backup: Backup) -> bool:
+    """Return whether a team took a backup by a command, and not by a schedule or a release."""
+    is_automatic = backup.spec.schedule or RELEASE_LABEL in backup.metadata.labels
+    return bool(team_of(backup)) and not is_automatic
+
+
 def missing_offer(namespace: str, repository: str = "") -> str:
     """Return the error for a team that has not been offered a repository."""
     return (
@@ -298,6 +308,23 @@ def warnings(backup: Backup) -> list[str]:
             for skipped in unprotected(backup)
         ),
     ]
+
+
+def shortcoming(backup: Backup, claims: Container[str]) -> str:
+    """Return why a backup of one namespace does not hold these claims as of one moment, or ""."""
+    if reason := unreadable_reason(backup):
+        return reason
+    problems = (
+        damage(backup),
+        *(
+            f"{v.claim}: {v.warning}"
+            for v in backup.status.volumes
+            if v.warning and v.claim in claims
+        ),
+        *(f"{item.claim}: {item.message}" for item in unprotected(backup) if item.claim in claims),
+    )
+    problem = next(filter(None, problems), "")
+    return problem and f'backup "{backup.metadata.name}" is not reliable: {problem}'
 
 
 def summary(backup: Backup) -> str:

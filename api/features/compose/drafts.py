@@ -11,7 +11,7 @@ from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
-from holdfast.api.features.compose import conversion, names, one_off, shared_pods, steps
+from holdfast.api.features.compose import conversion, copies, names, one_off, shared_pods, steps
 from holdfast.api.features.compose.context import ComposeConversion, ConvertOptions, Tree
 from holdfast.api.features.compose.loader import ProjectFiles
 from holdfast.api.features.compose.projects import ComposeProject
@@ -115,6 +115,8 @@ def draft(
         wanted.append(update.change)
         warnings += update.warnings
     wanted += [changes.removal_of(live[key]) for key in removed]
+    wanted, confinements = copies.confine(wanted, live)
+    warnings += confinements
     if not options.allows_detach:
         changes.check_detached(wanted, live)
     result = {**live, **{change.key: change.after for change in wanted}}
@@ -128,7 +130,8 @@ def draft(
         if objects.annotations_of(tree).get(names.RELEASE_COMMAND_ANNOTATION)
     ]
     backing = steps.backing_services(converted.project, converted.services)
-    plan_steps = partial(steps.plan_steps, backing, releasing, live)
+    backups = steps.backup_steps(converted.project, converted.services)
+    plan_steps = partial(steps.plan_steps, backing, releasing, live, backups=backups)
     return ReleaseDraft(options.summary, wanted, live, warnings, plan_steps, options.commit)
 
 

@@ -32,6 +32,8 @@ class ServiceSettings(NamedTuple):
     health_path: str = ""
     release: str = ""
     """The release command, quoted as for a shell."""
+    backup: bool = False
+    """Whether the namespace is backed up before the release commands run."""
     schedule: str = ""
     time_zone: str = ""
 
@@ -61,6 +63,7 @@ def check(project: ComposeProject, name: str, *, is_job: bool) -> None:
     repeated = sorted(taken & _all_hosts(service) | {*settings.hosts} & {*settings.redirects})
     rules = (
         ("redirects port issuer health_path", not settings.hosts, "it needs hosts"),
+        ("backup", settings.backup and not settings.release, "it needs a release command"),
         ("time_zone", not settings.schedule, "it needs a schedule"),
         ("hosts schedule release", is_job, "the service runs to completion"),
         ("hosts", bool(settings.schedule), "a service with a schedule serves no requests"),

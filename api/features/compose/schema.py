@@ -415,6 +415,7 @@ _EXTENSION = _struct(
         "issuer": _text,
         "health_path": _scalar(_parse_path),
         "release": _release,
+        "backup": _boolean,
         "schedule": _checked(cron.parse),
         "time_zone": _checked(cron.zone),
     },

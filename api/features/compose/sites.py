@@ -22,6 +22,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.compose import (
     containers,
     conversion,
+    copies,
     drafts,
     hosts,
     names,
@@ -127,6 +128,11 @@ def draft(
     requested: Site, target: ConvertOptions, live: LiveTrees, options: DraftOptions
 ) -> ReleaseDraft:
     """Return the release of a site. Raises ApiError. A new site needs a host."""
+    if copies.original_of(live):  # Its pods are still checked with the original's host.
+        deployment = live.get(("Deployment", requested.name))
+        host = (deployment and serving.probed_host(deployment)) or requested.host or "localhost"
+        requested = replace(requested, host=host, more_hosts=(), redirects=())
+        live = {key: tree for key, tree in live.items() if key[0] != "Ingress"}
     target = drafts.with_live_settings(target, live)
     previous = _previous(requested, live)
     site = _next(requested, previous, live)

@@ -58,12 +58,24 @@ def backing_services(project: ComposeProject, selected: Sequence[str]) -> set[st
     return backing
 
 
+def backup_steps(project: ComposeProject, selected: Sequence[str]) -> list[ReleaseStep]:
+    """Return the step that takes a backup before the release commands, if a service asks for it."""
+    settings = {name: extension.settings_of(project.services[name]) for name in selected}
+    if not any(each.backup for each in settings.values()):
+        return []
+    needed = set(project.select([name for name in selected if settings[name].release]))
+    pods = {project.pod_of(name) for name in needed & backing_services(project, [*needed])}
+    awaited = sorted(("Deployment", names.object_name(name)) for name in pods)
+    return [ReleaseStep(StepPurpose.BACKUP, [], awaited)]
+
+
 def plan_steps(
     backing: Collection[str],
     releasing: Sequence[ObjectName],
     live: LiveTrees,
     completed: Sequence[ObjectChange],
     release: str,
+    backups: Sequence[ReleaseStep] = (),
 ) -> list[ReleaseStep]:
     """Return the steps. With the first three arguments bound, this is a `StepPlanner`.
 
@@ -89,6 +101,7 @@ def plan_steps(
     pending = {change.key: change.after for change in rest if change.after is not None}
     return [
         ReleaseStep(StepPurpose.PREPARE, prepared, ready),
+        *backups,
         *(_command_step(trees[key], pending, release) for key in releasing),
         ReleaseStep(StepPurpose.ROLLOUT, rest, awaited),
     ]

@@ -60,6 +60,8 @@ class ReleaseClient:
     """The application's value of the label `records.APPLICATION`."""
     name: str
     """What users call it."""
+    restores_data: bool = False
+    """Whether its release is part of a restore of the application's data."""
 
     async def history(self) -> list[StoredRelease]:
         """Return the releases, oldest first."""
@@ -75,6 +77,18 @@ class ReleaseClient:
             message = f"release {release.info.number} was deleted before it finished"
             raise ApiError(Reason.NOT_FOUND, message)
         return current
+
+    async def check_no_data_restore(self) -> None:
+        """Refuse to go on while the application is stopped, and may lack some of its claims."""
+        with tolerating(Reason.NOT_FOUND):
+            await self.client.get(
+                "secrets", records.data_restore_name(self.application), self.namespace
+            )
+            raise ApiError(
+                Reason.CONFLICT,
+                "the application's data is being restored. If that was interrupted, complete it:"
+                f" holdfast app undo --restore-data -a {self.name} -n {self.namespace}",
+            )
 
     async def forget(self) -> None:
         """Delete all releases, with the Jobs of their release commands."""
@@ -96,6 +110,8 @@ class ReleaseClient:
         """
         for _ in range(ATTEMPTS_MAX):
             history = await self._await_turn(timeout_s, report)
+            if not self.restores_data:
+                await self.check_no_data_restore()
             draft = await draft_release(history)
             unfinished = planner.in_last_step(history)
             if not any(map(changes.is_material, draft.changes)):

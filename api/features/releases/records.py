@@ -32,6 +32,8 @@ STATE = "holdfast.dev/release-state"
 AUTHOR = "holdfast.dev/release-author"
 FAILURE = "holdfast.dev/release-failure"
 """On a Deployment: when a release of its application failed, a space, and the reason."""
+DATA_RESTORE_TYPE = "holdfast.dev/data-restore"
+"""The type of the Secret that exists while an undo returns an application's volumes to a backup."""
 CONTROLLER = "release-controller"
 KEPT_MAX = 10
 """How many finished releases of an application are kept, besides the newest good one."""
@@ -87,6 +89,9 @@ class StepPurpose(StrEnum):
 
     PREPARE = "Prepare"
     """Volumes, and the services that a release command needs, such as a database."""
+    BACKUP = "Backup"
+    """A backup of the namespace. It has no changes, and awaits no workload: `awaited` has those
+    whose volumes the release commands may change."""
     COMMAND = "Command"
     """A release command's Job, and temporary copies of the new configuration for it."""
     ROLLOUT = "Rollout"
@@ -147,6 +152,8 @@ class ReleaseState(NamedTuple):
     """The label selector of the pods whose logs may show the cause."""
     is_live: bool = False
     """Whether all pods are new and ready, and only the rollback windows are still open."""
+    backup: str = ""
+    """The name of the Backup that it has begun."""
 
     @property
     def is_finished(self) -> bool:
@@ -196,6 +203,11 @@ def resource_of(kind: str) -> str:
 def release_name(application: str, number: int) -> str:
     """Return the name of a release's Secret. The application's name must be a DNS label."""
     return f"{application}-release-{number}"
+
+
+def data_restore_name(application: str) -> str:
+    """Return the name of an application's Secret of the type `DATA_RESTORE_TYPE`."""
+    return f"{application}-data-restore"
 
 
 def read(secret: Secret) -> StoredRelease | None:

@@ -155,18 +155,66 @@ async def list_releases(client: Client, application: Application) -> None:
 
 @command.command("undo")
 @click.argument("number", type=click.IntRange(1), required=False)
+@click.option(
+    "--restore-data",
+    is_flag=True,
+    help="Also return volumes to the backup from before the undone release command.",
+)
+@click.option(
+    "--volume",
+    multiple=True,
+    help="Volume to restore. Defaults to those of the services that the release command depends"
+    " on. May be repeated.",
+)
+@click.option("--backup", default="", help="Backup to restore instead.")
+@click.option("-y", "--yes", is_flag=True, help="Do not ask for confirmation.")
 @release_flags.allow_detach
 @release_flags.timeout
 @with_application
 async def undo(client: Client, application: Application, number: int | None, **opts: Any) -> None:
     """Return to the images, variables and configuration of the previous release, or of NUMBER.
 
-    It runs no release command, and changes no data.
+    It runs no release command, and changes no data unless you give --restore-data. After a release
+    that has failed, that flag keeps the code that runs. If it is interrupted, run it again.
     """
+    from holdfast.cli.features.applications import data
+
+    if opts["restore_data"]:
+        request = data.DataRequest(
+            number or 0,
+            opts["backup"],
+            opts["volume"],
+            allows_detach=opts["allow_detach"],
+            is_confirmed=opts["yes"],
+            timeout_s=opts["timeout"] or None,
+        )
+        await data.restore(client, application, request)
+        return
+    if opts["volume"] or opts["backup"]:
+        raise click.UsageError("--volume and --backup need --restore-data")
+    history = await application.releases(client).history()
     drafter = operations.undoing(
         client, application, number or 0, allows_detach=opts["allow_detach"]
     )
     await release(client, application, drafter, opts["timeout"])
+    for line in await data.describe_offer(client, application, history, number or 0):
+        click.echo(line, err=True)
+
+
+@command.command("copy")
+@click.argument("destination", metavar="NAMESPACE")
+@click.option("--host", default="", help="Host name under which to serve the copy.")
+@release_flags.timeout
+@with_application
+async def copy(client: Client, application: Application, destination: str, **opts: Any) -> None:
+    """Copy the application with its data into NAMESPACE, for example for staging.
+
+    The copy's scheduled tasks are suspended, and it never serves the original's hosts. If the
+    command is interrupted, run it again.
+    """
+    from holdfast.cli.features.applications.copy import make_copy
+
+    await make_copy(client, application, destination, opts["host"], opts["timeout"] or None)
 
 
 @command.command("variables")

@@ -18,7 +18,15 @@ from holdfast.api import codec, names
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.applications import operations
 from holdfast.api.features.applications.application import Application
-from holdfast.api.features.compose import env_files, hosts, loader, procfiles, sites, variables
+from holdfast.api.features.compose import (
+    copies,
+    env_files,
+    hosts,
+    loader,
+    procfiles,
+    sites,
+    variables,
+)
 from holdfast.api.features.compose.context import ConvertOptions
 from holdfast.api.features.compose.drafts import DraftOptions
 from holdfast.api.features.compose.errors import located
@@ -196,7 +204,7 @@ def _site_preparer(target: ClusterTarget, folder: Path | None, opts: dict[str, A
     env_text, warn = opts["env_file"] and _read_text(opts["env_file"]), WarningPrinter().warn
 
     def describe(site: Site, live: LiveTrees) -> Site:
-        if not (site.host or sites.main_host(site.name, live)):
+        if not (site.host or sites.main_host(site.name, live) or copies.original_of(live)):
             raise click.UsageError("the first deploy needs --host, such as --host shop.example.com")
         if env_text is None:
             return site

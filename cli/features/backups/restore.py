@@ -219,7 +219,7 @@ async def _restore(
         if is_added and not is_confirmed:
             await repositories.remove(client, repository)
     if is_confirmed:
-        await _run(client, plan, flags)
+        await carry_out(client, plan, waits=flags.wait, timeout_s=flags.timeout)
 
 
 async def _plan(
@@ -348,7 +348,8 @@ def _confirm(backup: Backup, plan: RestorePlan, warnings: list[str], flags: _Fla
     return True
 
 
-async def _run(client: Client, plan: RestorePlan, flags: _Flags) -> None:
+async def carry_out(client: Client, plan: RestorePlan, *, waits: bool, timeout_s: float) -> None:
+    """Write a plan's objects, and print the progress. 0 s means no limit. Raises ApiError."""
     from holdfast.api.features.backups.restore.plan import WRITES, RestoreAction, displaced_claims
     from holdfast.api.features.backups.restore.runner import RestoreRunner
     from holdfast.cli.features.backups import restore_output as output
@@ -372,8 +373,8 @@ async def _run(client: Client, plan: RestorePlan, flags: _Flags) -> None:
         raise ApiError(Reason.NOT_READY, message)
     restored = plan.with_action(RestoreAction.CREATE, RestoreAction.RESTORED)
     keys = [item.key for item in restored if item.data_bytes is not None]
-    if keys and flags.wait:
-        await _wait_for_data(client, keys, flags.timeout)
+    if keys and waits:
+        await wait_for_data(client, keys, timeout_s)
         has_kept = any(item.data_bytes is not None for item in plan.with_action(RestoreAction.KEEP))
         click.echo(f"{'The restored' if has_kept else 'All'} claims have their data.")
     elif keys:
@@ -401,7 +402,8 @@ def _pending_objects(items: Iterable[RestoreItem]) -> Iterator[PendingObject]:
                 yield PendingObject(kind, item.key.namespace, message)
 
 
-async def _wait_for_data(client: Client, keys: list[BulkKey], timeout_s: float) -> None:
+async def wait_for_data(client: Client, keys: list[BulkKey], timeout_s: float) -> None:
+    """Print the progress of claims until they are filled. 0 s means no limit. Raises ApiError."""
     from holdfast.api.features.backups.restore import data
     from holdfast.api.features.backups.restores import RestoreReason
     from holdfast.cli.features.backups import restore_output as output

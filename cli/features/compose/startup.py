@@ -27,6 +27,7 @@ from holdfast.api.features.compose import (
     extension,
     names,
     shared_pods,
+    steps,
     volumes,
 )
 from holdfast.api.features.compose.context import (
@@ -48,6 +49,7 @@ from holdfast.api.objects.storage import claims, replicated
 from holdfast.cli.apply import applyset, waiting
 from holdfast.cli.commands import image
 from holdfast.cli.failures import ErrorCollector
+from holdfast.cli.features.backups import team_backups
 from holdfast.cli.features.compose import builds, inventory, status
 from holdfast.cli.features.compose.bind_nodes import BindNodes
 from holdfast.cli.features.compose.files import LocalFiles
@@ -148,6 +150,9 @@ class ProjectStartup:
         )
         first = self._convert(await self._with_live_settings(target, live))
         await self._check(first)
+        if steps.backup_steps(self._project, self._selected) and not options.is_dry_run:
+            with located("x-holdfast.backup"):
+                await team_backups.require_offer(self._client, cluster.namespace)
         self._check_nodes("--bind-node", options.bind_nodes)
         built = await self._builds(live)
         target = replace(target, builds=built, images={name: built[name].image for name in built})

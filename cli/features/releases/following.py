@@ -192,6 +192,9 @@ class _Follower:
             _note("the release command has succeeded")
             for _, job in previous.awaited:
                 await print_log(self._releases, f"batch.kubernetes.io/job-name={job}")
+        if step.purpose is StepPurpose.BACKUP:
+            _note(f"taking the backup {self._release.state.backup}")
+            return
         if step.purpose is StepPurpose.COMMAND:
             _note(f"running the release command in job/{step.changes[-1].name}")
             return
@@ -238,3 +241,11 @@ class _Follower:
                 click.echo(line, err=True)
         elif state.pods:
             await print_log(self._releases, state.pods)
+        done = [step.purpose for step in self._plan.steps[: state.step]]
+        if StepPurpose.BACKUP in done and not self._plan.is_first:
+            releases = self._releases
+            undo = f"holdfast app undo --restore-data -a {releases.name} -n {releases.namespace}"
+            _note(
+                f"Its release command may have changed data, which the backup {state.backup} has as"
+                f" it was. To see what restoring it would lose: {undo}"
+            )

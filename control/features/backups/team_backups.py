@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 OFFER = backups.OFFER
 TEAM_LABEL = backups.TEAM_LABEL
-KEPT_MAX = team_rules.KEPT_MAX
+KEPT_MAX = backups.TEAM_KEPT_MAX
 
 
 class TeamBackups:
@@ -41,10 +41,8 @@ class TeamBackups:
         """Begin a backup, and delete the team's oldest and failed ones."""
         backup = team_rules.offered_backup(self._cache, spec, caller)
         async with self._lock:
-            for entry in team_rules.team_backups(self._cache, spec.namespaces[0]):
-                if not backups.is_finished(entry.message):
-                    message = f'the backup "{entry.key.name}" is still running'
-                    raise ApiError(Reason.CONFLICT, message)
+            if running := team_rules.unfinished_backup(self._cache, spec.namespaces[0]):
+                raise ApiError(Reason.CONFLICT, f'the backup "{running}" is still running')
             expired = [*map(Intent.deletion_of, team_rules.displaced_by(self._cache, backup))]
             intent = Intent(IntentVerb.CREATE, backups.BACKUPS, "", "", backup)
             created: Backup = (await self._commit(intent, caller)).message

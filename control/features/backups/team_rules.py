@@ -25,8 +25,6 @@ if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry
     from holdfast.control.controllers.reconcile import ClusterView
 
-KEPT_MAX = 10
-"""How many completed backups of a group without a schedule stay when the team begins another."""
 SCHEDULED_KEPT_MAX = 48
 INTERVAL_S_MIN = 3600
 SCHEDULED_DEADLINE_S = 6 * 3600
@@ -43,11 +41,11 @@ def offered_backup(view: ClusterView, spec: BackupSpec, caller: Identity) -> Bac
     return backup
 
 
-def team_backups(view: ClusterView, namespace: str) -> list[CacheEntry[Backup]]:
-    """Return the backups that the team of a namespace has taken, the oldest first."""
-    entries = view.list(backups.BACKUPS)
+def unfinished_backup(view: ClusterView, namespace: str) -> str:
+    """Return the name of the team's backup that must end before it begins another, or ""."""
+    entries = view.by_index(backups.BACKUPS, backups.BY_WORK, backups.UNFINISHED)
     own = (e for e in entries if backups.team_of(e.message) == namespace and not e.is_deleting)
-    return sorted(own, key=lambda entry: entry.created)
+    return next((entry.key.name for entry in own), "")
 
 
 def displaced_by(view: ClusterView, new: Backup) -> list[CacheEntry[Backup]]:
@@ -55,13 +53,14 @@ def displaced_by(view: ClusterView, new: Backup) -> list[CacheEntry[Backup]]:
     is_for_release = backups.RELEASE_LABEL in new.metadata.labels
     group = [
         entry
-        for entry in team_backups(view, backups.team_of(new))
-        if not entry.message.spec.schedule
+        for entry in sorted(view.list(backups.BACKUPS), key=lambda entry: entry.created)
+        if backups.team_of(entry.message) == backups.team_of(new)
+        and not (entry.is_deleting or entry.message.spec.schedule)
         and (backups.RELEASE_LABEL in entry.labels) == is_for_release
         and backups.is_finished(entry.message)
     ]
-    kept = [entry for entry in group if not backups.unreadable_reason(entry.message)][-KEPT_MAX:]
-    return [entry for entry in group if entry not in kept]
+    readable = [entry for entry in group if not backups.unreadable_reason(entry.message)]
+    return [entry for entry in group if entry not in readable[-backups.TEAM_KEPT_MAX :]]
 
 
 def schedule_name(namespace: str) -> str:

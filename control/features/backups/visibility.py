@@ -24,6 +24,8 @@ def reduce(backup: Backup, may_read: Callable[[str], bool]) -> Backup | None:
     reduced.metadata.creationTimestamp.CopyFrom(meta.creationTimestamp)
     if backups.is_deleted(backup):
         reduced.metadata.deletionTimestamp.CopyFrom(meta.deletionTimestamp)
+    labels = (backups.TEAM_LABEL, backups.RELEASE_LABEL)
+    reduced.metadata.labels.update({k: v for k, v in meta.labels.items() if k in labels})
     reduced.spec.repository = spec.repository
     reduced.spec.namespaces.extend(namespaces)
     if spec.schedule:

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api import identity, multimaps, phrases
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.backups import backups
 from holdfast.api.features.releases import objects, records
 from holdfast.api.features.releases.merge import Tree
 from holdfast.api.features.releases.records import (
@@ -42,7 +43,8 @@ from holdfast.control.controllers.reconcile import (
 )
 from holdfast.control.controllers.registration import ControllerRegistration, ControllerRegistry
 from holdfast.control.controllers.updates import event_about
-from holdfast.control.features.releases import workloads
+from holdfast.control.features.backups import team_rules
+from holdfast.control.features.releases import backup_step, workloads
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
@@ -158,12 +160,36 @@ class _Reconcile:
             return self._roll_back(rejection)
         if rejection:
             return self._fail(rejection)
-        if self._state.is_written:
+        is_backup = self._plan.steps[self._state.step].purpose is StepPurpose.BACKUP
+        if self._state.is_written and not is_backup:
             return self._await_step(is_followed=is_followed)
         try:
+            if is_backup:
+                return self._await_backup() if self._state.is_written else self._begin_backup()
             return self._write_step()
         except ApiError as error:
             return self._fail(error.message)
+
+    def _begin_backup(self) -> Decision:
+        if (backup := backup_step.backup_for(self._view, self._release, self._now)) is None:
+            return Decision(requeue_at=self._now + POLL_S)
+        if expired := team_rules.displaced_by(self._view, backup)[:WRITES_MAX]:
+            return self._commit(
+                (Intent.deletion_of(e)._replace(caller=IDENTITY) for e in expired), None
+            )
+        name = backup.metadata.name
+        state = self._state._replace(is_written=True, since=self._now, backup=name)
+        return self._commit([Intent(IntentVerb.CREATE, backups.BACKUPS, "", name, backup)], state)
+
+    def _await_backup(self) -> Decision:
+        needed = self._plan.steps[self._state.step].awaited
+        if backup_step.is_complete(self._view, self._release, needed):
+            return self._next_step()
+        return Decision(requeue_at=self._now + POLL_S)
+
+    def _next_step(self) -> Decision:
+        step, backup = self._state.step + 1, self._state.backup
+        return self._commit((), ReleaseState(step=step, since=self._now, backup=backup))
 
     def _write_step(self) -> Decision:
         state, step = self._state, self._plan.steps[self._state.step]
@@ -205,7 +231,7 @@ class _Reconcile:
             return Decision(requeue_at=self._now + POLL_S)
         if is_last:
             return self._commit((), self._state._replace(is_live=True))
-        return self._commit((), ReleaseState(step=self._state.step + 1, since=self._now))
+        return self._next_step()
 
     def _fail(self, message: str, culprit: str = "", pods: str = "") -> Decision:
         state = ReleaseState(
@@ -215,6 +241,7 @@ class _Reconcile:
             message=phrases.truncate(message, MESSAGE_BYTES_MAX),
             culprit=culprit,
             pods=pods,
+            backup=self._state.backup,
         )
         return self._commit((), state)
 

@@ -94,7 +94,7 @@ async def test_it_expires_only_its_own_backups() -> None:
     await schedule(world)
     await take(world, 3)
     assert deleted(world) == [False, True, False, False]
-    for _ in range(team_rules.KEPT_MAX + 2):
+    for _ in range(backups.TEAM_KEPT_MAX + 2):
         await teams.create(BackupSpec(**OWN), JANE)
         await finish(world)
     gone = [item.spec.schedule for item in world.all(BACKUPS, "") if backups.is_deleted(item)]

@@ -151,6 +151,24 @@ def test_a_team_has_a_schedule_of_its_own(lab: Cluster, tmp_path: Path) -> None:
     until(lambda: not items(lab, "backupschedules"), "the schedule is deleted", WAIT_S)
 
 
+def test_the_copy_of_a_site_never_gets_the_hosts_of_its_original(lab: Cluster) -> None:
+    sites, staging = lab.inside("sites"), lab.inside("sites-staging")
+    deploy = ("deploy", "--issuer=cluster-ca", "--timeout=5s")  # No gateway makes a host ready.
+    for name in ("blog", "wiki"):
+        sites.attempt(*deploy, f"--image={name}:1", f"--host={name}.test", f"--redirect=w.{name}")
+    assert "the copy of blog runs" in sites.run("app", "copy", "sites-staging", "-a", "blog")
+    assert staging.run("get", "deployments,ingresses", "-oname").split() == ["deployment.apps/blog"]
+    assert "described hosts" in staging.attempt(*deploy, "--image=blog:2").err
+    assert "blog:2" in staging.run("get", "deployment/blog", "-oyaml")
+    sites.attempt("app", "copy", "sites-staging", "-a", "blog", "--host=try.test", "--timeout=1s")
+    assert "edit" not in staging.attempt(*deploy, "--image=blog:3", "--host=blog.test").err
+    (ingress,) = items(staging, "ingresses")
+    assert [rule["host"] for rule in ingress["spec"]["rules"]] == ["try.test"]
+    assert ingress["spec"]["tls"] == [{"hosts": ["try.test"], "secretName": "blog-tls"}]
+    assert "is not a copy" in staging.refused("app", "copy", "sites")
+    lab.run("delete", "namespace", "sites", "sites-staging", "--wait=false")
+
+
 def test_a_schedule_takes_and_expires_backups(lab: Cluster, tmp_path: Path) -> None:
     lab.run("backup", "schedule", "often", "--cron=@every 1s", "--keep=1", "-n", "default")
     until(lambda: bool(items(lab, "backups")), "a backup is created", WAIT_S)

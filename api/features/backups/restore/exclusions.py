@@ -26,6 +26,7 @@ from holdfast.api.features.backups.restore.objects import (
 from holdfast.api.features.federation import placements
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.images import images
+from holdfast.api.features.releases import records
 from holdfast.api.features.storagepool import pools
 from holdfast.api.objects import configuration, dns_service, readiness
 from holdfast.api.objects.pods import mirrors
@@ -143,7 +144,8 @@ def reason_to_skip(key: BulkKey, objects: Mapping[BulkKey, JsonObject]) -> str:
         return DELETED
     if key in _BUILT_IN or _is_generated(key, tree, objects):
         return GENERATED
-    if key.resource == "pods" and value_at(tree, "status", "phase") in readiness.FINISHED:
+    has_run = key.resource == "pods" and value_at(tree, "status", "phase") in readiness.FINISHED
+    if has_run or _is_of_release_command(key, tree, objects):
         return HAPPENED
     if key.resource == "secrets" and tree.get("type") in _LOCAL_SECRET_TYPES:
         return OLD_CLUSTER
@@ -156,6 +158,15 @@ def is_default_account(key: BulkKey, tree: JsonObject) -> bool:
         tree.keys() - {"apiVersion", "kind", "metadata"}
         or tree["metadata"].keys() & {"labels", "annotations"}
     )
+
+
+def _is_of_release_command(
+    key: BulkKey, tree: JsonObject, objects: Mapping[BulkKey, JsonObject]
+) -> bool:
+    """Return whether a release owns an object. Its command must not run on restored data."""
+    names = (owner["name"] for owner in owners(tree) if owner["kind"] == "Secret")
+    secrets = (objects.get(BulkKey("secrets", key.namespace, name), {}) for name in names)
+    return any(secret.get("type") == records.TYPE for secret in secrets)
 
 
 def _is_generated(key: BulkKey, tree: JsonObject, objects: Mapping[BulkKey, JsonObject]) -> bool:

@@ -13,6 +13,7 @@ from holdfast.api.features.backups import restores
 from holdfast.api.features.backups.restore import plan
 from holdfast.api.features.backups.restore.objects import RestoreScope
 from holdfast.api.features.federation import placements
+from holdfast.api.features.releases import records
 from holdfast.api.objects import labels
 from holdfast.api.objects.storage import claims
 from holdfast.cli.apply import applyset
@@ -236,3 +237,13 @@ def test_the_preview_lists_changes_and_held_objects_but_no_secret_values():
         "Hold back from the copy:",
         f"  {INGRESSES} shop/web: it would compete for the original's host names and ports",
     ]
+
+
+def test_only_a_restore_in_place_gets_the_releases_and_none_gets_their_commands():
+    metadata = {"labels": {records.APPLICATION: "web"}}
+    objects = saved("namespaces", "shop", "") | saved(
+        "secrets", "o", metadata=metadata, type=records.TYPE
+    )
+    objects |= saved("jobs.batch", "web-release-1", metadata=owned_by("Secret"), spec={})
+    assert [item.key.name for item in prepare(objects).items] == ["shop", "o"]
+    assert [item.key.resource for item in prepare(objects, RENAMED).items] == ["namespaces"]

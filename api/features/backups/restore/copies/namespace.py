@@ -19,9 +19,11 @@ from holdfast.api.features.backups.restore.objects import (
     JsonObject,
     RestoreScope,
     group_kind,
+    label,
     value_at,
 )
 from holdfast.api.features.federation import placements
+from holdfast.api.features.releases import records
 from holdfast.api.objects import applysets, labels
 
 NAMED_MAX = 5
@@ -50,6 +52,8 @@ class NamespaceCopy:
 
     def adapt(self, resource: str, tree: JsonObject) -> list[str]:
         """Change an object in place, and describe each change. Raises HeldBackError."""
+        if resource == "secrets" and label(tree, records.APPLICATION):
+            raise HeldBackError("it records a release, whose changes are those of the original")
         if not helm.is_record(resource, tree):
             return self._adapt_object(resource, tree)
         try:

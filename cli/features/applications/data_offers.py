@@ -1,0 +1,121 @@
+"""Decide which backup an undo can return an application's data to, and say what that would lose.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, NamedTuple
+
+from holdfast.api import times
+from holdfast.api.errors import ApiError, Reason, tolerating
+from holdfast.api.features.applications import operations
+from holdfast.api.features.backups import backups
+from holdfast.api.features.releases import objects
+from holdfast.api.features.releases.changes import LiveTrees
+from holdfast.api.features.releases.records import CLAIM, ReleasePhase, StepPurpose, StoredRelease
+from holdfast.api.kinds.cells import duration
+
+if TYPE_CHECKING:
+    from holdfast.api.backups.v1.backups_pb2 import Backup
+
+_IN_EFFECT = (ReleasePhase.SUCCEEDED, ReleasePhase.RELEASING)
+
+
+class DataOffer(NamedTuple):
+    """The release that an undo returns to, and the data that can go with it."""
+
+    number: int
+    """The release to return to, or 0 for the application as it was before the oldest one."""
+    releases: Sequence[StoredRelease]
+    """The later releases whose commands ran after a backup. The first one's is the default."""
+
+
+def offer_for(history: Sequence[StoredRelease], number: int = 0) -> DataOffer:
+    """Return what `undo --restore-data` returns to. Raises ApiError if there is no such release.
+
+    After a release that has failed, the default is the one that serves again.
+    """
+    with_backup = [release for release in history if _ran_after_backup(release)]
+    serving = [release for release in history if release.state.phase in _IN_EFFECT][-1:]
+    if (
+        not number
+        and serving
+        and with_backup
+        and with_backup[-1].info.number > serving[0].info.number
+    ):
+        number = serving[0].info.number
+    return offer_after(history, number)
+
+
+def offer_after(history: Sequence[StoredRelease], number: int = 0) -> DataOffer:
+    """Return the offer that goes with a plain undo. Raises ApiError as `offer_for` does."""
+    target, _ = operations.undo_range(history, number)
+    number = target.info.number if target else 0
+    later = [each for each in history if each.info.number > number and _ran_after_backup(each)]
+    # The earlier code last ran on the data from before the oldest release that replaced it. If all
+    # have failed, it ran on the data from before each, and the newest backup loses the least.
+    replacing = [release for release in later if release.state.phase is not ReleasePhase.FAILED]
+    first = replacing[:1] or later[-1:]
+    return DataOffer(number, [*first, *(release for release in later if release not in first)])
+
+
+def undo_command(number: int, flags: str, *more: str) -> str:
+    """Return the command that returns to a release and its data. `flags` select the application."""
+    words = ("holdfast app undo", str(number or ""), "--restore-data", *more, flags)
+    return " ".join(filter(None, words))
+
+
+def missing_backup(history: Sequence[StoredRelease], flags: str) -> ApiError:
+    """Return the error for an undo that has no backup, with the newest one that there is."""
+    message = "no release that this would undo has a backup"
+    for release in reversed([*filter(_ran_after_backup, history)]):
+        earlier = [
+            each.info.number
+            for each in history
+            if each.info.number < release.info.number and each.state.phase is ReleasePhase.SUCCEEDED
+        ]
+        if earlier:
+            hint = f"For the data from before release {release.info.number}"
+            return ApiError(
+                Reason.NOT_FOUND, f"{message}. {hint}: {undo_command(earlier[-1], flags)}"
+            )
+    hint = "set x-holdfast.backup for the next time, or name one of `holdfast backup list`"
+    return ApiError(Reason.NOT_FOUND, f"{message}: {hint} with --backup")
+
+
+def default_volumes(release: StoredRelease, live: LiveTrees, backup: Backup) -> list[str]:
+    """Return the saved claims of the services on which a release's commands depend."""
+    steps = (step for step in release.plan().steps if step.purpose is StepPurpose.BACKUP)
+    used = {
+        name for step in steps for key in step.awaited for name in objects.claims_of(live.get(key))
+    }
+    return [name for name in saved_volumes(live, backup) if name in used]
+
+
+def saved_volumes(live: LiveTrees, backup: Backup) -> list[str]:
+    """Return the application's claims whose data a backup of its namespace holds."""
+    return sorted(
+        volume.claim
+        for volume in backup.status.volumes
+        if volume.snapshot and (CLAIM, volume.claim) in live
+    )
+
+
+def loss_text(backup: Backup, volumes: Sequence[str], live: LiveTrees, now: float) -> str:
+    """Return the sentences that say which writes a restore of these claims would lose."""
+    taken_at = backups.taken_at(backup)
+    text = (
+        f"Restoring it would lose all that was written to {', '.join(volumes)} in the"
+        f" {duration(max(0.0, now - taken_at))} since {times.time_text(taken_at)}."
+    )
+    others = sorted(name for kind, name in live if kind == CLAIM and name not in volumes)
+    return f"{text} It would not change {', '.join(others)}." if others else text
+
+
+def _ran_after_backup(release: StoredRelease) -> bool:
+    with tolerating(Reason.INVALID):
+        done = release.plan().steps[: release.state.step] if release.state.backup else ()
+        return any(step.purpose is StepPurpose.BACKUP for step in done)
+    return False

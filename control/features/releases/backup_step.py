@@ -1,0 +1,65 @@
+"""Decides what the step that backs up a namespace before a release command writes and awaits.
+
+The backup is a team's own, so its author needs only the role `edit` and an offered repository.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from holdfast.api.backups.v1.backups_pb2 import Backup, BackupSpec
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.backups import backups
+from holdfast.api.features.releases import objects
+from holdfast.api.features.releases.records import ObjectName, StoredRelease, resource_of
+from holdfast.control.features.backups import team_rules
+
+if TYPE_CHECKING:
+    from holdfast.control.controllers.reconcile import ClusterView
+
+WAIT_S_MAX = 3600
+"""How long a release waits for another backup of its team, and then for its own."""
+
+
+def backup_for(view: ClusterView, release: StoredRelease, now: float) -> Backup | None:
+    """Return the Backup to create, or None while the team has another. Raises ApiError."""
+    meta = release.secret.metadata
+    assert release.author is not None
+    spec = BackupSpec(namespaces=[meta.namespace], maxPauseSeconds=backups.CONSISTENT_PAUSE_S)
+    try:
+        backup = team_rules.offered_backup(view, spec, release.author)
+    except ApiError as error:
+        raise ApiError(error.reason, f"its backup cannot be taken: {error.message}") from None
+    if running := team_rules.unfinished_backup(view, meta.namespace):
+        if now < release.state.since + WAIT_S_MAX:
+            return None
+        raise ApiError(Reason.TIMEOUT, f'its backup had to wait too long for "{running}"')
+    backup.metadata.ClearField("generateName")
+    backup.metadata.name = f"{meta.namespace}-release-{release.info.number}-{meta.uid[:8]}"
+    backup.metadata.labels.update({backups.RELEASE_LABEL: "true"})
+    backup.spec.activeDeadlineSeconds = WAIT_S_MAX
+    return backup
+
+
+def is_complete(view: ClusterView, release: StoredRelease, needed: Sequence[ObjectName]) -> bool:
+    """Return whether the release's backup is complete. Raises ApiError if it is of no use.
+
+    It must hold the volumes of the workloads `needed` as they were at one moment.
+    """
+    namespace, name = release.secret.metadata.namespace, release.state.backup
+    if (entry := view.get(backups.BACKUPS, "", name)) is None:
+        raise ApiError(Reason.NOT_FOUND, f'backup "{name}" was deleted')
+    if not backups.is_finished(backup := entry.message):
+        return False
+    workloads = (view.get(resource_of(kind), namespace, name) for kind, name in needed)
+    claims = {
+        claim
+        for workload in filter(None, workloads)
+        for claim in objects.claims_of(objects.tree_of(workload.message))
+    }
+    if problem := backups.shortcoming(backup, claims):
+        raise ApiError(Reason.NOT_READY, problem)
+    return True
