@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import phrases
@@ -11,6 +12,7 @@ from holdfast.api.features.releases import objects, records
 from holdfast.api.features.releases.merge import Tree
 from holdfast.api.features.releases.publishing import ReleaseClient, load_objects
 from holdfast.api.features.releases.records import ObjectName
+from holdfast.api.objects.application_labels import SITES, application_in
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -56,19 +58,13 @@ class Application(NamedTuple):
 
     async def trees(self, client: Client) -> dict[ObjectName, Tree]:
         """Return its live objects in the form that releases use."""
-        return {key: objects.tree_of(each) for key, each in (await self.objects(client)).items()}
+        return await asyncio.to_thread(objects.trees_of, await self.objects(client))
 
 
 def application_of(metadata: ObjectMeta) -> Application | None:
     """Return the application that an object belongs to, or None."""
-    labels = metadata.labels
-    if project := labels.get(names.PROJECT_LABEL):
-        return Application(metadata.namespace, project, is_site=False)
-    if labels.get(names.MANAGED_BY) == names.SITE_MANAGER and (
-        site := labels.get(names.SITE_LABEL)
-    ):
-        return Application(metadata.namespace, site, is_site=True)
-    return None
+    found = application_in(metadata.labels)
+    return found and Application(metadata.namespace, found[1], is_site=found[0] == SITES)
 
 
 async def find_all(client: Client, namespace: str) -> list[Application]:

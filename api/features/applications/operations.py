@@ -1,14 +1,17 @@
 """The releases with which a team changes a deployed application, and running its tasks.
 
-Every function raises ApiError. A `Drafter` is for `ReleaseClient.publish`.
+Every function raises ApiError. A `Drafter` is for `ReleaseClient.publish`. It computes in a thread,
+because a control node runs it for the dashboard.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+import asyncio
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import TYPE_CHECKING
 
-from holdfast.api import identity, users
+from holdfast.api import identity, phrases, users
 from holdfast.api.bulk import lookups
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.errors import ApiError, Reason
@@ -33,6 +36,7 @@ if TYPE_CHECKING:
     from holdfast.api.client import Client
 
 _IN_EFFECT = (ReleasePhase.SUCCEEDED, ReleasePhase.RELEASING)
+_NAMED_MAX = 5
 
 
 def deploying(
@@ -46,7 +50,7 @@ def deploying(
 
     async def draft(_history: Sequence[StoredRelease]) -> ReleaseDraft:
         live = await application.trees(client)
-        release = sites.draft(describe(live), target, live, options)
+        release = await asyncio.to_thread(sites.draft, describe(live), target, live, options)
         await _check_names(client, application, release.changes)
         return release
 
@@ -63,11 +67,38 @@ def editing(
 
     async def draft(history: Sequence[StoredRelease]) -> ReleaseDraft:
         live = await application.trees(client)
-        wanted = edit(live)
+        wanted = await asyncio.to_thread(edit, live)
         await _check_names(client, application, wanted)
         return ReleaseDraft(summary, wanted, live, commit=_commit_of(history))
 
     return draft
+
+
+def changing_variables(
+    client: Client,
+    application: Application,
+    values: Mapping[str, bytes | None],
+    services: Sequence[str] = (),
+) -> Drafter:
+    """Return the drafter of a release that sets variables, or removes those that are None."""
+    verb = "unset" if all(value is None for value in values.values()) else "set"
+    summary = f"{verb} {phrases.join_first(sorted(values), _NAMED_MAX)}"
+    edit = partial(edits.change_variables, values=values, services=services)
+    return editing(client, application, summary, edit)
+
+
+def adding_host(
+    client: Client, application: Application, host: str, service: str = "", *, redirects: bool
+) -> Drafter:
+    """Return the drafter of a release that serves a host, or redirects it to the main one."""
+    edit = partial(edits.add_host, host=host, service=service, redirects=redirects)
+    return editing(client, application, f"add host {host}", edit)
+
+
+def removing_host(client: Client, application: Application, host: str) -> Drafter:
+    """Return the drafter of a release that ends the service of a host."""
+    edit = partial(edits.remove_host, host=host)
+    return editing(client, application, f"remove host {host}", edit)
 
 
 def undoing(
@@ -78,7 +109,7 @@ def undoing(
     async def draft(history: Sequence[StoredRelease]) -> ReleaseDraft:
         target, undone = undo_range(history, number)
         live = await application.trees(client)
-        wanted = changes.undo((release.plan() for release in undone), live)
+        wanted = await asyncio.to_thread(changes.undo, (each.plan() for each in undone), live)
         if not allows_detach:
             changes.check_detached(wanted, live)
         await _check_names(client, application, wanted)
@@ -110,6 +141,17 @@ def undo_range(
     raise ApiError(Reason.NOT_FOUND, message)
 
 
+def current_of(history: Sequence[StoredRelease]) -> StoredRelease | None:
+    """Return the release that is in effect or is being rolled out, or None."""
+    return next((each for each in reversed(history) if each.state.phase in _IN_EFFECT), None)
+
+
+def status_of(release: StoredRelease) -> str:
+    """Return a release's phase, or "Watching" while only its rollback windows are open."""
+    is_watched = release.state.is_live and release.state.phase is ReleasePhase.RELEASING
+    return "Watching" if is_watched else release.state.phase.value
+
+
 def author_of(release: StoredRelease) -> str:
     """Return the name of a release's author, in the form that `user add` was given."""
     prefix = identity.for_service_account(users.HOME, "").name
@@ -118,8 +160,7 @@ def author_of(release: StoredRelease) -> str:
 
 async def run_task(client: Client, application: Application, service: str) -> Job:
     """Start a scheduled task now, and return its Job."""
-    found = await application.objects(client)
-    live = {key: objects.tree_of(message) for key, message in found.items()}
+    live = await application.trees(client)
     task = edits.find_service(live, service)
     if task["kind"] != "CronJob":
         listed = ", ".join(name for kind, name in sorted(live) if kind == "CronJob")
@@ -132,8 +173,8 @@ async def run_task(client: Client, application: Application, service: str) -> Jo
 
 def _commit_of(history: Sequence[StoredRelease]) -> str:
     """Return the commit of the code that runs."""
-    effective = [release for release in history if release.state.phase in _IN_EFFECT]
-    return effective[-1].info.commit if effective else ""
+    current = current_of(history)
+    return current.info.commit if current else ""
 
 
 async def _check_names(

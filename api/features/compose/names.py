@@ -9,6 +9,7 @@ import hashlib
 import re
 
 from holdfast.api.names import STORED_IMAGES
+from holdfast.api.objects import application_labels
 from holdfast.api.objects.labels import COMPOSE_PROJECT
 
 PROJECT_LABEL = COMPOSE_PROJECT
@@ -27,8 +28,8 @@ PROCESS_ANNOTATION = "compose.holdfast.dev/process"
 """On a pod template of a site, the name of its process type, such as "web"."""
 PROCFILE_ANNOTATION = "compose.holdfast.dev/procfile"
 """On the web Deployment of a site, the command of each process type in its Procfile, as JSON."""
-SITE_LABEL = "app"
-MANAGED_BY, SITE_MANAGER = "app.kubernetes.io/managed-by", "holdfast-deploy"
+SITE_LABEL = application_labels.SITE_LABEL
+MANAGED_BY, SITE_MANAGER = application_labels.MANAGED_BY, application_labels.SITE_MANAGER
 HTTP_PORT_NAME = "http"
 PUSHED_IMAGE_PREFIX = f"{STORED_IMAGES}compose/"
 BUILT_IMAGE_PREFIX = "localhost/compose/"

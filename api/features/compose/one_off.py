@@ -17,6 +17,8 @@ from holdfast.api.features.releases import objects
 from holdfast.api.objects import completion
 from holdfast.api.objects.first_request import FIRST_REQUEST
 
+SHELL = ("/bin/sh", "-c", "command -v bash >/dev/null && exec bash; exec sh")
+"""The command of a one-off pod for which the user has named none."""
 _PROBES = ("readinessProbe", "livenessProbe", "startupProbe")
 
 

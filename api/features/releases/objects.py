@@ -37,6 +37,11 @@ def tree_of(message: ApiObject) -> Tree:
     return tree
 
 
+def trees_of(messages: Mapping[ObjectName, ApiObject]) -> dict[ObjectName, Tree]:
+    """Return `tree_of` for each of some objects."""
+    return {key: tree_of(message) for key, message in messages.items()}
+
+
 def normalized(manifest: Tree) -> Tree:
     """Return a manifest as `tree_of` would spell it. Raises ApiError if it cannot be decoded."""
     return tree_of(message_of(manifest))

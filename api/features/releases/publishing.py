@@ -2,12 +2,14 @@
 
 A release's number is part of its Secret's name, so of two clients that start at once, only one can
 store it. The other one then plans its release again, on top of the first.
+
+A control node runs this for the dashboard, so plans are made and compressed in a thread.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -15,7 +17,7 @@ from holdfast.api import kinds
 from holdfast.api.bulk import batching, lookups
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.bulk.pending_references import PendingObject, correct_warnings
-from holdfast.api.client.events import Write, WriteVerb
+from holdfast.api.client.events import EventType, Write, WriteVerb
 from holdfast.api.errors import ApiError, Reason, conflict, tolerating
 from holdfast.api.features.releases import changes, objects, planner, records
 from holdfast.api.features.releases.planner import ReleaseDraft
@@ -67,6 +69,25 @@ class ReleaseClient:
         """Return the releases, oldest first."""
         listed = await self.client.list("secrets", self.namespace, labels=self._selector)
         return records.history(listed.objects)
+
+    async def follow(self) -> AsyncIterator[list[StoredRelease]]:
+        """Yield the releases, oldest first, at once and after each change."""
+        while True:
+            listed = await self.client.list("secrets", self.namespace, labels=self._selector)
+            secrets = {secret.metadata.name: secret for secret in listed.objects}
+            yield records.history(listed.objects)
+            with tolerating(Reason.EXPIRED):
+                async for events in self.client.watch(
+                    "secrets", self.namespace, labels=self._selector, after=listed.revision
+                ):
+                    changed = [event for event in events if event.type is not EventType.BOOKMARK]
+                    for event in changed:
+                        secrets[event.object.metadata.name] = event.object
+                        if event.type is EventType.DELETED:
+                            del secrets[event.object.metadata.name]
+                    if changed:
+                        yield records.history([*secrets.values()])
+            await asyncio.sleep(POLL_S)
 
     async def refresh(self, release: StoredRelease) -> StoredRelease:
         """Return the present state of a release."""
@@ -215,10 +236,12 @@ class ReleaseClient:
     async def _store(
         self, draft: ReleaseDraft, history: Sequence[StoredRelease], *, is_supervised: bool
     ) -> StoredRelease | None:
-        info, plan = planner.plan_release(self.application, draft, history)
+        info, plan = await asyncio.to_thread(planner.plan_release, self.application, draft, history)
         planned = [change for step in plan.steps for change in step.changes]
         await self.write(planned, dry_run=True)
-        secret = records.to_secret(self.application, self.namespace, info, plan)
+        secret = await asyncio.to_thread(
+            records.to_secret, self.application, self.namespace, info, plan
+        )
         has_command = len(plan.steps) > 1
         if is_supervised or has_command:
             if not secret.data:
@@ -240,16 +263,19 @@ class ReleaseClient:
 
 
 async def load_objects(
-    client: Client, namespace: str, selector: str
+    client: Client, namespace: str, selector: str, wanted: Collection[str] = records.API_VERSIONS
 ) -> dict[ObjectName, UnknownObject]:
-    """Return an application's own objects, without those that have only inherited its labels."""
-    resources = map(records.resource_of, records.API_VERSIONS)
+    """Return an application's own objects, without those that have only inherited its labels.
+
+    `wanted` has their kinds.
+    """
+    resources = map(records.resource_of, wanted)
     listings = await asyncio.gather(
         *(client.list(each, namespace, labels=selector) for each in resources)
     )
     return {
         (kind, message.metadata.name): message
-        for kind, listing in zip(records.API_VERSIONS, listings, strict=True)
+        for kind, listing in zip(wanted, listings, strict=True)
         for message in listing.objects
         if not message.metadata.ownerReferences
         and not ownership_labels.are_copied(records.resource_of(kind), message.metadata)

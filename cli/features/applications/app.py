@@ -16,7 +16,7 @@ from holdfast.api.describe.table import format_table
 from holdfast.api.features.applications import application as applications
 from holdfast.api.features.applications import edits, operations, removal
 from holdfast.api.features.applications.application import Application
-from holdfast.api.features.compose import env_files, variables
+from holdfast.api.features.compose import env_files, one_off, variables
 from holdfast.api.features.compose.errors import located
 from holdfast.api.features.releases import objects
 from holdfast.api.features.releases.records import CLAIM, ReleasePhase, StepPurpose
@@ -34,10 +34,8 @@ from holdfast.cli.session import ClusterTarget
 if TYPE_CHECKING:
     from holdfast.api.client import Client
     from holdfast.api.features.releases.publishing import Drafter
-    from holdfast.api.features.releases.records import StoredRelease
 
 _NAMED_MAX = 5
-_SHELL = ("/bin/sh", "-c", "command -v bash >/dev/null && exec bash; exec sh")
 _service = click.option(
     "--service", default="", help="Service or process type. Defaults to the one with the hosts."
 )
@@ -111,7 +109,11 @@ async def list_applications(client: Client, target: ClusterTarget, *, all_namesp
         served = edits.all_hosts(
             {key: objects.tree_of(found[key]) for key in found if key[0] == "Ingress"}
         )
-        latest = f"{history[-1].info.number} ({_status(history[-1])})" if history else "<none>"
+        latest = (
+            f"{history[-1].info.number} ({operations.status_of(history[-1])})"
+            if history
+            else "<none>"
+        )
         listed = phrases.join_first([*served], _NAMED_MAX) or "<none>"
         rows.append([application.namespace, application.name, f"{ready}/{wanted}", latest, listed])
     if not rows:
@@ -134,7 +136,7 @@ async def list_releases(client: Client, application: Application) -> None:
     rows = [
         [
             str(each.info.number),
-            _status(each),
+            operations.status_of(each),
             cells.age(each.secret.metadata.creationTimestamp, time.time()),
             operations.author_of(each),
             each.info.commit or "<none>",
@@ -262,7 +264,7 @@ async def set_variables(
         )
     if not values:
         raise click.UsageError("name a variable, such as DEBUG=0, or give --env-file")
-    await _change_variables(client, application, "set", values, opts)
+    await _change_variables(client, application, values, opts)
 
 
 @command.command("unset")
@@ -274,21 +276,17 @@ async def unset_variables(
     client: Client, application: Application, keys: Sequence[str], **opts: Any
 ) -> None:
     """Remove variables, and release the application without them."""
-    await _change_variables(client, application, "unset", dict.fromkeys(keys), opts)
+    await _change_variables(client, application, dict.fromkeys(keys), opts)
 
 
 async def _change_variables(
     client: Client,
     application: Application,
-    verb: str,
     values: dict[str, bytes | None],
     opts: dict[str, Any],
 ) -> None:
-    summary = f"{verb} {phrases.join_first(sorted(values), _NAMED_MAX)}"
-    edit = functools.partial(edits.change_variables, values=values, services=opts["services"])
-    await release(
-        client, application, operations.editing(client, application, summary, edit), opts["timeout"]
-    )
+    drafter = operations.changing_variables(client, application, values, opts["services"])
+    await release(client, application, drafter, opts["timeout"])
 
 
 @command.group("host")
@@ -314,10 +312,9 @@ async def list_hosts(client: Client, application: Application) -> None:
 @with_application
 async def add_host(client: Client, application: Application, host: str, **opts: Any) -> None:
     """Serve the application under another HOST, with a certificate if it has HTTPS."""
-    edit = functools.partial(
-        edits.add_host, host=host, service=opts["service"], redirects=opts["redirect"]
+    drafter = operations.adding_host(
+        client, application, host, opts["service"], redirects=opts["redirect"]
     )
-    drafter = operations.editing(client, application, f"add host {host}", edit)
     await release(client, application, drafter, opts["timeout"])
     for (kind, name), message in (await application.objects(client)).items():
         if kind == "Ingress" and any(rule.host == host for rule in message.spec.rules):
@@ -336,13 +333,7 @@ async def add_host(client: Client, application: Application, host: str, **opts: 
 @with_application
 async def remove_host(client: Client, application: Application, host: str, timeout: float) -> None:
     """Stop serving or redirecting HOST."""
-    edit = functools.partial(edits.remove_host, host=host)
-    await release(
-        client,
-        application,
-        operations.editing(client, application, f"remove host {host}", edit),
-        timeout,
-    )
+    await release(client, application, operations.removing_host(client, application, host), timeout)
 
 
 @command.command("run", context_settings={"allow_interspersed_args": False})
@@ -357,7 +348,7 @@ async def run(
     workload = edits.find_service(await application.trees(client), opts["service"])
     opts["rm"] = True
     code = await one_off_pods.run(
-        client, application.namespace, workload, arguments or _SHELL, opts
+        client, application.namespace, workload, arguments or one_off.SHELL, opts
     )
     click.get_current_context().exit(code)
 
@@ -401,11 +392,6 @@ async def remove(client: Client, application: Application, *, delete_data: bool,
         reason = f"To delete them: holdfast app remove --delete-data {application.flags}"
         reason = "Other pods mount them." if delete_data else reason
         session.warn(f"the variables and these volumes were kept: {', '.join(kept)}. {reason}")
-
-
-def _status(stored: StoredRelease) -> str:
-    is_watched = stored.state.is_live and stored.state.phase is ReleasePhase.RELEASING
-    return "Watching" if is_watched else stored.state.phase
 
 
 def _print_table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> None:

@@ -1,0 +1,24 @@
+"""The labels by which an object belongs to a site or a Compose project.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from holdfast.api.objects.labels import COMPOSE_PROJECT
+
+SITE_LABEL = "app"
+MANAGED_BY, SITE_MANAGER = "app.kubernetes.io/managed-by", "holdfast-deploy"
+SITES, PROJECTS = "sites", "projects"
+"""What stands for the resource of an application, which is not an object."""
+
+
+def application_in(labels: Mapping[str, str]) -> tuple[str, str] | None:
+    """Return `SITES` or `PROJECTS` and the name of the application that labels name, or None."""
+    if project := labels.get(COMPOSE_PROJECT):
+        return PROJECTS, project
+    if labels.get(MANAGED_BY) == SITE_MANAGER and (site := labels.get(SITE_LABEL)):
+        return SITES, site
+    return None
