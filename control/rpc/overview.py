@@ -23,7 +23,7 @@ from holdfast.control.access import authorize
 from holdfast.control.audit import recording
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
-from holdfast.control.planning.overview import applications, nodes, problems, tree
+from holdfast.control.planning.overview import applications, groups, nodes, problems, tree
 from holdfast.control.planning.overview.scope import OverviewScope
 from holdfast.control.planning.rule_loader import preload_rules
 from holdfast.control.rpc.interceptors import Authenticate, streaming_handler
@@ -131,6 +131,8 @@ class OverviewService:
 
         async def summarize(scope: OverviewScope, identity: Identity) -> Message:
             await self._authorize_any(scope, identity, workloads.OWNERS)
+            if request.grouped:
+                return await groups.list_groups(scope, request)
             return await applications.list_applications(scope, request)
 
         return self._stream(request.namespace, identity, reauthenticate, summarize)

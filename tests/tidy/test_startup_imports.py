@@ -18,6 +18,7 @@ LARGE = {
     "holdfast.control.planning.why",
     "holdfast.control.store.etcd.engine",
     "holdfast.api.objects.pods.validation",
+    "holdfast.api.features.compose.conversion",
 }
 CLIENT = {"google.protobuf", "grpc"}
 PROGRAMS = {
@@ -42,3 +43,12 @@ def test_program_loads_only_the_libraries_that_it_always_needs(program: str) -> 
     script = f"import sys, {imports}; print(*sys.modules)"
     loaded = set(subprocess.check_output([sys.executable, "-c", script], text=True).split())
     assert loaded & LARGE == allowed
+
+
+def test_the_dashboard_does_not_load_the_generator_before_a_form_needs_it() -> None:
+    script = (
+        "import sys; from holdfast.control.dashboard.extensions import extensions;"
+        " assert 'deploy' in extensions().actions; print(*sys.modules)"
+    )
+    loaded = subprocess.check_output([sys.executable, "-c", script], text=True).split()
+    assert "holdfast.api.features.compose.conversion" not in loaded

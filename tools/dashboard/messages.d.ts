@@ -202,6 +202,43 @@ interface ApplicationSummary {
   updatedPods: number;
   images: string[];
   creationTime: number;
+  services: ApplicationSummary[];
+}
+interface ApplicationHost {
+  host: string;
+  url: string;
+  redirect: string;
+  ingress: string;
+}
+interface ApplicationReply {
+  services: { name: string; role: string }[];
+  mainServices: string[];
+  hosts: ApplicationHost[];
+  directions: string[];
+  volumes: { name: string; size: string; phase: string; services: string[] }[];
+  runs: { job: string; command: string; status: string; created: number }[];
+}
+interface ReleaseRow {
+  number: number;
+  status: string;
+  isCurrent: boolean;
+  isFinished: boolean;
+  step: string;
+  created: number;
+  author: string;
+  commit: string;
+  description: string;
+  failure: string;
+}
+interface ReleasesReply {
+  releases: ReleaseRow[];
+  previous: number | null;
+}
+interface ReleaseStarted {
+  name: string;
+  isChanged: boolean;
+  release: number;
+  warnings: string[];
 }
 interface ApplicationsReply {
   applications: ApplicationSummary[];

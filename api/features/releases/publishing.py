@@ -221,7 +221,8 @@ class ReleaseClient:
             async with asyncio.timeout(timeout_s and max(timeout_s, 30)):
                 while True:
                     history = await self.history()
-                    if (found := next(filter(planner.is_busy, history), None)) is None:
+                    found = await asyncio.to_thread(_first_busy, history)
+                    if found is None:
                         return history
                     if busy is None and found.author is not None:
                         report(f"waiting for release {found.info.number} by {found.author.name}")
@@ -260,6 +261,10 @@ class ReleaseClient:
             await draft.before_writes()
         await self.write(planned)
         return None
+
+
+def _first_busy(history: Sequence[StoredRelease]) -> StoredRelease | None:
+    return next(filter(planner.is_busy, history), None)
 
 
 async def load_objects(

@@ -18,6 +18,7 @@ async def act(page, verb, **fields):
 async def rejected(page, verb, **fields):
     """Return the messages of a rejected action by their fields."""
     error = (await page.reply(await page.send(action={"verb": verb, **fields})))["error"]
+    assert "causes" in error, error
     return {cause["field"]: cause["message"] for cause in error["causes"]}
 
 
@@ -39,19 +40,18 @@ async def stored(page, resource, namespace, name):
     return (await page.reply(await page.send(object=target)))["data"]["object"]
 
 
-async def test_the_form_creates_what_the_command_line_would(page, form, run):
-    reply = await act(page, "deploy", **form, environment="\ufeffA=b=c\r\n\r\n# note\r\nEMPTY=\r\n")
-    assert reply["warnings"] == []
-    deployment = await stored(page, "deployments.apps", form["namespace"], "web")
-    [container] = deployment["spec"]["template"]["spec"]["containers"]
-    assert [(item["name"], item.get("value", "")) for item in container["env"]] == [
-        ("A", "b=c"),
-        ("EMPTY", ""),
-    ]
-    flags = (f"--host={form['host']}", "--issuer=cluster-ca", "--dry-run=client", "-ojson")
-    wanted = json.loads(await run("expose", "deployment/web", *flags))["items"][-1]
-    ingress = await stored(page, "ingresses.networking.k8s.io", form["namespace"], "web")
-    assert wanted["spec"].items() <= ingress["spec"].items()
+async def test_the_form_creates_what_the_command_line_would(page, form, run, tmp_path):
+    text = "\ufeffA=b=c\r\n\r\n# note\r\nEMPTY=\r\nexport KEY='two\nlines'\nOWN=$PATH\n"
+    reply = await act(page, "deploy", **form, environment=text)
+    [warning] = reply["warnings"]
+    assert reply["release"] == 1 and "the value of OWN names a variable that is not set" in warning
+    shown = await run("app", "variables", "--show-values")
+    assert shown == 'A=b=c\nEMPTY=\nKEY="two\\nlines"\nOWN=\nPORT=8080\n'
+    (tmp_path / "env").write_text(shown.removesuffix("PORT=8080\n"))
+    flags = [f"--{key}={form[key]}" for key in ("name", "image", "port", "host", "issuer")]
+    lines = await run("deploy", *flags, f"--env-file={tmp_path / 'env'}", "--dry-run=server")
+    assert [line.split()[1] for line in lines.splitlines()] == ["unchanged"] * 4
+    assert "already exists" in (await rejected(page, "deploy", **form | {"image": "b"}))["name"]
     assert f"https://{form['host']}/" in (await act(page, "directions", **form))["text"]
     [row] = (await act(page, "certificates", **form))["certificates"]
     assert (row["hosts"], row["issuer"], row["problems"]) == ([form["host"]], "cluster-ca", [])
@@ -69,13 +69,15 @@ async def test_a_rejected_form_names_its_fields_and_creates_nothing(page, form, 
         "port": None,
         "replicas": -1,
         "host": "https://a.example",
-        "environment": "export A=1",
+        "environment": "A='secret",
     }
-    for change in (wrong, {"issuer": "nobody"}, {"namespace": "nowhere"}):
+    growing = {"environment": "A=12345678\n" + "A=$A$A\n" * 16}
+    for change in (wrong, growing, {"issuer": "nobody"}, {"namespace": "nowhere"}):
         assert (await rejected(page, "deploy", **form | change)).keys() == change.keys()
     await run("create", "service", "clusterip", "web", "--tcp=80")
     assert "already exists" in (await rejected(page, "deploy", **form))["name"]
     assert await stored(page, "deployments.apps", form["namespace"], "web") is None
+    assert await stored(page, "secrets", form["namespace"], "web-release-1") is None
 
 
 async def test_a_user_is_added_gets_roles_and_is_revoked(cluster, page, browser, form):

@@ -82,7 +82,7 @@ def test_an_image_is_deployed_with_https(lab, phone):
         phone.inspect(f"deploy-{label[:4].lower()}")
         field.fill(correction)
     tap(page, "Deploy")
-    phone.shows("Healthy", "1 of 1", "point blog.example at")
+    phone.shows("Healthy", "1 of 1", "Release 1", "point blog.example at")
     expect(page.get_by_role("link", name="https://blog.example/")).to_be_visible()
     phone.inspect("deployed")
     [address] = re.findall(r"point blog.example at ([\d.]+)", page.get_by_role("main").inner_text())

@@ -9,6 +9,7 @@ import { toast } from "../ui/toasts.js";
 import { html, useState } from "../vendor/core.js";
 import { Confirmation, Subject } from "./confirmation.js";
 import { DrainDialog } from "./drain.js";
+import { PartNotice } from "./parts.js";
 import { RestartDialog, ScaleDialog, UndoDialog } from "./workloads.js";
 
 /** @typedef {import("./confirmation.js").ActionProps} ActionProps */
@@ -102,6 +103,7 @@ function DeleteDialog({ kind, target, object, onClose }) {
   return html`
     <${Confirmation} danger title="Delete ${target.name}?" verb="Delete" run=${run} onClose=${onClose}>
       <p>This deletes <${Subject} kind=${kind} target=${target} />${object.spec?.template || object.spec?.jobTemplate ? ", and its pods" : ""}. You cannot undo it.</p>
+      <${PartNotice} object=${object} task="remove" />
       ${loss && html`<${Notice}>${loss}<//>`}
       ${owner && html`<${Notice} tone="info">It belongs to the ${owner.kind} ${owner.name}, which may replace it.<//>`}
     <//>

@@ -9,6 +9,7 @@ import { Notice, whenLoaded } from "../ui/states.js";
 import { Age } from "../ui/text.js";
 import { html, useState } from "../vendor/core.js";
 import { Confirmation, Subject } from "./confirmation.js";
+import { PartNotice } from "./parts.js";
 
 /** @typedef {import("./confirmation.js").ActionProps} ActionProps */
 
@@ -57,7 +58,7 @@ export function RestartDialog({ kind, target, onClose }) {
 }
 
 /** @param {ActionProps} props */
-export function UndoDialog({ kind, target, onClose }) {
+export function UndoDialog({ kind, target, object, onClose }) {
   /** @type {import("../client/hooks.js").Loaded<{revisions: WorkloadRevision[]}>} */
   const loaded = useLive({ action: { verb: "revisions", ...target } });
   const revisions = loaded.data?.revisions.toReversed() ?? [];
@@ -71,6 +72,7 @@ export function UndoDialog({ kind, target, onClose }) {
     <${Confirmation} danger title="Undo a rollout of ${target.name}" verb=${revision ? `Roll back to revision ${revision}` : "Roll back"}
       disabled=${!revision} run=${run} onClose=${onClose}>
       <p>This replaces the pods of <${Subject} kind=${kind} target=${target} /> with those of an earlier revision.</p>
+      <${PartNotice} object=${object} task="undo" />
       ${whenLoaded(
         loaded,
         () => html`

@@ -1,5 +1,6 @@
 // The page of a workload: its tree, rollout and objectives, and tabs for everything about it.
 import { ActionBar } from "../actions/bar.js";
+import { applicationOf } from "../client/applications.js";
 import { useCall, useLive } from "../client/hooks.js";
 import { may } from "../client/rights.js";
 import { draftOf } from "../editor/drafts.js";
@@ -14,7 +15,7 @@ import { LogViewer } from "../panels/logs.js";
 import { Rollout, Scaler } from "../panels/status.js";
 import { Traces } from "../panels/traces.js";
 import { Tree } from "../panels/tree.js";
-import { href } from "../shell/router.js";
+import { href, objectHref } from "../shell/router.js";
 import { WorkloadTerminal } from "../terminal/panel.js";
 import { PageHeader } from "../ui/layout.js";
 import { whenLoaded } from "../ui/states.js";
@@ -92,9 +93,11 @@ export function ApplicationPage({ kind, target }) {
       render: () => html`<${YamlPanel} target=${target} text=${live.data?.yaml} />`,
     },
   ];
+  const whole = applicationOf(object);
   const crumbs = [
     { text: "Applications", href: href(["applications"]) },
     { text: target.namespace, href: href(["applications"], { ns: target.namespace }) },
+    ...(whole ? [{ text: whole.name, href: objectHref(whole) }] : []),
   ];
   return html`
     <${PageHeader} title=${target.name} icon=${target.resource} crumbs=${crumbs}

@@ -61,7 +61,7 @@ export function ApplicationsPage() {
   /** @type {import("../client/hooks.js").Loaded<ApplicationsReply>} */
   const loaded = useCall(
     "Overview/Applications",
-    { namespace: namespace.value, search, ...range },
+    { namespace: namespace.value, search, grouped: true, ...range },
     { identity: namespace.value },
   );
   const offset = useReplyOffset(loaded.data, range.offset);
@@ -77,7 +77,7 @@ export function ApplicationsPage() {
         return html`
         <${Card}>
           <${EmptyState} icon="applications" title="No applications yet">
-            Deploy an image, or run <code>holdfast apply -f FILE</code>, and it appears here.
+            Deploy an image, or run <code>holdfast deploy</code> or <code>holdfast apply</code>, and it appears here.
           <//>
         <//>
       `;

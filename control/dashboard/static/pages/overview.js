@@ -137,7 +137,11 @@ function Counts({ counts }) {
 /** @param {{namespace: string}} props */
 function Applications({ namespace }) {
   /** @type {import("../client/hooks.js").Loaded<ApplicationsReply>} */
-  const { data } = useCall("Overview/Applications", { namespace, limit: APPLICATIONS_MAX });
+  const { data } = useCall("Overview/Applications", {
+    namespace,
+    grouped: true,
+    limit: APPLICATIONS_MAX,
+  });
   if (!data?.total) return null;
   return html`
     <${Card} title="Applications" aside=${html`<a href=${href(["applications"])}>All ${count(data.total)}</a>`} flush>

@@ -1,4 +1,5 @@
 // Chooses the page for the address. The first page's modules load first, and the others soon after.
+import { APPLICATION_KINDS } from "../client/applications.js";
 import { WORKLOADS, kindOf } from "../client/discovery.js";
 import { href, route, routeTarget } from "../shell/router.js";
 import { Card, PageHeader } from "../ui/layout.js";
@@ -23,6 +24,7 @@ const PAGES = {
   nodes: async () => (await import("./nodes.js")).NodesPage,
   object: async () => (await import("./object.js")).ObjectPage,
   overview: async () => (await import("./overview.js")).OverviewPage,
+  project: async () => (await import("./project.js")).ProjectPage,
   resources: async () => (await import("./kinds.js")).KindsPage,
   storage: async () => (await import("./storage.js")).StoragePage,
   upgrades: async () => (await import("./upgrades.js")).UpgradesPage,
@@ -30,7 +32,7 @@ const PAGES = {
 };
 /** The pages whose path is their name. */
 const SECTIONS = Object.keys(PAGES).filter(
-  (name) => !["application", "list", "object", "overview"].includes(name),
+  (name) => !["application", "list", "object", "overview", "project"].includes(name),
 );
 
 /** @type {Map<string, {value: unknown}>} Each page's component, as a signal. */
@@ -49,10 +51,17 @@ function component(name) {
   return loaded;
 }
 
+/** Return whether the address is that of a site or a Compose project. */
+function isProject() {
+  const [section, resource] = route.value.path;
+  return section === "applications" && APPLICATION_KINDS.has(resource) && routeTarget.value;
+}
+
 /** Return the name of the page for the address, or "". @param {string} [resource] */
 function pageName(resource) {
   const [section] = route.value.path;
   if (!section) return "overview";
+  if (isProject()) return "project";
   if (!resource) return SECTIONS.includes(section) ? section : "";
   if (!["applications", "resources"].includes(section)) return "";
   if (!routeTarget.value) return "list";
@@ -67,6 +76,8 @@ export function loadPages() {
 
 export function CurrentPage() {
   const [, resource] = route.value.path;
+  if (isProject())
+    return html`<${component("project").value} key=${route.value.path.join("/")} target=${routeTarget.value} />`;
   const kind = resource ? kindOf(resource) : undefined;
   const name = resource && !kind ? "" : pageName(kind?.resource);
   if (!name) return html`<${UnknownPage} />`;

@@ -85,7 +85,11 @@ function useMatchingObjects(search) {
     search && may("list", resource, scope)
       ? { table: { ...query, resource, namespace: scope, sortColumn: -1 } }
       : null;
-  const applications = useCall("Overview/Applications", search ? query : null, options).data;
+  const applications = useCall(
+    "Overview/Applications",
+    search ? { ...query, grouped: true } : null,
+    options,
+  ).data;
   const pods = useLive(table("pods", query.namespace), options).data;
   const nodes = useLive(table("nodes", ""), options).data;
   /** @param {TableWindow | undefined} data @param {string} resource @param {string} kind */

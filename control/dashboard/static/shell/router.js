@@ -1,4 +1,5 @@
 // The address's fragment, which holds all the state of a page, so that every view can be shared.
+import { APPLICATION_KINDS } from "../client/applications.js";
 import { WORKLOADS } from "../client/discovery.js";
 import { hello } from "../client/socket.js";
 import { computed, signal } from "../vendor/core.js";
@@ -74,7 +75,8 @@ export function href(path, query = {}) {
  * @param {Record<string, string | undefined>} [query]
  */
 export function objectHref({ resource, namespace, name }, query) {
-  const section = WORKLOADS.includes(resource) ? "applications" : "resources";
+  const isApplication = WORKLOADS.includes(resource) || APPLICATION_KINDS.has(resource);
+  const section = isApplication ? "applications" : "resources";
   return href([section, resource, namespace || NO_NAMESPACE, name], query);
 }
 

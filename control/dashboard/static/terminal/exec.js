@@ -20,12 +20,17 @@ const encoder = new TextEncoder();
  */
 
 /**
+ * With `attaches`, the shell is the container's own process, instead of a new one.
+ * @typedef {{container: string, attaches?: boolean}} ShellPlace
+ */
+
+/**
  * @param {Target} pod
- * @param {string} container
+ * @param {ShellPlace} place
  * @param {{onOpen: () => void, onOutput: (bytes: Uint8Array) => void,
  *   onEnd: (end: ShellEnd) => void}} listener `onOpen` is called for each shell that is tried.
  */
-export function openShell(pod, container, listener) {
+export function openShell(pod, { container, attaches }, listener) {
   /** @type {WebSocket} */
   let socket;
 
@@ -34,7 +39,7 @@ export function openShell(pod, container, listener) {
     const query = new URLSearchParams({ container, stdin: "true", stdout: "true", tty: "true" });
     for (const word of command) query.append("command", word);
     socket = new WebSocket(
-      `${location.origin.replace("http", "ws")}${restPath(pod)}/exec?${query}`,
+      `${location.origin.replace("http", "ws")}${restPath(pod)}/${attaches ? "attach" : "exec"}?${query}`,
       [
         "v5.channel.k8s.io",
         `base64url.bearer.authorization.k8s.io.${base64url(encoder.encode(token.peek()))}`,
@@ -74,7 +79,7 @@ export function openShell(pod, container, listener) {
       socket.send(Uint8Array.of(channel, ...bytes.subarray(start, start + MESSAGE_BYTES_MAX)));
   }
 
-  connect(SHELLS);
+  connect(attaches ? [[]] : SHELLS);
   return {
     close,
     /** @param {string} text */

@@ -36,10 +36,11 @@ export function WorkloadTerminal({ related }) {
 }
 
 /**
- * @param {{target: Target, pod: any, error?: Failure, children?: Markup}} props `pod` is undefined
- *   while it loads, and null if it does not exist. The children are more controls.
+ * @param {{target: Target, pod: any, error?: Failure, attaches?: boolean, children?: Markup}} props
+ *   `pod` is undefined while it loads, and null if it does not exist. With `attaches`, its first
+ *   container runs the shell itself. The children are more controls.
  */
-export function PodTerminal({ target, pod, error, children }) {
+export function PodTerminal({ target, pod, error, attaches, children }) {
   const { containers = [], initContainers = [], ephemeralContainers = [] } = pod?.spec ?? {};
   const { status = {}, metadata } = pod ?? {};
   const running = ["containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses"]
@@ -62,7 +63,7 @@ export function PodTerminal({ target, pod, error, children }) {
     ${names.length > 0 && html`<${Select} label="Container" icon="terminal" value=${container} options=${names.map((name) => [name, name])} onChange=${(/** @type {string} */ name) => setQuery({ container: name })} />`}
   `;
   if (opened.current.pod === target.name && opened.current.container === container)
-    return html`<${Session} key="${target.name}/${container}" target=${target} container=${container} isRunning=${isRunning}>${controls}<//>`;
+    return html`<${Session} key="${target.name}/${container}" target=${target} container=${container} attaches=${attaches && container === names[0]} isRunning=${isRunning}>${controls}<//>`;
 
   let content = html`<${EmptyState} icon="terminal" title="The container ${container} is not running">The terminal opens when it starts.<//>`;
   if (error) content = html`<${ErrorState} error=${error} />`;
@@ -71,8 +72,8 @@ export function PodTerminal({ target, pod, error, children }) {
   return html`<div class="toolbar">${controls}</div><div class="card fill">${content}</div>`;
 }
 
-/** @param {{target: Target, container: string, isRunning: boolean, children: Markup}} props */
-function Session({ target, container, isRunning, children }) {
+/** @param {{target: Target, container: string, attaches?: boolean, isRunning: boolean, children: Markup}} props */
+function Session({ target, container, attaches, isRunning, children }) {
   const { data: bundle, error } = useAsync("emulator", loadEmulator);
   const element = useRef(/** @type {HTMLElement | null} */ (null));
   const screen = useRef(/** @type {ReturnType<typeof createScreen> | null} */ (null));
@@ -90,7 +91,7 @@ function Session({ target, container, isRunning, children }) {
     setState("connecting");
     // A user who moves through the tabs with the arrow keys keeps the focus there.
     if (!document.querySelector("[role=tab]:focus-visible")) terminal.focus();
-    return attachShell(terminal, target, container, setState);
+    return attachShell(terminal, target, { container, attaches }, setState);
   }, [bundle, attempt]);
   useEffect(() => {
     if (screen.current) screen.current.terminal.options.theme = terminalTheme();

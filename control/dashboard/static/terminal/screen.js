@@ -73,14 +73,21 @@ export function createScreen({ Terminal, FitAddon }, parent) {
  * Start a shell in a terminal, and return the function that disconnects it.
  * @param {ReturnType<typeof createScreen>["terminal"]} terminal
  * @param {Target} pod
- * @param {string} container
+ * @param {import("./exec.js").ShellPlace} place
  * @param {(state: "connected" | import("./exec.js").ShellEnd) => void} onState
  */
-export function attachShell(terminal, pod, container, onState) {
+export function attachShell(terminal, pod, place, onState) {
   let backlogBytes = 0;
   let hasOutput = false;
-  const shell = openShell(pod, container, {
-    onOpen: () => shell.resize(terminal),
+  const shell = openShell(pod, place, {
+    onOpen() {
+      shell.resize(terminal);
+      // A running shell has written its prompt already. Ctrl+L repeats it, and runs nothing.
+      if (place.attaches) {
+        shell.type("\f");
+        onState("connected");
+      }
+    },
     onOutput(bytes) {
       if (!hasOutput) onState("connected");
       hasOutput = true;

@@ -16,6 +16,8 @@ const SCALE = "M14 4h6v6M20 4l-6 6M10 20H4v-6M4 20l6-6";
 const PATHS = {
   overview: "M3 12h4l3-8 4 16 3-8h4",
   applications: LAYERS,
+  sites: GLOBE,
+  projects: CLUSTERS,
   deployments: LAYERS,
   statefulsets: DISK,
   daemonsets: "M4 4h16v6H4zM4 15h3v5H4zM10.5 15h3v5h-3zM17 15h3v5h-3z",

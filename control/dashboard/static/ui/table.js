@@ -124,11 +124,12 @@ function followRowLink({ target, currentTarget }) {
 
 /**
  * A short table that is rendered whole.
- * @param {{label: string, titles: string[], rows: Markup[][]}} props
+ * @param {{label: string, titles: string[], rows: Markup[][], centered?: boolean}} props `centered`
+ *   aligns the middles of a row's cells, instead of their tops.
  */
-export function PlainTable({ label, titles, rows }) {
+export function PlainTable({ label, titles, rows, centered }) {
   return html`
-    <table class="table plain" aria-label=${label}>
+    <table class="table plain ${centered ? "centered" : ""}" aria-label=${label}>
       <thead><tr>${titles.map((title) => html`<th scope="col">${title}</th>`)}</tr></thead>
       <tbody>${rows.map((cells) => html`<tr>${cells.map((cell, index) => html`<td data-title=${index ? titles[index] : undefined}>${cell}</td>`)}</tr>`)}</tbody>
     </table>

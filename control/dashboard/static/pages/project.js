@@ -1,0 +1,280 @@
+// The page of a site or a Compose project: its services, hosts, volumes, releases and variables.
+import {
+  AddHostDialog,
+  RemoveApplicationDialog,
+  RemoveHostDialog,
+  RunDialog,
+  RunTaskDialog,
+  UndoReleaseDialog,
+  flagsOf,
+  warningsOf,
+} from "../actions/applications.js";
+import { APPLICATION_KINDS, mayReadReleases, mayRelease } from "../client/applications.js";
+import { INGRESSES } from "../client/discovery.js";
+import { useCall, useListing, useLive } from "../client/hooks.js";
+import { may } from "../client/rights.js";
+import { DiagnosisCard, Snippet } from "../panels/diagnosis.js";
+import { LatestRelease, ReleaseTable } from "../panels/releases.js";
+import { RunBadge, RunPanel } from "../panels/run.js";
+import { Variables } from "../panels/variables.js";
+import { href, objectHref, route, setQuery } from "../shell/router.js";
+import { Button } from "../ui/controls.js";
+import { useDialog } from "../ui/dialog.js";
+import { Icon } from "../ui/icons.js";
+import { Card, PageHeader } from "../ui/layout.js";
+import { EmptyState, Warnings, whenLoaded } from "../ui/states.js";
+import { PlainTable } from "../ui/table.js";
+import { Tabs } from "../ui/tabs.js";
+import { Age, HealthBadge, Status } from "../ui/text.js";
+import { html, useEffect, useRef } from "../vendor/core.js";
+
+const ROLES = ["Web", "Worker", "Scheduled task", "Database", "Service", "Job"];
+const RECENT_RELEASES = 3;
+
+/**
+ * @typedef {object} PartProps
+ * @property {Target} target
+ * @property {ApplicationReply} summary
+ * @property {import("../ui/dialog.js").OpenDialog} open
+ */
+
+/** @param {{target: Target}} props */
+export function ProjectPage({ target }) {
+  const { resource, namespace, name } = target;
+  /** @type {import("../client/hooks.js").Loaded<ApplicationsReply>} */
+  const listed = useCall("Overview/Applications", {
+    namespace,
+    grouped: true,
+    application: `${resource}/${name}`,
+  });
+  const state = listed.data?.applications.find(({ object }) => object.resource === resource);
+  const mayRead = mayReadReleases(namespace);
+  /** @type {import("../client/hooks.js").Loaded<ReleasesReply>} */
+  const history = useLive(mayRead ? { action: { verb: "releases", ...target } } : null);
+  const latest = history.data?.releases[0];
+  const revision = JSON.stringify([latest?.number, latest?.status, latest?.step]);
+  /** @type {import("../client/hooks.js").Listing<ApplicationReply>} */
+  const loaded = useListing({ verb: "application", ...target, revision, isListed: Boolean(state) });
+  const summary = loaded.data;
+  // A dialog outlasts the application that it removes.
+  const last = useRef({ summary, history: history.data });
+  last.current = {
+    summary: summary ?? last.current.summary,
+    history: history.data ?? last.current.history,
+  };
+  const [dialog, open] = useDialog(loaded.reload, { target, ...last.current });
+  const mayChange = summary && mayRelease(namespace);
+  const hasServices = Boolean(summary?.services.length);
+  const mayUndo = mayChange && hasServices && history.data;
+  const mayRemove = mayChange && may("deletecollection", "secrets", namespace);
+
+  // The dialogs of a service's own page link to these.
+  const { task, job } = route.value.query;
+  const requested =
+    (task === "undo" && mayUndo && UndoReleaseDialog) ||
+    (task === "remove" && mayRemove && RemoveApplicationDialog);
+  useEffect(() => {
+    if (!requested) return;
+    open(requested);
+    setQuery({ task: "" });
+  }, [requested]);
+
+  const onReturn =
+    mayUndo && ((/** @type {number} */ number) => open(UndoReleaseDialog, { number }));
+  /** @param {number} [count] */
+  const releaseTable = (count) =>
+    whenLoaded(
+      history,
+      ({ releases }) =>
+        html`<${ReleaseTable} releases=${releases.slice(0, count)} onReturn=${onReturn} />`,
+    );
+  const parts = { target, summary, open };
+  /** @type {import("../ui/tabs.js").Tab[]} */
+  const tabs = [
+    {
+      id: "overview",
+      title: "Overview",
+      render: () => html`
+        <${Overview} ...${parts} services=${state?.services ?? []}>
+          ${mayRead && html`<${Card} title="Recent releases" flush aside=${html`<a href=${objectHref(target, { tab: "releases" })}>All releases</a>`}>${releaseTable(RECENT_RELEASES)}<//>`}
+          ${mayRead === false && html`<p class="muted">Releases and variables are kept in Secrets, which you may not read.</p>`}
+        <//>
+      `,
+    },
+    {
+      id: "releases",
+      title: "Releases",
+      shown: mayRead,
+      render: () => html`<${Card} flush>${releaseTable()}<//>`,
+    },
+    {
+      id: "variables",
+      title: "Variables",
+      shown: hasServices && mayRead,
+      render: () => html`<${Variables} ...${parts} revision=${revision} />`,
+    },
+  ];
+  const crumbs = [
+    { text: "Applications", href: href(["applications"]) },
+    { text: namespace, href: href(["applications"], { ns: namespace }) },
+  ];
+  const current = history.data?.releases.find(({ isCurrent }) => isCurrent);
+  const facts = [
+    APPLICATION_KINDS.get(resource),
+    state?.object.summary,
+    current && `release\u00a0${current.number}`,
+  ];
+  return html`
+    <${PageHeader} title=${name} icon=${resource} crumbs=${crumbs} subtitle=${facts.filter(Boolean).join(" · ")}
+      badge=${state && html`<${HealthBadge} health=${state.object.health} />`}>
+      ${mayChange && hasServices && may("create", "jobs.batch", namespace) && html`<${Button} icon="terminal" onClick=${() => open(RunDialog)}>Run<//>`}
+      ${mayUndo && html`<${Button} icon="undo" onClick=${() => open(UndoReleaseDialog)}>Undo<//>`}
+      ${mayRemove && html`<${Button} icon="delete" onClick=${() => open(RemoveApplicationDialog)}>Remove<//>`}
+    <//>
+    <${Warnings} warnings=${warningsOf(target)} />
+    ${!job && html`<${LatestRelease} release=${latest} />`}
+    ${job ? html`<${RunPanel} key=${job} application=${target} name=${job} />` : whenLoaded(loaded, () => html`<${Tabs} tabs=${tabs} />`)}
+    ${dialog}
+  `;
+}
+
+/** @param {PartProps & {services: ApplicationSummary[], children: Markup}} props */
+function Overview({ services, children, ...parts }) {
+  const { target, summary } = parts;
+  const { namespace } = target;
+  const worst = services[0]?.object;
+  const ingress = summary.hosts[0]?.ingress;
+  let examined = ingress && worst?.health === "Healthy" && { resource: INGRESSES, name: ingress };
+  if (worst?.health === "Degraded") examined = { resource: worst.resource, name: worst.name };
+  const hasData = summary.volumes.length > 0;
+  return html`
+    ${examined && html`<${DiagnosisCard} target=${{ ...examined, namespace }} />`}
+    <div class="columns">
+      ${summary.hosts.length > 0 && html`<${Hosts} ...${parts} />`}
+      ${hasData && html`<${Volumes} ...${parts} />`}
+    </div>
+    <${Services} ...${parts} services=${services} />
+    ${summary.runs.length > 0 && html`<${Runs} ...${parts} />`}
+    ${children}
+    ${
+      services.length > 0 &&
+      mayRelease(namespace) &&
+      html`
+      <${Card} title="Copy to staging">
+        <div class="stack">
+          <p>This command copies the application${hasData && ", with its data,"} into another namespace:</p>
+          <${Snippet} text="holdfast app copy ${namespace}-staging ${flagsOf(target)}" />
+        </div>
+      <//>
+    `
+    }
+  `;
+}
+
+/** @param {PartProps & {services: ApplicationSummary[]}} props */
+function Services({ target, summary, open, services }) {
+  const roles = new Map(summary.services.map(({ name, role }) => [name, role]));
+  const rank = (/** @type {string} */ name) => ROLES.indexOf(roles.get(name) ?? "Service");
+  const mayRun = mayRelease(target.namespace) && may("create", "jobs.batch", target.namespace);
+  const hasActions = mayRun && services.some(({ object }) => object.kind === "CronJob");
+  const rows = services
+    .toSorted(
+      ({ object: a }, { object: b }) => rank(a.name) - rank(b.name) || a.name.localeCompare(b.name),
+    )
+    .map(({ object, images }) => [
+      html`
+        <a class="row named" data-item href=${objectHref(object)}>
+          <span class="tile small"><${Icon} name=${roles.get(object.name) === "Database" ? "statefulsets" : object.resource} /></span>
+          <span class="two-lines"><strong class="wrapped">${object.name}</strong><span class="muted">${roles.get(object.name) ?? object.kind}</span></span>
+        </a>
+      `,
+      html`<${HealthBadge} health=${object.health} />`,
+      object.summary,
+      html`<code class="muted wrapped">${images.join("\n")}</code>`,
+      ...(hasActions
+        ? [
+            object.kind === "CronJob" &&
+              html`<${Button} icon="jobs" aria-label="Run now: ${object.name}" onClick=${() => open(RunTaskDialog, { service: object.name })}>Run now<//>`,
+          ]
+        : []),
+    ]);
+  const titles = ["Service", "Health", "State", "Image", ...(hasActions ? ["Actions"] : [])];
+  return html`
+    <${Card} title="Services" flush>
+      ${
+        summary.services.length
+          ? html`<${PlainTable} label="Services" centered titles=${titles} rows=${rows} />`
+          : html`<${EmptyState} icon="applications" title="No services">Deploy the application again to use its volumes, or remove it with its data.<//>`
+      }
+    <//>
+  `;
+}
+
+/** @param {PartProps} props */
+function Hosts({ target: { namespace }, summary: { hosts, directions }, open }) {
+  const mayChange = mayRelease(namespace) && may("update", INGRESSES, namespace);
+  /** @param {ApplicationHost} item */
+  function row({ host, url, redirect, ingress }) {
+    const isOnly = !redirect && hosts.filter((other) => other.ingress === ingress).length === 1;
+    return html`
+      <li key="${ingress}/${host}" class="row">
+        <span class="two-lines">
+          ${host.includes("*") ? html`<span class="wrapped">${url}/</span>` : html`<a class="wrapped" href="${url}/" target="_blank" rel="noopener noreferrer">${url}/</a>`}
+          <span class="muted wrapped">${redirect ? `Redirects to ${redirect}` : `Served by ${ingress}`}</span>
+        </span>
+        <span class="spacer" />
+        ${mayChange && !isOnly && html`<${Button} variant="quiet" icon="close" label="Remove ${host}" onClick=${() => open(RemoveHostDialog, { host })} />`}
+      </li>
+    `;
+  }
+  return html`
+    <${Card} title="Addresses" flush aside=${mayChange && html`<${Button} variant="quiet" icon="plus" onClick=${() => open(AddHostDialog)}>Add a host<//>`}>
+      <ul class="parts">${hosts.map(row)}</ul>
+      ${directions.map((text) => html`<p class="card-note wrapped">${text}</p>`)}
+    <//>
+  `;
+}
+
+/** @param {PartProps} props */
+function Volumes({ target: { namespace }, summary: { volumes } }) {
+  return html`
+    <${Card} title="Volumes" flush>
+      <ul class="parts">
+        ${volumes.map(
+          ({ name, size, phase, services }) => html`
+          <li key=${name} class="row">
+            <span class="two-lines">
+              <a class="wrapped" href=${objectHref({ resource: "persistentvolumeclaims", namespace, name })}>${name}</a>
+              <span class="muted wrapped">${size} · ${services.length ? `mounted by ${services.join(", ")}` : "not mounted"}</span>
+            </span>
+            <span class="spacer" />
+            <${Status} status=${phase} />
+          </li>
+        `,
+        )}
+      </ul>
+    <//>
+  `;
+}
+
+/** @param {PartProps} props */
+function Runs({ target, summary: { runs } }) {
+  return html`
+    <${Card} title="One-off pods" flush>
+      <ul class="parts">
+        ${runs.map(
+          ({ job, command, status, created }) => html`
+          <li key=${job} class="row">
+            <span class="two-lines">
+              <a class="wrapped" href=${objectHref(target, { job })}>${command ? html`<code>${command}</code>` : "Shell"}</a>
+              <span class="muted">${job} · <${Age} time=${created} suffix=" ago" /></span>
+            </span>
+            <span class="spacer" />
+            <${RunBadge} status=${status} />
+          </li>
+        `,
+        )}
+      </ul>
+    <//>
+  `;
+}

@@ -1,0 +1,1 @@
+"""The dashboard's forms for the tasks of `holdfast deploy` and `holdfast app`."""

@@ -1,0 +1,104 @@
+"""Lists all workloads of a site or a Compose project as one application."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from holdfast.api.objects.application_labels import PROJECTS, SITES, application_in
+from holdfast.api.objects.storage import claims
+from holdfast.api.rpc.v1 import overview_pb2 as wire
+from holdfast.control.planning import workloads
+from holdfast.control.planning.diagnosis.context import format_count
+from holdfast.control.planning.overview import applications
+from holdfast.control.planning.overview.applications import ApplicationState
+from holdfast.control.planning.overview.scope import (
+    HEALTH_ORDER,
+    LIMIT_MAX,
+    TEXT_MAX,
+    HealthState,
+    OverviewScope,
+    matches,
+    window,
+)
+from holdfast.control.store.commands import Key
+
+if TYPE_CHECKING:
+    from holdfast.control.cache import CacheEntry
+
+IMAGES_MAX = 10
+_KINDS = {SITES: "Site", PROJECTS: "Compose project"}
+
+
+async def list_groups(
+    scope: OverviewScope, request: wire.OverviewRequest
+) -> wire.ApplicationsReply:
+    """Return the requested part of the list of applications, and of workloads that have none."""
+    groups: dict[Key, list[ApplicationState]] = {}
+    for state in await applications.examine_workloads(
+        scope, await applications.examine_pods(scope)
+    ):
+        await scope.slices.pause()
+        if not _is_one_off(state.entry):
+            groups.setdefault(_application_of(state.entry) or state.entry.key, []).append(state)
+    created: dict[Key, float] = {}
+    async for claim in scope.entries(claims.CLAIMS):
+        if (key := _application_of(claim)) and not groups.setdefault(key, []):
+            created[key] = claim.message.metadata.creationTimestamp.seconds
+    order = []
+    for key, states in groups.items():
+        await scope.slices.pause()
+        if request.application in ("", f"{key.resource}/{key.name}") and any(
+            matches(request, each) for each in (key, *(state.entry.key for state in states))
+        ):
+            order.append((HEALTH_ORDER[_health_of(states)], key[1:], key))
+    reply = wire.ApplicationsReply(total=len(order))
+    for _, _, key in window(request, sorted(order)):
+        services = []
+        for state in sorted(groups[key], key=lambda state: HEALTH_ORDER[state.health]):
+            await scope.slices.pause()
+            services.append(applications.summarize(scope, state))
+        if key.resource not in _KINDS:
+            reply.applications.extend(services)
+            continue
+        summary = _summarize(key, _health_of(groups[key]), services, created.get(key, 0))
+        summary.services.extend(services[:LIMIT_MAX] if request.application else ())
+        reply.applications.append(summary)
+    return reply
+
+
+def _application_of(entry: CacheEntry) -> Key | None:
+    found = application_in(entry.message.metadata.labels)
+    return found and Key(found[0], entry.key.namespace, found[1])
+
+
+def _is_one_off(entry: CacheEntry) -> bool:
+    """Return whether a workload is a release command, whose owner is a Secret, or another run."""
+    owners = entry.message.metadata.ownerReferences if entry.key.resource == workloads.JOBS else ()
+    return any(owner.kind == "Secret" or _application_of(entry) for owner in owners)
+
+
+def _health_of(states: list[ApplicationState]) -> HealthState:
+    healths = (state.health for state in states)
+    return min(healths, key=HEALTH_ORDER.__getitem__, default=HealthState.SUSPENDED)
+
+
+def _summarize(
+    key: Key, health: HealthState, services: list[wire.ApplicationSummary], created: float
+) -> wire.ApplicationSummary:
+    """Return the message for an application. `services` has the least healthy one first."""
+    if len(services) < 2:
+        text = services[0].object.summary if services else "only volumes"
+    elif health in (HealthState.HEALTHY, HealthState.SUSPENDED):
+        text = format_count(len(services), "service")
+    else:
+        text = f"{services[0].object.name}: {services[0].object.summary}"
+    return wire.ApplicationSummary(
+        object=wire.ObjectHealth(
+            **key._asdict(), kind=_KINDS[key.resource], health=health, summary=text[:TEXT_MAX]
+        ),
+        desired_pods=sum(each.desired_pods for each in services),
+        ready_pods=sum(each.ready_pods for each in services),
+        updated_pods=sum(each.updated_pods for each in services),
+        images=sorted({image for each in services for image in each.images})[:IMAGES_MAX],
+        creation_time=min((each.creation_time for each in services), default=created),
+    )
