@@ -89,6 +89,13 @@ GATE = (
         ),
     ),
     _short(
+        "stacks",
+        6,
+        "one of the five real programs, and seven day-two steps on Wagtail",
+        tests=("stacks",),
+        sample=1,
+    ),
+    _short(
         "visitors",
         2,
         "a sample of the generated requests beside nginx, and of the real programs",
@@ -208,6 +215,7 @@ PROMISES = {
     "conformance": (10,),
     "gateway": (6,),
     "deploys": (15,),
+    "stacks": (20,),
     "visitors": (19,),
     "chaos": (1, 2, 3, 4, 5, 6, 7, 8, 9, 11, 12),
     "drills": (16, 17),

@@ -341,6 +341,13 @@ SUITES = (
         needs_go=True,
     ),
     LongSuite(
+        "stacks",
+        20,
+        "Wagtail, Redmine, WordPress, Next.js and Gitea from Compose files, and day-two steps",
+        tests=("tests/integration/stacks",),
+        packages=("buildah:buildah", "debootstrap:debootstrap"),
+    ),
+    LongSuite(
         "visitors",
         8,
         "generated requests beside nginx, and real gunicorn, Node and Chromium",

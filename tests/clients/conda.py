@@ -12,7 +12,13 @@ from pathlib import Path
 
 from tests.clients import go_builds
 
-PACKAGES = {"helm": "kubernetes-helm", "docker-compose": "docker-compose", "weed": "seaweedfs"}
+PACKAGES = {
+    "helm": "kubernetes-helm",
+    "docker-compose": "docker-compose",
+    "weed": "seaweedfs",
+    "gitea": "gitea",
+    "node": "nodejs",
+}
 """The conda-forge package of each program."""
 
 
@@ -26,15 +32,21 @@ def program(name: str) -> Path:
     if found := shutil.which(name):
         return Path(found)
     assert available(name), f"put {name} on the PATH, or micromamba, which then installs it"
+    return prefix(name) / "bin" / name
+
+
+def prefix(name: str) -> Path:
+    """Return the folder with conda-forge's build of a program, whatever is on the PATH."""
     path = _cached(name)
-    prefix = path.parents[1]
-    prefix.parent.mkdir(parents=True, exist_ok=True)
-    with (prefix.parent / "conda.lock").open("w") as lock:
+    folder = path.parents[1]
+    folder.parent.mkdir(parents=True, exist_ok=True)
+    with (folder.parent / "conda.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not path.exists():
-            options = ("--quiet", "--yes", "--prefix", prefix, "--channel", "conda-forge")
+            assert shutil.which("micromamba"), f"put micromamba on the PATH, which installs {name}"
+            options = ("--quiet", "--yes", "--prefix", folder, "--channel", "conda-forge")
             subprocess.run(["micromamba", "create", *options, PACKAGES[name]], check=True)
-    return path
+    return folder
 
 
 def _cached(name: str) -> Path:

@@ -82,7 +82,7 @@ def _build(suite: str, recipe: Path, path: Path, arguments: Sequence[Path]) -> N
     subprocess.run(["rm", "-rf", "--one-file-system", str(unfinished)], check=True)
     log = CACHE / "build.log"
     with log.open("wb") as output:
-        script = ["sh", str(recipe), str(unfinished), suite, _mirror(suite), *map(str, arguments)]
+        script = ["sh", str(recipe), str(unfinished), suite, mirror(suite), *map(str, arguments)]
         command = ["unshare", "--mount", "--propagation=slave", *script]
         result = subprocess.run(command, stdout=output, stderr=output, timeout=BUILD_S)
     if result.returncode:
@@ -90,7 +90,7 @@ def _build(suite: str, recipe: Path, path: Path, arguments: Sequence[Path]) -> N
     unfinished.rename(path)
 
 
-def _mirror(suite: str) -> str:
+def mirror(suite: str) -> str:
     """Return the host's apt mirror for the distribution, or "" for debootstrap's default."""
     apt_targets = subprocess.run(
         ["apt-get", "indextargets", "--format", "$(CODENAME) $(COMPONENT) $(REPO_URI)"],

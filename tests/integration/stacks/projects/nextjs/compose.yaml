@@ -1,0 +1,5 @@
+services:
+  web:
+    build: .
+    x-holdfast:
+      hosts: [nextjs.example.com]

@@ -1,0 +1,6 @@
+production:
+  adapter: postgresql
+  host: db
+  database: postgres
+  username: postgres
+  password: <%= ENV["POSTGRES_PASSWORD"] %>
