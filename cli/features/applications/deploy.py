@@ -302,7 +302,7 @@ async def _build(client: Client, site: Site, dockerfile: Path, opts: dict[str, A
     platform = next(iter(await pusher.platforms()), "")
     flags = f"--file={dockerfile}", f"--tag={repository}"
     request = publisher.BuildRequest(str(dockerfile.parent), flags, platform)
-    async with publisher.build(builder, request, repository) as built:
+    async with publisher.build(builder, request, repository, pusher=pusher) as built:
         if opts["dry_run"] == "none":
             click.echo(await built.push(pusher), err=not opts["output"].table)
         else:

@@ -402,7 +402,9 @@ class ProjectStartup:
                 with located(f"services.{name}.build"):
                     if built is None:
                         request = builds.request_of(builder, project, name, platform)
-                        building = publisher.build(builder, request, repository, for_import=imports)
+                        building = publisher.build(
+                            builder, request, repository, for_import=imports, pusher=pusher
+                        )
                         finished.append(
                             (inputs, built := await stack.enter_async_context(building))
                         )

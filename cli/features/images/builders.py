@@ -6,11 +6,14 @@ Docker is given no temporary file, because its snap has a temporary directory of
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import hashlib
+import io
+import json
 import os
 import shutil
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from typing import IO
 
@@ -18,6 +21,9 @@ from holdfast.api.errors import ApiError, Reason
 
 BUILDERS = ("buildah", "podman", "docker")
 _PIPE_BYTES = 1 << 20
+
+LayerLookup = Callable[[set[str]], Awaitable[Collection[str]]]
+"""Takes the digests of uncompressed layers, and returns those that need not be sent."""
 
 
 def find(preferred: str | None, subject: str, alternative: str) -> str:
@@ -39,12 +45,18 @@ def build_arguments(builder: str, scratch: Path) -> list[str]:
 
 
 async def save(
-    builder: str, scratch: Path, repository: str, *, for_import: bool = True
+    builder: str,
+    scratch: Path,
+    repository: str,
+    *,
+    for_import: bool = True,
+    find_known: LayerLookup | None = None,
 ) -> tuple[str, Path]:
     """Save the image that was built, and return its name and its archive.
 
     The tag comes from the digest of the configuration. `for_import` makes sure that the archive
-    has that name, which with Docker takes a second pass.
+    has that name, which with Docker takes a second pass. Without it, the layers that `find_known`
+    returns may be empty in the archive.
     """
     archive = scratch / "image.tar"
     if builder == "docker":
@@ -53,11 +65,43 @@ async def save(
         ), archive
     image_id = (await asyncio.to_thread((scratch / "id").read_text)).strip().removeprefix("sha256:")
     image = f"{repository}:{image_id[:12]}"
-    if builder == "buildah":
-        await run([builder, "push", "--quiet", image_id, f"docker-archive:{archive}:{image}"])
-    else:
+    if builder != "buildah":
         await _save_as(builder, image_id, image, archive)
+    elif not for_import and find_known and (known := await find_known(await _layers_of(image_id))):
+        await _save_without(image_id, known, archive)
+    else:
+        await run([builder, "push", "--quiet", image_id, f"docker-archive:{archive}:{image}"])
     return image, archive
+
+
+async def _layers_of(image_id: str) -> set[str]:
+    """Return the layers of one of buildah's images, or none if `_save_without` would alter it.
+
+    An OCI layout has no place for some settings of Docker's format, such as the health check.
+    """
+    from holdfast.api.features.images import oci
+
+    await run(["buildah", "inspect", "--type=image", image_id], stdout=(output := io.BytesIO()))
+    with contextlib.suppress(ValueError, LookupError, TypeError):
+        tree = json.loads(output.getvalue())
+        if json.loads(tree["Manifest"])["config"]["mediaType"] == oci.CONFIG:
+            return set(tree["OCIv1"]["rootfs"]["diff_ids"])
+    return set()
+
+
+async def _save_without(image_id: str, layers: Collection[str], archive: Path) -> None:
+    """Save an image with empty files for some layers, each of which could take many seconds.
+
+    Buildah does not write a blob that an OCI layout seems to have already.
+    """
+    from holdfast.api.features.images import oci
+
+    layout = archive.with_suffix("")
+    for digest in layers:
+        (blob := layout / oci.blob_path(digest)).parent.mkdir(parents=True, exist_ok=True)
+        blob.touch()
+    await run(["buildah", "push", "--quiet", image_id, f"oci:{layout}"])
+    await asyncio.to_thread(shutil.make_archive, str(layout), "tar", layout)
 
 
 def _temporary_name(scratch: Path) -> str:

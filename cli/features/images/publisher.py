@@ -45,9 +45,17 @@ class FinishedBuild(NamedTuple):
 
 @contextlib.asynccontextmanager
 async def build(
-    builder: str, request: BuildRequest, repository: str, *, for_import: bool = False
+    builder: str,
+    request: BuildRequest,
+    repository: str,
+    *,
+    for_import: bool = False,
+    pusher: ImagePusher | None = None,
 ) -> AsyncIterator[FinishedBuild]:
-    """Build an image whose tag changes exactly when its contents do. Raises ApiError."""
+    """Build an image whose tag changes exactly when its contents do. Raises ApiError.
+
+    With `pusher`, the archive may lack the layers that its namespace has, and suits only that.
+    """
     with tempfile.TemporaryDirectory(prefix="holdfast-build-") as directory:
         scratch, text = Path(directory), request.dockerfile_text
         arguments = [*builders.build_arguments(builder, scratch), *request.flags]
@@ -59,6 +67,9 @@ async def build(
             arguments.append(f"--file={scratch / 'Dockerfile'}")
             text = None
         await builders.run([*arguments, "--", request.context], request.environment, stdin=text)
-        image, path = await builders.save(builder, scratch, repository, for_import=for_import)
+        find_known = pusher.known_layers if pusher else None
+        image, path = await builders.save(
+            builder, scratch, repository, for_import=for_import, find_known=find_known
+        )
         with open_archive(path) as archive:
             yield FinishedBuild(image, path, archive)

@@ -89,7 +89,7 @@ class ImagePusher:
     async def _send_image(
         self, archive: ImageArchive, image: ArchivedImage, status: StatusLine
     ) -> ImageBlob:
-        known = await self._known_layers({diff_id for diff_id, _ in image.layers})
+        known = await self.known_layers({diff_id for diff_id, _ in image.layers})
         unsent = {diff_id: path for diff_id, path in image.layers if diff_id not in known}
         total, done = max(sum(map(archive.size, unsent.values())), 1), 0
 
@@ -110,7 +110,8 @@ class ImagePusher:
             oci.MANIFEST, config=oci.descriptor(oci.CONFIG, config), layers=layers
         )
 
-    async def _known_layers(self, diff_ids: set[str]) -> dict[str, ImageBlob]:
+    async def known_layers(self, diff_ids: set[str]) -> dict[str, ImageBlob]:
+        """Return the blobs that the namespace has for these digests of uncompressed layers."""
         all_stored = []
         with tolerating(Reason.FORBIDDEN):
             all_stored = (await self._client.list(images.RESOURCE, self._namespace)).objects

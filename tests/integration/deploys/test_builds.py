@@ -74,6 +74,31 @@ async def test_an_archive_for_an_import_has_the_name_of_its_image(builder, folde
         assert [each.names for each in archive.images] == [[image]]
 
 
+@pytest.mark.parametrize("image_format", ["oci", "docker"])
+async def test_buildah_does_not_export_the_layers_that_the_cluster_has(
+    image_format, folder, tmp_path
+):
+    async def saved(*known):
+        async def find_known(layers):
+            return layers & set(known)
+
+        (tmp_path / "image.tar").unlink(missing_ok=True)
+        _, path = await builders.save(
+            "buildah", tmp_path, "web", for_import=False, find_known=find_known
+        )
+        with open_archive(path) as archive:
+            (image,) = archive.images
+            return image.config, {digest: archive.size(file) for digest, file in image.layers}
+
+    (folder / "start").write_text("one")
+    flags = f"--format={image_format}", "--tag=web", str(folder)
+    await builders.run([*builders.build_arguments("buildah", tmp_path), *flags])
+    config, (ballast, start) = await saved()
+    same_config, sizes = await saved(ballast)
+    assert same_config == config
+    assert (bool(sizes[ballast]), bool(sizes[start])) == (image_format == "docker", True)
+
+
 def test_a_build_stands_only_for_the_image_name_that_it_was_made_for(mixed, folder):
     def image(*flags, **keys):
         return up(mixed, folder, "renamed", *flags, **keys)["containers"][0]["image"]
