@@ -72,6 +72,10 @@ def update_of(described: DescribedObject, live: Tree | None) -> ObjectUpdate:
             for tree in (base, wanted)
         )
         after, conflicts = merge(old, new, live, described.forced)
+        if conflicts and old:
+            # What the server has filled in is nobody's edit.
+            edited = merge(objects.defaulted(old), new, live, described.forced).conflicts
+            conflicts = [each for each in conflicts if each.path in {e.path for e in edited}]
         if described.edit is not None:
             described.edit(after := copy.deepcopy(after))
         after = objects.normalized(after)

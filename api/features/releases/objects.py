@@ -14,6 +14,7 @@ from holdfast.api.core.v1.core_pb2 import PodTemplateSpec
 from holdfast.api.features.releases import records
 from holdfast.api.features.releases.merge import Tree, merge
 from holdfast.api.features.releases.records import ObjectName
+from holdfast.api.kinds.table import declarations
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import configuration
 from holdfast.api.objects.labels import LAST_APPLIED
@@ -45,6 +46,15 @@ def trees_of(messages: Mapping[ObjectName, ApiObject]) -> dict[ObjectName, Tree]
 def normalized(manifest: Tree) -> Tree:
     """Return a manifest as `tree_of` would spell it. Raises ApiError if it cannot be decoded."""
     return tree_of(message_of(manifest))
+
+
+def defaulted(tree: Tree) -> Tree:
+    """Return a normalized tree with the defaults that the server would add to it."""
+    message, resource = message_of(tree), records.resource_of(tree["kind"])
+    for declared in declarations():
+        if declared.resource == resource and declared.rules:
+            declared.rules().default(message)
+    return tree_of(message)
 
 
 def message_of(tree: Tree, namespace: str = "") -> UnknownObject:
