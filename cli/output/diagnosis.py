@@ -121,7 +121,12 @@ async def _job_excerpt(client: Client, job: wire.JobLog) -> list[str]:
     return await search_excerpt(client, request, f"job/{job.name}")
 
 
-async def search_excerpt(client: Client, request: LogSearchRequest, arguments: str) -> list[str]:
+async def search_excerpt(
+    client: Client,
+    request: LogSearchRequest,
+    arguments: str,
+    if_empty: str = "its pods are gone, and no log of them was found",
+) -> list[str]:
     """Return the end of the log of pods that are gone. `arguments` select them in `logs`."""
     from holdfast.cli import streams
 
@@ -129,7 +134,7 @@ async def search_excerpt(client: Client, request: LogSearchRequest, arguments: s
         return b"\n".join(line.text for line in await streams.read_matches(client, request))
 
     command = f"holdfast logs {arguments} --search -n {request.namespace}"
-    return await _last_lines(read(), command, "its pods are gone, and no log of them was found")
+    return await _last_lines(read(), command, if_empty)
 
 
 async def _excerpt(client: Client, log: wire.ContainerLog) -> list[str]:

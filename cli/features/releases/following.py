@@ -102,7 +102,8 @@ async def print_log(releases: ReleaseClient, selector: str) -> None:
     request = LogSearchRequest(
         namespace=releases.namespace, label_selector=selector, tail_lines=diagnosis.LOG_LINES
     )
-    for line in await diagnosis.search_excerpt(releases.client, request, f"-l {selector}"):
+    arguments, if_empty = f"-l {selector}", "its log is empty, or no longer kept"
+    for line in await diagnosis.search_excerpt(releases.client, request, arguments, if_empty):
         _note(line)
 
 
