@@ -230,8 +230,9 @@ class _Follower:
         for item, result in self._pending.items():  # `why` cannot show this after a rollback.
             if (
                 item.key.name == name
+                and kind == "Deployment"
                 and not self._plan.is_first
-                and result.reason not in state.message
+                and result.reason.removeprefix("rolled back: ") not in state.message
             ):
                 _note(f"the last state of {item}: {result.reason}")
         if self._plan.is_first and kind == "Deployment":  # Its pods are still there.
