@@ -68,7 +68,6 @@ DEPENDENCIES = {
     "enrollment": ("storagepool",),
     "federation": ("gateway", "objectives"),
     "gateway": ("federation", "network", "networkpolicy", "objectives", "tracing", "usage"),
-    "images": ("gateway",),
     "machines": ("backups", "enrollment", "network", "storagepool", "volumes"),
     "network": ("federation",),
     "networkpolicy": ("network",),

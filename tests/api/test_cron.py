@@ -99,6 +99,6 @@ def test_runs_are_in_order_while_the_clocks_change(text: str, night: str) -> Non
     runs = [start - 2 * 86400]
     while runs[-1] < start + 86400:
         runs.append(schedule.after(runs[-1], zone))
-    for now in range(int(start), int(start) + 4 * 3600, 300):
-        assert schedule.after(now, zone) == min(run for run in runs if run > now)
-        assert schedule.latest(0, now, zone) == max(run for run in runs if run <= now)
+    for moment in range(int(start), int(start) + 4 * 3600, 300):
+        assert schedule.after(moment, zone) == min(run for run in runs if run > moment)
+        assert schedule.latest(0, moment, zone) == max(run for run in runs if run <= moment)

@@ -25,9 +25,11 @@ from holdfast.api.features.releases.changes import LiveTrees
 from holdfast.api.features.releases.planner import ReleaseDraft
 from holdfast.api.features.releases.publishing import Drafter
 from holdfast.api.features.releases.records import (
+    IN_EFFECT,
     ObjectChange,
     ReleasePhase,
     StoredRelease,
+    undo_range,
 )
 from holdfast.api.objects import cron_jobs
 
@@ -35,7 +37,6 @@ if TYPE_CHECKING:
     from holdfast.api.batch.v1.batch_pb2 import Job
     from holdfast.api.client import Client
 
-_IN_EFFECT = (ReleasePhase.SUCCEEDED, ReleasePhase.RELEASING)
 _NAMED_MAX = 5
 
 
@@ -119,31 +120,9 @@ def undoing(
     return draft
 
 
-def undo_range(
-    history: Sequence[StoredRelease], number: int = 0
-) -> tuple[StoredRelease | None, list[StoredRelease]]:
-    """Return the release that an undo returns to, and those that it takes back, newest first.
-
-    The first is None for the state in which the oldest release found the application.
-    """
-    effective = [release for release in history if release.state.phase in _IN_EFFECT]
-    # One that is being rolled out has taken over the changes of any unfinished one before it.
-    effective[:-1] = [release for release in effective[:-1] if release.state.is_finished]
-    if not number:
-        if not effective or effective[-1].plan().is_first:
-            raise ApiError(Reason.NOT_FOUND, "there is no earlier release to return to")
-        return next(iter(effective[-2:-1]), None), effective[-1:]
-    for index, release in enumerate(effective):
-        if release.info.number == number and release.state.is_finished:
-            return release, effective[:index:-1]
-    listed = ", ".join(str(each.info.number) for each in effective if each.state.is_finished)
-    message = f"release {number} is not among those that have succeeded: {listed or 'none'}"
-    raise ApiError(Reason.NOT_FOUND, message)
-
-
 def current_of(history: Sequence[StoredRelease]) -> StoredRelease | None:
     """Return the release that is in effect or is being rolled out, or None."""
-    return next((each for each in reversed(history) if each.state.phase in _IN_EFFECT), None)
+    return next((each for each in reversed(history) if each.state.phase in IN_EFFECT), None)
 
 
 def status_of(release: StoredRelease) -> str:

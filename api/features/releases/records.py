@@ -132,6 +132,9 @@ class ReleasePhase(StrEnum):
     """The next release took over during the last step."""
 
 
+IN_EFFECT = (ReleasePhase.SUCCEEDED, ReleasePhase.RELEASING)
+
+
 class ReleaseState(NamedTuple):
     """The progress of a release, from which a new leader continues."""
 
@@ -304,3 +307,25 @@ def _decode_step(purpose: str, changes: list[Any], awaited: list[Any]) -> Releas
             ):
                 raise ValueError("an object is not the one that its change names")
     return step
+
+
+def undo_range(
+    history: Sequence[StoredRelease], number: int = 0
+) -> tuple[StoredRelease | None, list[StoredRelease]]:
+    """Return the release that an undo returns to, and those that it takes back, newest first.
+
+    The first is None for the state in which the oldest release found the application.
+    """
+    effective = [release for release in history if release.state.phase in IN_EFFECT]
+    # One that is being rolled out has taken over the changes of any unfinished one before it.
+    effective[:-1] = [release for release in effective[:-1] if release.state.is_finished]
+    if not number:
+        if not effective or effective[-1].plan().is_first:
+            raise ApiError(Reason.NOT_FOUND, "there is no earlier release to return to")
+        return next(iter(effective[-2:-1]), None), effective[-1:]
+    for index, release in enumerate(effective):
+        if release.info.number == number and release.state.is_finished:
+            return release, effective[:index:-1]
+    listed = ", ".join(str(each.info.number) for each in effective if each.state.is_finished)
+    message = f"release {number} is not among those that have succeeded: {listed or 'none'}"
+    raise ApiError(Reason.NOT_FOUND, message)

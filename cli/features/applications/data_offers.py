@@ -10,17 +10,21 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import times
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.api.features.applications import operations
 from holdfast.api.features.backups import backups
 from holdfast.api.features.releases import objects
 from holdfast.api.features.releases.changes import LiveTrees
-from holdfast.api.features.releases.records import CLAIM, ReleasePhase, StepPurpose, StoredRelease
+from holdfast.api.features.releases.records import (
+    CLAIM,
+    IN_EFFECT,
+    ReleasePhase,
+    StepPurpose,
+    StoredRelease,
+    undo_range,
+)
 from holdfast.api.kinds.cells import duration
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup
-
-_IN_EFFECT = (ReleasePhase.SUCCEEDED, ReleasePhase.RELEASING)
 
 
 class DataOffer(NamedTuple):
@@ -38,7 +42,7 @@ def offer_for(history: Sequence[StoredRelease], number: int = 0) -> DataOffer:
     After a release that has failed, the default is the one that serves again.
     """
     with_backup = [release for release in history if _ran_after_backup(release)]
-    serving = [release for release in history if release.state.phase in _IN_EFFECT][-1:]
+    serving = [release for release in history if release.state.phase in IN_EFFECT][-1:]
     if (
         not number
         and serving
@@ -51,7 +55,7 @@ def offer_for(history: Sequence[StoredRelease], number: int = 0) -> DataOffer:
 
 def offer_after(history: Sequence[StoredRelease], number: int = 0) -> DataOffer:
     """Return the offer that goes with a plain undo. Raises ApiError as `offer_for` does."""
-    target, _ = operations.undo_range(history, number)
+    target, _ = undo_range(history, number)
     number = target.info.number if target else 0
     later = [each for each in history if each.info.number > number and _ran_after_backup(each)]
     # The earlier code last ran on the data from before the oldest release that replaced it. If all

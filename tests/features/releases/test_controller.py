@@ -3,9 +3,9 @@
 import pytest
 
 from holdfast.api.errors import ApiError
-from holdfast.api.features.applications import edits, operations
+from holdfast.api.features.applications import edits
 from holdfast.api.features.releases import changes, planner, records
-from holdfast.api.features.releases.records import ReleasePhase
+from holdfast.api.features.releases.records import ReleasePhase, undo_range
 from holdfast.api.identity import Identity
 from holdfast.api.objects.release_marks import UNFINISHED
 from holdfast.control.registry.intents import Intent, IntentVerb
@@ -26,7 +26,7 @@ async def shop():
 
 
 async def undo(shop, number=0):
-    _, undone = operations.undo_range(shop.history, number)
+    _, undone = undo_range(shop.history, number)
     wanted = changes.undo((release.plan() for release in undone), shop.live)
     await shop.store(planner.ReleaseDraft("undo", wanted, shop.live))
     assert (await shop.finish()).phase is SUCCEEDED

@@ -17,7 +17,7 @@ from holdfast.api.features.compose import drafts, hosts, one_off
 from holdfast.api.features.gateway import exposure
 from holdfast.api.features.releases import objects, records
 from holdfast.api.features.releases.publishing import load_objects
-from holdfast.api.features.releases.records import CLAIM, ReleasePhase, StepPurpose
+from holdfast.api.features.releases.records import CLAIM, ReleasePhase, StepPurpose, undo_range
 from holdfast.api.objects import owners, readiness
 from holdfast.control.dashboard.fields import JsonFields
 from holdfast.control.dashboard.viewer import DashboardViewer, Send
@@ -145,7 +145,7 @@ def _describe_history(history: Sequence[StoredRelease]) -> dict[str, Any]:
     """`previous` is the release that an undo returns to, 0 for the time before any, or None."""
     previous, current = None, operations.current_of(history)
     with tolerating(Reason.NOT_FOUND, Reason.INVALID):
-        target, _ = operations.undo_range(history)
+        target, _ = undo_range(history)
         previous = target.info.number if target else 0
     rows = [
         {
