@@ -173,10 +173,10 @@ def undo(site: DayTwo) -> None:
     site.code = before
 
 
-def _fail(site: DayTwo, cause: str, fault: str = "", env: str = "", *flags: str) -> None:
+def _fail(site: DayTwo, cause: str, fault: str = "") -> None:
     """Deploy a release that must serve nobody, and whose cause the command must print."""
-    site.never_served.add(site.write_code(fault, env))
-    assert cause in site.team.holdfast(*DEPLOY, *flags, exit_code=1).output
+    site.never_served.add(site.write_code(fault))
+    assert cause in site.team.holdfast(*DEPLOY, exit_code=1).output
 
 
 @_step
@@ -188,8 +188,12 @@ def crash_at_import(site: DayTwo) -> None:
 @_step
 def wrong_variable(site: DayTwo) -> None:
     """Django starts, and answers every request with 400 until the time is up."""
-    _fail(site, "DisallowedHost", "", "ALLOWED_HOSTS=mistyped.example", "--timeout=1m")
-    _wait_for_outcome(site, "Failed")  # The same flag ends the command's own wait.
+    annotate = "annotate", "--overwrite", "deployment/web"
+    site.team.holdfast(*annotate, "holdfast.dev/progress-deadline=40s")
+    site.never_served.add(site.write_code(env="ALLOWED_HOSTS=mistyped.example"))
+    output = site.team.holdfast("deploy", "-f", "compose.yaml", exit_code=1).output
+    assert "was rolled back" in output and "status 400" in output
+    site.team.holdfast(*annotate, "holdfast.dev/progress-deadline=15m")
 
 
 @_step

@@ -11,5 +11,5 @@ RUN echo 'gem "puma"' >Gemfile.local && bundle install --local --quiet \
     && chown -R www-data /var/lib/redmine /var/cache/redmine /var/log/redmine
 USER www-data
 EXPOSE 3000
-CMD ["bundle", "exec", "puma"]
+CMD ["bundle", "exec", "puma", "--port=3000"]
 COPY release.txt public/
