@@ -27,10 +27,10 @@ class BackupQueue:
 
     running: dict[str, Backup] = field(default_factory=dict)
     """The backups that have started, by UID."""
-    waiting: dict[str, Backup] = field(default_factory=dict)
-    """The backups that wait for their turn, by UID."""
     deleting: set[str] = field(default_factory=set)
     """The repositories that have data to delete. They get their turn between two backups."""
+    waiting: dict[str, Backup] = field(default_factory=dict)
+    """The backups that wait for their turn, by UID."""
 
     def is_idle(self, repository: str) -> bool:
         """Return whether no backup writes to the repository."""
