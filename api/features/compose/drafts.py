@@ -15,6 +15,7 @@ from holdfast.api.features.compose import conversion, copies, names, one_off, sh
 from holdfast.api.features.compose.context import ComposeConversion, ConvertOptions, Tree
 from holdfast.api.features.compose.loader import ProjectFiles
 from holdfast.api.features.compose.projects import ComposeProject
+from holdfast.api.features.gateway.gateway import COMPRESSION_ANNOTATION
 from holdfast.api.features.releases import changes, objects, records
 from holdfast.api.features.releases.changes import DescribedObject, LiveTrees
 from holdfast.api.features.releases.merge import AllFields
@@ -111,7 +112,8 @@ def draft(
     for each in described:
         key = each.manifest["kind"], each.manifest["metadata"]["name"]
         forced = AllFields() if options.forces_conflicts else each.forced
-        update = changes.update_of(each._replace(forced=forced), live.get(key))
+        defaults = _default_paths(converted, key[1])
+        update = changes.update_of(each._replace(forced=forced, defaults=defaults), live.get(key))
         wanted.append(update.change)
         warnings += update.warnings
     wanted += [changes.removal_of(live[key]) for key in removed]
@@ -143,6 +145,17 @@ def keep_jobs(release: ReleaseDraft, kept: Collection[str]) -> ReleaseDraft:
             for each in release.changes
         ]
     )
+
+
+def _default_paths(converted: ComposeConversion, name: str) -> list[str]:
+    """Return the paths in the objects of this name that the Compose file says nothing about."""
+    has_replicas = any(
+        "scale" in service or "replicas" in service.get("deploy", {})
+        for key, service in converted.project.services.items()
+        if converted.name_of(key) == name
+    )
+    compression = f"metadata.annotations.{COMPRESSION_ANNOTATION}"
+    return [compression] if has_replicas else [compression, "spec.replicas"]
 
 
 def _reads_variables(workload: Tree) -> bool:

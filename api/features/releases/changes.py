@@ -46,6 +46,8 @@ class DescribedObject(NamedTuple):
     """Changes an existing object in place, where a merge cannot say what is meant."""
     stated: Container[str] = AllFields()
     """The fields that the user has described. An edit of any other one contradicts nothing."""
+    defaults: Container[str] = ()
+    """The paths of the fields that are not stated, because they only hold Holdfast's default."""
 
 
 class ObjectUpdate(NamedTuple):
@@ -92,7 +94,10 @@ def update_of(described: DescribedObject, live: Tree | None) -> ObjectUpdate:
     reported = [
         each
         for each in conflicts
-        if not each.is_kept or each.path.rpartition(".")[2] in described.stated
+        if not each.is_kept
+        or (
+            each.path.rpartition(".")[2] in described.stated and each.path not in described.defaults
+        )
     ]
     return ObjectUpdate(change, _describe_conflicts(change, reported))
 

@@ -145,6 +145,26 @@ async def test_an_undo_takes_back_whole_releases_and_keeps_edits(shop):
     assert shop.running == ["app:2 blue"] * 4
 
 
+@pytest.mark.parametrize(("stated", "is_reported"), [({}, False), ({"scale": 1}, True)])
+async def test_an_edit_is_reported_only_if_the_file_says_otherwise(shop, stated, is_reported):
+    def scale(deployment):
+        deployment.spec.replicas = 2
+
+    def stop_compressing(ingress):
+        ingress.metadata.annotations["holdfast.dev/compression"] = "false"
+
+    await shop.world.change("deployments.apps", "worker", scale)
+    await shop.world.change("ingresses.networking.k8s.io", "web", stop_compressing)
+    described = services("app:2")
+    described["worker"] |= stated
+    draft = shop.draft(described)
+    assert ["spec.replicas" in warning for warning in draft.warnings] == [True] * is_reported
+    await shop.store(draft)
+    assert shop.live["Deployment", "worker"]["spec"]["replicas"] == 2
+    annotations = shop.live["Ingress", "web"]["metadata"]["annotations"]
+    assert annotations["holdfast.dev/compression"] == "false"
+
+
 async def test_a_variable_that_was_set_outlives_the_next_deploy(shop):
     wanted = edits.change_variables(shop.live, {"COLOR": b"green"})
     await shop.store(planner.ReleaseDraft("set", wanted, shop.live))
