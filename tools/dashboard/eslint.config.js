@@ -8,4 +8,10 @@ export default [
   { rules: { "no-eval": "error", "no-var": "error", "prefer-const": "error" } },
   { ignores: ["tools/**"], languageOptions: { globals: globals.browser } },
   { files: ["tools/**/*.js"], languageOptions: { globals: globals.node } },
+  {
+    files: ["tests/integration/stacks/projects/nextjs/**/*.js"],
+    languageOptions: { globals: globals.node, parserOptions: { ecmaFeatures: { jsx: true } } },
+    // ESLint does not see that JSX uses a component.
+    rules: { "no-unused-vars": ["error", { varsIgnorePattern: "^[A-Z]" }] },
+  },
 ];
