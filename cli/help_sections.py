@@ -10,7 +10,7 @@ from collections.abc import Collection
 OTHER = "Other commands"
 _SECTIONS = {
     "Deploy applications": (
-        "deploy compose apply plan diff rollout scale autoscale expose run image"
+        "deploy app compose apply plan diff rollout scale autoscale expose run image"
     ),
     "Find out what is wrong": (
         "why check logs events top changes history trace deps alerts support-bundle"

@@ -13,7 +13,7 @@ from holdfast.api.client import Client
 from holdfast.api.features.backups.restore import plan
 from holdfast.api.features.backups.restore.objects import BackupContents, RestoreScope
 from holdfast.api.features.backups.restore.runner import RestoreRunner
-from holdfast.cli.features.backups.restore import _backup_warnings, _run
+from holdfast.cli.features.backups.restore import _backup_warnings, carry_out
 
 POD_SPEC = "{restartPolicy: Never, containers: [{name: main, image: busybox}]}"
 
@@ -98,7 +98,7 @@ spec: {POD_SPEC}"""
 
     async def write(client, decided):
         client.warned = warnings.append
-        await _run(client, decided, flags=None)  # The flags only concern claims.
+        await carry_out(client, decided, waits=False, timeout_s=0)
 
     restore(local_cluster, text, write=write)
     (warning,) = warnings

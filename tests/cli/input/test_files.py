@@ -170,10 +170,10 @@ def test_environment_files_as_windows_saves_them(
         local_cluster.run("create", "configmap", f"env-{number}", "--from-env-file=env")
         data = local_cluster.run("get", "cm", f"env-{number}", "-o", "jsonpath={.data}")
         assert json.loads(data) == {"A": "é", "FROM_HERE": "known"}
-    (files / "env").write_text("1=x\n")
-    assert 'env:1: "1=x"' in local_cluster.refused(
-        "create", "configmap", "e", "--from-env-file=env"
-    )
+    (files / "env").write_text("1=hunter2\n")
+    message = local_cluster.refused("create", "configmap", "e", "--from-env-file=env")
+    assert "env:1: this line is not KEY=VALUE" in message
+    assert "hunter2" not in message
 
 
 @pytest.mark.parametrize(

@@ -70,7 +70,9 @@ def test_a_procfile_adds_workers_and_a_release_command(live):
     steps = first.plan_steps(
         changes.complete(first.changes, live, None, "web-release-2"), "web-release-2"
     )
-    assert [step.purpose for step in steps] == [*StepPurpose]
+    assert [step.purpose for step in steps] == [
+        purpose for purpose in StepPurpose if purpose is not StepPurpose.BACKUP
+    ]
     assert [change.key for change in steps[0].changes] == [
         ("PersistentVolumeClaim", "web-app-media")
     ]
