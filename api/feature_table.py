@@ -58,7 +58,6 @@ DEPENDENCIES = {
         "images",
         "network",
         "operations",
-        "releases",
         "storagepool",
         "volumes",
     ),

@@ -1,4 +1,4 @@
-"""The marks by which other controllers recognize a workload that a release is changing.
+"""The marks by which other features recognize a release, and a workload that it is changing.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -10,6 +10,10 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from holdfast.api.messages import ApiObject, ObjectView
 
+RECORD_TYPE = "holdfast.dev/release"
+"""The type of a release's Secret."""
+APPLICATION = "holdfast.dev/release-of"
+"""A label of a release's Secret: the application's name."""
 RELEASE = "holdfast.dev/release"
 """On a workload: the name of the release that last changed it."""
 UNFINISHED = "holdfast.dev/release-unfinished"

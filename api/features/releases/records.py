@@ -19,14 +19,14 @@ from holdfast.api import kinds
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.releases.merge import Tree
 from holdfast.api.identity import Identity
+from holdfast.api.objects import release_marks
 from holdfast.api.objects.release_marks import UNFINISHED
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Secret
 
-TYPE = "holdfast.dev/release"
-APPLICATION = "holdfast.dev/release-of"
-"""A label of the Secret: the application's name."""
+TYPE = release_marks.RECORD_TYPE
+APPLICATION = release_marks.APPLICATION
 INFO = "holdfast.dev/release-info"
 STATE = "holdfast.dev/release-state"
 AUTHOR = "holdfast.dev/release-author"

@@ -26,9 +26,8 @@ from holdfast.api.features.backups.restore.objects import (
 from holdfast.api.features.federation import placements
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.images import images
-from holdfast.api.features.releases import records
 from holdfast.api.features.storagepool import pools
-from holdfast.api.objects import configuration, dns_service, readiness
+from holdfast.api.objects import configuration, dns_service, readiness, release_marks
 from holdfast.api.objects.pods import mirrors
 from holdfast.api.objects.storage import claims, replicated
 
@@ -166,7 +165,7 @@ def _is_of_release_command(
     """Return whether a release owns an object. Its command must not run on restored data."""
     names = (owner["name"] for owner in owners(tree) if owner["kind"] == "Secret")
     secrets = (objects.get(BulkKey("secrets", key.namespace, name), {}) for name in names)
-    return any(secret.get("type") == records.TYPE for secret in secrets)
+    return any(secret.get("type") == release_marks.RECORD_TYPE for secret in secrets)
 
 
 def _is_generated(key: BulkKey, tree: JsonObject, objects: Mapping[BulkKey, JsonObject]) -> bool:

@@ -23,8 +23,7 @@ from holdfast.api.features.backups.restore.objects import (
     value_at,
 )
 from holdfast.api.features.federation import placements
-from holdfast.api.features.releases import records
-from holdfast.api.objects import applysets, labels
+from holdfast.api.objects import applysets, labels, release_marks
 
 NAMED_MAX = 5
 """The most fields or objects that one sentence names."""
@@ -52,7 +51,7 @@ class NamespaceCopy:
 
     def adapt(self, resource: str, tree: JsonObject) -> list[str]:
         """Change an object in place, and describe each change. Raises HeldBackError."""
-        if resource == "secrets" and label(tree, records.APPLICATION):
+        if resource == "secrets" and label(tree, release_marks.APPLICATION):
             raise HeldBackError("it records a release, whose changes are those of the original")
         if not helm.is_record(resource, tree):
             return self._adapt_object(resource, tree)
