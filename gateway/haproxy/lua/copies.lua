@@ -16,6 +16,8 @@ local BYTES_MAX = 32 << 20
 local TASKS_MAX = 256
 local IDLE_S = 10 -- HAProxy 2.6 may leak a reference for each task, so tasks are reused.
 local WAIT_S_MAX = 30 -- Well before a slot can pass to another Service.
+local RESPONSE_S_MAX = 10
+local PART_BYTES = 4096
 local NOT_COPIED = {
   ["connection"] = true,
   ["content-length"] = true,
@@ -29,10 +31,19 @@ local collected = {} -- By slot: the bytes of the bodies that are still arriving
 local starting = {} -- A queue for each task that has yet to run. Tasks take no arguments.
 local bytes, tasks = 0, 0
 
+-- Closing the socket before the response has ended would cancel the copy.
+local function discard_response(socket)
+  local ends_at, count = now() + RESPONSE_S_MAX, 0
+  while count < BODY_BYTES_MAX and now() < ends_at and socket:receive(PART_BYTES) do
+    count = count + PART_BYTES
+  end
+end
+
 local function send(slot, copy)
   if now() < copy.started_at + WAIT_S_MAX then
     local rest = "x-holdfast-slot: %s\r\ncontent-length: %d\r\nconnection: close\r\n\r\n"
-    sockets.exchange("mirrors.sock", copy.head .. rest:format(slot, #copy.body) .. copy.body)
+    local text = copy.head .. rest:format(slot, #copy.body) .. copy.body
+    sockets.exchange("mirrors.sock", text, discard_response)
   end
 end
 

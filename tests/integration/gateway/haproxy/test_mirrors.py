@@ -118,6 +118,7 @@ async def test_a_grpc_stream_is_not_delayed_and_is_copied_at_its_end(site: Site)
         async for message in messages:
             received.append(message)
             yield message.upper()
+            await asyncio.sleep(0.3)  # The copy must outlast the start of its response.
 
     server, handlers = grpc.aio.server(), {"Talk": grpc.stream_stream_rpc_method_handler(talk)}
     server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler("shop", handlers)])
