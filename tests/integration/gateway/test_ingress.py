@@ -349,13 +349,14 @@ def test_an_editor_gets_compression_error_pages_and_maintenance(
     (pages / "error.html").write_text("<p>Désolé: {{status}}", "utf-16")
     (pages / "maintenance.html").write_text("<p>Back soon\r\n", "utf-8-sig")
     editor("create", "configmap", "holdfast-error-pages", f"--from-file={pages}")
-    until(lambda: visit("no-service.test/").body == "<p>Désolé: 503", "the error page")
+    until(lambda: visit("no-service.test/").body == "<p>Désolé: 503\n", "the error page")
     assert "<" not in lab.get("no-service.test/").body
 
     editor("annotate", "ingress/site", "holdfast.dev/maintenance=true")
     until(lambda: visit().status == 503, "the maintenance")
     response = visit()
-    assert response.body == "<p>Back soon\r\n" and response.headers["Retry-After"]
+    assert response.body == "<p>Back soon  \n"  # Line breaks become spaces.
+    assert response.headers["Retry-After"]
     until(lambda: visit() and " 503 " in editor("logs", "ingress/site"), "the log")
     answer = editor("why", "http://site.test/")
     assert "in maintenance" in answer and "failed" not in answer
