@@ -21,7 +21,8 @@ machine is on another bridge and subnet, and that namespace routes between the t
 
 `sets` is the entry point. `images`, `disks`, `loop_devices`, `lans` and `boots` each provide one
 part of a machine, and `inventories` writes the Ansible and SSH configuration. `packages` builds
-Holdfast's Debian package and installs it on machines.
+Holdfast's Debian package and installs it on machines. `data_disks` gives a machine a disk that can
+be missing at boot.
 
 **The emulated machine** (`emulated`) is a Debian 13 virtual machine with its own kernel, which can
 join a set. It is for tests that depend on the kernel: cgroup v2 and AppArmor.

@@ -125,13 +125,13 @@ class Boot:
         self._abort_fuse_connections()
         self.pause(False)
         while self._cgroup_dirs():
-            for pid in self._pids():
+            for pid in self.pids():
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
             for folder in self._cgroup_dirs():
                 _remove(folder)
             if time.monotonic() > deadline:
-                raise RuntimeError(f"processes of {self._group} did not exit: {self._pids()}")
+                raise RuntimeError(f"processes of {self._group} did not exit: {self.pids()}")
             time.sleep(0.02)
 
     def pause(self, stop: bool) -> None:
@@ -159,11 +159,11 @@ class Boot:
     @property
     def on(self) -> bool:
         """Return whether the machine has any process."""
-        return bool(self._pids())
+        return bool(self.pids())
 
     def entering(self) -> list[str]:
         """Return the command prefix that runs a program on the machine as root."""
-        for pid in self._pids():
+        for pid in self.pids():
             with contextlib.suppress(OSError):
                 status = Path(f"/proc/{pid}/status").read_text()
                 nspid_line = next(line for line in status.splitlines() if line.startswith("NSpid:"))
@@ -178,7 +178,7 @@ class Boot:
         itself. It would then wait forever for its own reply.
         """
         connections: set[str] = set()
-        for pid in self._pids():
+        for pid in self.pids():
             with contextlib.suppress(OSError):
                 is_inside = re.search(r"NSpid:\t\d+\t", Path(f"/proc/{pid}/status").read_text())
                 if is_inside:  # The supervisor sees the host's mounts.
@@ -215,7 +215,8 @@ class Boot:
         folders = [hierarchy / self._group for hierarchy in _hierarchies()]
         return [folder for folder in folders if folder.exists()]
 
-    def _pids(self) -> list[int]:
+    def pids(self) -> list[int]:
+        """Return the host's IDs of the machine's processes."""
         pids = set()
         for folder in self._cgroup_dirs():
             for path, _, _ in os.walk(folder):

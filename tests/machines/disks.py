@@ -19,6 +19,8 @@ SIZE = "16G"
 DETACH_S = 30.0
 PLAIN = ("var/lib/containerd", "var/lib/holdfast")
 """The directories that bypass the overlay."""
+DATA_DISKS = Path("/mnt/disks")
+"""Where a machine has those of the PLAIN directories that it mounts itself (see `data_disks`)."""
 _SHUTDOWN = 0x8004587D
 """EXT4_IOC_SHUTDOWN of fs/ext4/ext4.h."""
 _NO_LOG_FLUSH = struct.pack("I", 2)
@@ -71,7 +73,12 @@ class Disk:
     @property
     def binds(self) -> list[str]:
         """Return the systemd-nspawn arguments that bind-mount the PLAIN directories."""
-        return [f"--bind={self._mount}/{name}:/{name}" for name in PLAIN]
+        binds = []
+        for name in PLAIN:
+            data_disk = DATA_DISKS / Path(name).name
+            is_data_disk = (self.root / data_disk.relative_to("/")).exists()
+            binds.append(f"--bind={self._mount}/{name}:{data_disk if is_data_disk else f'/{name}'}")
+        return binds
 
     def sync(self) -> None:
         """Make all writes durable."""

@@ -28,11 +28,14 @@ table ip cuts {
 
 
 class Lan:
-    """The network of the set in `directory`, which must be absolute, with `networks` subnets."""
+    """The network of the set in `directory`, which must be absolute, with `networks` subnets.
 
-    def __init__(self, directory: Path, networks: int = 1) -> None:
-        digest = hashlib.sha256(bytes(directory)).digest()
-        self.name = f"hfm-{digest[:4].hex()}"
+    A copy of a set has its own names, but the addresses of the set in the directory `origin`.
+    """
+
+    def __init__(self, directory: Path, networks: int = 1, origin: Path | None = None) -> None:
+        self.name = f"hfm-{hashlib.sha256(bytes(directory)).hexdigest()[:8]}"
+        digest = hashlib.sha256(bytes(origin or directory)).digest()
         self._home = Namespace(self.name, "lan")
         self._bridge = Bridge(self._home, "lan")
         # The bridges by the first three bytes of their addresses.
@@ -43,6 +46,11 @@ class Lan:
     def address(self, index: int) -> str:
         """Return the address of the machine with this zero-based index. The subnets alternate."""
         return f"{list(self._subnets)[index % len(self._subnets)]}.{10 + index}"
+
+    @property
+    def own_address(self) -> str:
+        """Return the address at which the machines reach the bridge's namespace."""
+        return f"{next(iter(self._subnets))}.1"
 
     def namespace(self, machine: str) -> Namespace:
         """Return the network namespace of a machine."""

@@ -45,6 +45,7 @@ STORAGE_LOOP_DEVICES = 8
 _DEVICES = "etc/tmpfiles.d/devices.conf"
 """The device files that a machine creates at each boot."""
 _SAVED = "saved"
+_SNAPSHOTS = "snapshots"
 _FUSE = "c /dev/fuse 0666 - - - 10:229\n"
 
 
@@ -79,7 +80,9 @@ class Machines:
         self.directory = directory.resolve()
         if not self._file.exists():
             raise RuntimeError(f"there are no machines in {directory}: `up` creates them")
-        self.lan = Lan(self.directory, json.loads(self._file.read_text()).get("networks", 1))
+        content = json.loads(self._file.read_text())
+        origin = Path(content.get("origin", self.directory))
+        self.lan = Lan(self.directory, content.get("networks", 1), origin)
 
     @property
     def inventory(self) -> Path:
@@ -153,15 +156,34 @@ class Machines:
         for name in ("known_hosts", self._file.name):
             shutil.copy(self.directory / name, self.directory / _SAVED)
 
-    @property
-    def is_saved(self) -> bool:
-        return (self.directory / _SAVED / self._file.name).exists()
+    def export(self, target: Path) -> None:
+        """Move what `save` has kept, and the set's files, to a new directory for `imported`."""
+        unfinished = target.with_name(f"{target.name}.unfinished")
+        shutil.rmtree(unfinished, ignore_errors=True)
+        unfinished.mkdir(parents=True)
+        for file in filter(Path.is_file, self.directory.iterdir()):
+            shutil.copy(file, unfinished)
+        subprocess.run(["mv", self.directory / _SAVED, unfinished], check=True)
+        shutil.rmtree(target, ignore_errors=True)
+        unfinished.rename(target)
+
+    def take_snapshot(self, name: str, label: str = "snapshot") -> None:
+        """Copy a machine's disk as a provider does. If it runs, its writes wait meanwhile."""
+        self._disk(*self._check([name])).copy_to(self._snapshot(name, label))
+
+    def restore_snapshot(self, *names: str, label: str = "snapshot") -> None:
+        """Cut the power of machines, and boot them from what `take_snapshot` has copied."""
+        self.power_off(*names)
+        for name in names:
+            self._snapshot(name, label).copy_to(self._disk(name))
+        self.power_on(*names)
 
     def restore(self, edit: Callable[[Path], None] = lambda _: None) -> None:
         """Boot the machines as they were at `save`. `edit` gets the root of each before that."""
         self.power_off(*(member.name for member in self.members))
         for folder in self._machines_dir.iterdir():
             shutil.rmtree(folder)
+        shutil.rmtree(self.directory / _SNAPSHOTS, ignore_errors=True)
         for name in ("known_hosts", self._file.name):
             shutil.copy(self.directory / _SAVED / name, self.directory)
         inventories.write(self.directory, self.lan, self.members)
@@ -185,19 +207,27 @@ class Machines:
         for name in names:
             self._clear(name)
 
-    def power_on(self, *names: str) -> None:
-        """Boot machines from their existing disks, and wait until they are up."""
+    def power_on(self, *names: str, edit: Callable[[Path], None] = lambda _: None) -> None:
+        """Boot machines from their existing disks, and wait until they are up.
+
+        `edit` gets the root of each before that.
+        """
         running = [name for name in self._check(names) if self.on(name)]
         if running:
             raise RuntimeError(f"already powered on: {', '.join(running)}")
         for name in names:
             self._clear(name)  # clean up if it shut itself down
             self._disk(name).attach()
+            edit(self.root(name))
         self._boot([member for member in self.members if member.name in names])
 
     def on(self, name: str) -> bool:
         """Return whether a machine is running or still shutting down."""
         return self._processes_of(name).on
+
+    def pids(self, name: str) -> list[int]:
+        """Return the host's IDs of a machine's processes."""
+        return self._processes_of(name).pids()
 
     def replug(self, name: str) -> None:
         """Recreate a rebooting machine's namespace, because a reboot clears links and rules."""
@@ -288,6 +318,9 @@ class Machines:
 
     def _saved_disk(self, name: str) -> disks.Disk:
         return disks.Disk(self.directory / _SAVED / name, self.image)
+
+    def _snapshot(self, name: str, label: str) -> disks.Disk:
+        return disks.Disk(self.directory / _SNAPSHOTS / label / name, self.image)
 
     def _loop_record(self, name: str) -> Path:
         return self._machines_dir / name / "loop-devices"
@@ -385,7 +418,7 @@ def up(
         raise RuntimeError(f"{directory} is not empty: `down` removes machines, `add` boots more")
     image, storage = system.image(), system.storage
     content = {"image": str(image), "members": [], "networks": networks, "storage": storage}
-    inventories.replace(directory / "set.json", json.dumps(content))
+    inventories.replace(directory / "set.json", json.dumps({**content, "origin": str(directory)}))
     machines = Machines(directory)
     try:
         machines.lan.make()
@@ -414,11 +447,40 @@ def booted(
 
     The arguments are those of `up` and `MachineSystem`, where `same` is called `colocated`.
     """
+    system = MachineSystem(suite, prepared, storage, installed)
+    with _temporary(lambda path: up(path, control, nodes, same, networks, system)) as machines:
+        yield machines
+
+
+def is_exported(source: Path) -> bool:
+    """Return whether a directory has an exported set whose image is still in the cache."""
+    return (source / _SAVED).exists() and Machines(source).image.exists()
+
+
+@contextlib.contextmanager
+def imported(source: Path) -> Iterator[Machines]:
+    """Yield a temporary copy of an exported set, which `restore` boots. Copies can run at once."""
+
+    def create(directory: Path) -> Machines:
+        shutil.copytree(source, directory, ignore=shutil.ignore_patterns(_SAVED))
+        (directory / _SAVED).symlink_to(source.resolve() / _SAVED)
+        machines = Machines(directory)
+        machines.lan.make()
+        inventories.connections(machines.lan).mkdir(mode=0o700)
+        machines._machines_dir.mkdir()
+        disks.share(machines._machines_dir)
+        return machines
+
+    with _temporary(create) as machines:
+        yield machines
+
+
+@contextlib.contextmanager
+def _temporary(create: Callable[[Path], Machines]) -> Iterator[Machines]:
     from tests.machines import claims, leftovers  # imported late, so that power-off starts quickly
 
-    system = MachineSystem(suite, prepared, storage, installed)
     with claims.claim() as directory:
-        machines = up(directory / "set", control, nodes, same, networks, system)
+        machines = create(directory / "set")
         try:
             yield machines
         except Exception as error:

@@ -11,7 +11,15 @@ from collections.abc import Iterator
 import pytest
 
 from tests.integration.drills.drill import Drill
-from tests.integration.drills.labs import POOL, REPLICATED, SINGLE, ClusterLayout, DrillLabs
+from tests.integration.drills.labs import (
+    POOL,
+    REPLICATED,
+    SINGLE,
+    TWO_MEMBERS,
+    WITH_WORKER,
+    ClusterLayout,
+    DrillLabs,
+)
 from tests.integration.lifecycle.clusters import WAIT_S
 
 
@@ -27,6 +35,18 @@ def labs() -> Iterator[DrillLabs]:
 def single(labs: DrillLabs, request: pytest.FixtureRequest) -> Iterator[Drill]:
     """Yield a cluster of the machine control-1."""
     yield from _drill(labs, SINGLE, request)
+
+
+@pytest.fixture
+def with_worker(labs: DrillLabs, request: pytest.FixtureRequest) -> Iterator[Drill]:
+    """Yield a cluster of control-1 and the worker node-1, which has the database."""
+    yield from _drill(labs, WITH_WORKER, request)
+
+
+@pytest.fixture
+def two_members(labs: DrillLabs, request: pytest.FixtureRequest) -> Iterator[Drill]:
+    """Yield a cluster of control-1, which has the database, and control-2."""
+    yield from _drill(labs, TWO_MEMBERS, request)
 
 
 @pytest.fixture

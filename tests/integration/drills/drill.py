@@ -14,6 +14,7 @@ from fnmatch import fnmatch
 from typing import NamedTuple
 
 from holdfast.api.recovery_steps import RecoveryStep
+from tests.integration.drills.labs import DrillLab
 from tests.integration.drills.observer import ClusterObserver
 from tests.integration.lifecycle.clusters import FIRST, InstalledCluster
 
@@ -45,9 +46,11 @@ class ProblemReport(NamedTuple):
 class Drill:
     """A working cluster with a site and a database, and its operator."""
 
-    def __init__(self, cluster: InstalledCluster) -> None:
-        self.cluster = cluster
-        self.observer = ClusterObserver(cluster)
+    def __init__(self, lab: DrillLab) -> None:
+        self.cluster = InstalledCluster(lab.machines)
+        self.upstream = lab.upstream
+        """The machines' DNS server."""
+        self.observer = ClusterObserver(self.cluster)
         self.is_reusable = True
         """Set this to False if the next test needs the cluster as it was installed."""
         self.seen: list[ProblemReport] = []

@@ -1,23 +1,23 @@
 """Install the clusters of the drills once, and boot them from their saved disks as needed.
 
-With HOLDFAST_DRILLS_DIR=DIR, the disks stay in DIR for later runs, which copy the checkout's source
-over the installed release if they differ. To remove a cluster, run
-`python -m tests.machines down --dir DIR/NAME`.
+With HOLDFAST_DRILLS_DIR=DIR, the disks stay in DIR for later runs. Each run boots its own copy of
+them, and gives that the checkout's source, so several checkouts can share DIR at the same time. To
+have a cluster installed again, delete DIR/NAME.
 """
 
 from __future__ import annotations
 
-import compileall
 import contextlib
+import fcntl
 import os
-import subprocess
+import tempfile
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from bundle import ROOT
-from bundle.package.layers import SITE_PACKAGES
+from tests.integration.drills.source_updates import SourceUpdate
+from tests.integration.drills.upstream_dns import UpstreamDns
 from tests.integration.lifecycle import applications
 from tests.integration.lifecycle.clusters import FIRST, InstalledCluster
 from tests.machines import packages, sets
@@ -43,8 +43,19 @@ def _deploy_on_pool(cluster: InstalledCluster) -> None:
 
 
 SINGLE = ClusterLayout("single", 1, 0, partial(applications.deploy_database, node=FIRST))
+WITH_WORKER = ClusterLayout("worker", 1, 1, partial(applications.deploy_database, node="node-1"))
+TWO_MEMBERS = ClusterLayout("two", 2, 0, partial(applications.deploy_database, node=FIRST))
 REPLICATED = ClusterLayout("drill", 3, 1, partial(applications.deploy_database, node="node-1"))
 POOL = ClusterLayout("pool", 1, 2, _deploy_on_pool, storage=True)
+
+
+class DrillLab(NamedTuple):
+    """The machines of a layout, and the DNS server that they use."""
+
+    machines: Machines
+    upstream: UpstreamDns
+    update: Callable[[Path], None]
+    """Brings the source on a machine's disk up to date."""
 
 
 class DrillLabs:
@@ -52,43 +63,55 @@ class DrillLabs:
 
     def __init__(self, cleanup: contextlib.ExitStack) -> None:
         self._cleanup = cleanup
-        self._kept = os.environ.get("HOLDFAST_DRILLS_DIR")
-        self._installed: dict[str, Machines] = {}
-        self._running: Machines | None = None
+        self._scratch = Path(cleanup.enter_context(tempfile.TemporaryDirectory()))
+        self._kept = Path(os.environ.get("HOLDFAST_DRILLS_DIR") or self._scratch)
+        self._labs: dict[str, DrillLab] = {}
+        self._running: DrillLab | None = None
 
-    def boot(self, layout: ClusterLayout) -> InstalledCluster:
+    def boot(self, layout: ClusterLayout) -> DrillLab:
         """Return the cluster with this layout, as the previous test left it if it still runs."""
-        machines = self._installed.get(layout.name)
-        if machines is None or machines is not self._running:
+        lab = self._labs.get(layout.name)
+        if lab is None or lab is not self._running:
             self.power_off()
-            machines = self._running = machines or self._create(layout)
-            if not machines.is_saved:
-                _install(machines, layout)
-            self._installed[layout.name] = machines
-            machines.restore(_copy_source if self._kept else lambda _: None)
-        return InstalledCluster(machines)
+            lab = self._running = self._labs[layout.name] = lab or self._create(layout)
+            lab.upstream.is_answering = True
+            lab.machines.restore(lab.update)
+        return lab
 
     def power_off(self) -> None:
         """Discard the state of the running cluster."""
         if self._running:
-            self._running.power_off(*(member.name for member in self._running.members))
+            machines = self._running.machines
+            machines.power_off(*(member.name for member in machines.members))
         self._running = None
 
-    def _create(self, layout: ClusterLayout) -> Machines:
-        size = layout.control, layout.workers
-        if not self._kept:
-            booted = sets.booted(*size, same=True, installed=True, storage=layout.storage)
-            return self._cleanup.enter_context(booted)
-        if (directory := Path(self._kept, layout.name)).exists():
-            if (machines := Machines(directory)).is_saved:
-                return machines
-            machines.down()
-        system = sets.MachineSystem(installed=True, storage=layout.storage)
-        return sets.up(directory, *size, colocated=True, system=system)
+    def _create(self, layout: ClusterLayout) -> DrillLab:
+        machines = self._cleanup.enter_context(sets.imported(install(layout, self._kept)))
+        upstream = self._cleanup.enter_context(UpstreamDns(machines.lan))
+        update = SourceUpdate(machines.image, self._scratch / f"{layout.name}-source")
+        return DrillLab(machines, upstream, update.apply)
 
 
-def _install(machines: Machines, layout: ClusterLayout) -> None:
-    cluster = InstalledCluster(machines)
+def install(layout: ClusterLayout, directory: Path) -> Path:
+    """Return the folder of `directory` with a cluster's disks, and create it if necessary."""
+    directory.mkdir(parents=True, exist_ok=True)
+    with (directory / f"{layout.name}.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not sets.is_exported(directory / layout.name):
+            size = layout.control, layout.workers
+            with sets.booted(*size, same=True, installed=True, storage=layout.storage) as machines:
+                with UpstreamDns(machines.lan):
+                    _set_up(InstalledCluster(machines), layout)
+                machines.save()
+                machines.export(directory / layout.name)
+    return directory / layout.name
+
+
+def _set_up(cluster: InstalledCluster, layout: ClusterLayout) -> None:
+    machines = cluster.machines
+    for name in cluster.names:
+        resolv_conf = machines.root(name) / "etc/resolv.conf"
+        resolv_conf.write_text(f"nameserver {machines.lan.own_address}\n")
     if not layout.storage:
         packages.offer(machines, "ufw")
         for name in cluster.names:
@@ -98,17 +121,3 @@ def _install(machines: Machines, layout: ClusterLayout) -> None:
     applications.deploy_web(cluster)
     for name in cluster.names:
         cluster.run(name, "sh", "-c", "rm -rf /var/tmp/*.deb /var/tmp/debs")
-    machines.save()
-
-
-def _copy_source(root: Path) -> None:
-    installed = root / "usr/lib/holdfast" / SITE_PACKAGES / "holdfast"
-    compare = ["diff", "-rq", "-x__pycache__", "-x*.pyi", "-x.*", ROOT / "holdfast", installed]
-    if not subprocess.run(compare, stdout=subprocess.DEVNULL, check=False).returncode:
-        return
-    for package in (ROOT / "holdfast").iterdir():  # The units cannot write their own bytecode.
-        compileall.compile_dir(package, quiet=2)
-    # After `leave`, the commands `init` and `join` install the package's copy again.
-    for release in ("opt/holdfast/current", "usr/lib/holdfast"):
-        target = root / release / SITE_PACKAGES / "holdfast"
-        subprocess.run(["rsync", "-rLt", "--delete", f"{ROOT}/holdfast/", target], check=False)

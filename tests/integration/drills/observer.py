@@ -9,6 +9,7 @@ import base64
 import contextlib
 import http.client
 import json
+import secrets
 import ssl
 import time
 from collections.abc import Callable, Collection
@@ -18,6 +19,7 @@ from typing import Any
 
 import yaml
 
+from tests.integration.drills import upstream_dns, volume_users
 from tests.integration.lifecycle.applications import ApplicationUsers
 from tests.integration.lifecycle.clusters import FIRST, InstalledCluster
 
@@ -28,10 +30,23 @@ _DEFAULT = "/api/v1/namespaces/default"
 _FAILURES = (OSError, http.client.HTTPException, AssertionError)
 _FROM_DATABASE = "copy (select where false) to program 'timeout 5 wget -qO/dev/null http://web'"
 """Has a pod that ran before the accident resolve a Service and connect to it, without the API."""
+_NEW_POD = """
+fail() { echo "$1" >/dev/termination-log; exit 1; }
+get() { wget -T "$1" -qO/dev/null "http://$2.default.svc.cluster.local"; }
+echo >/tmp/index.html; httpd -p 8080 -h /tmp
+get 10 web || fail "an old Service does not answer"
+timeout 6 nslookup -type=a "$OUTSIDE" | grep -q "^Name:" || fail "an outside name does not resolve"
+end=$(($(date +%s) + 10))
+until get 1 "$SERVICE"; do
+    [ "$(date +%s)" -lt $end ] || fail "its new Service does not answer"
+    sleep 0.1
+done
+"""
+"""What a new pod does. It is the only backend of its own Service."""
 
 
 class ClusterObserver:
-    """Uses the site, the database, the API and new pods."""
+    """Uses the site, the database, the API, new pods and Services, and outside names."""
 
     def __init__(self, cluster: InstalledCluster) -> None:
         self.cluster = cluster
@@ -73,7 +88,12 @@ class ClusterObserver:
         return json.loads(data)
 
     def symptoms(self) -> list[str]:
-        """Try everything once, and return what does not work."""
+        """Try everything once, and return what does not work.
+
+        Two containers on one volume fail the test at once, because nothing undoes their writes.
+        """
+        shared = volume_users.shared_volumes(self.cluster.machines)
+        assert not shared, f"several containers have processes on one volume: {shared}"
         users = self.users
         checks = {
             "the database": self.write_row,
@@ -126,23 +146,30 @@ class ClusterObserver:
         self.request("DELETE", f"{_DEFAULT}/configmaps/{name}", on=machine)
 
     def _run_pod(self, node: str) -> None:
-        fetch = ["timeout", "10", "wget", "-qO/dev/null", "http://web.default.svc.cluster.local"]
+        name = f"observer-{secrets.token_hex(5)}"
+        metadata = {"name": name, "labels": {"observer": name}}
+        service = {"selector": metadata["labels"], "ports": [{"port": 80, "targetPort": 8080}]}
+        variables = {"SERVICE": name, "OUTSIDE": f"{name}.{upstream_dns.ZONE}"}  # Nothing cached.
+        container = {
+            "name": "main",
+            "image": "localhost/holdfast-demo:1",
+            "command": ["sh", "-c", _NEW_POD],
+            "env": [{"name": key, "value": value} for key, value in variables.items()],
+        }
         spec = {
             "nodeSelector": {"kubernetes.io/hostname": node},
             "restartPolicy": "Never",
-            "containers": [
-                {"name": "main", "image": "localhost/holdfast-demo:1", "command": fetch}
-            ],
+            "containers": [container],
         }
-        body = {"metadata": {"generateName": "observer-"}, "spec": spec}
-        pod, deadline = self.request("POST", f"{_DEFAULT}/pods", body), time.monotonic() + POD_S
-        path = f"{_DEFAULT}/pods/{pod['metadata']['name']}"
-        try:
+        path, deadline = f"{_DEFAULT}/pods/{name}", time.monotonic() + POD_S
+        with contextlib.ExitStack() as cleanup:
+            self.request("POST", f"{_DEFAULT}/services", {"metadata": metadata, "spec": service})
+            cleanup.callback(self.request, "DELETE", f"{_DEFAULT}/services/{name}")
+            pod = self.request("POST", f"{_DEFAULT}/pods", {"metadata": metadata, "spec": spec})
+            cleanup.callback(self.request, "DELETE", f"{path}?gracePeriodSeconds=0")
             while pod["status"]["phase"] in ("Pending", "Running") and time.monotonic() < deadline:
                 time.sleep(0.3)
                 pod = self.request("GET", path)
-        finally:
-            self.request("DELETE", f"{path}?gracePeriodSeconds=0")
         status = pod["status"]
         states = [container["state"] for container in status.get("containerStatuses", ())]
         assert status["phase"] == "Succeeded", states or status
