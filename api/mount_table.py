@@ -11,5 +11,9 @@ _ESCAPED = re.compile(r"\\([0-7]{3})")
 def mount_points() -> list[str]:
     """Return the real paths of all mount points, oldest first."""
     text = Path("/proc/self/mountinfo").read_text(errors="surrogateescape")
-    fields = (line.split(" ")[4] for line in text.splitlines())
-    return [_ESCAPED.sub(lambda match: chr(int(match[1], 8)), field) for field in fields]
+    return [unescape(line.split(" ")[4]) for line in text.splitlines()]
+
+
+def unescape(field: str) -> str:
+    """Decode the octal escapes in a field of a mount table, such as those of spaces."""
+    return _ESCAPED.sub(lambda match: chr(int(match[1], 8)), field)

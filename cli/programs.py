@@ -9,6 +9,8 @@ from __future__ import annotations
 import os
 import sys
 import time
+from itertools import pairwise
+from pathlib import Path
 from typing import NoReturn
 
 import click
@@ -27,9 +29,21 @@ def command(name: str) -> click.Command:
     )
     @click.argument("arguments", metavar="[ARG...]", nargs=-1, type=click.UNPROCESSED)
     def exec_program(arguments: tuple[str, ...]) -> NoReturn:
+        _require_mounts(PROGRAMS[name].dir_flag, arguments)
         os.execve(sys.executable, program_argv(name, arguments), program_environment())
 
     return exec_program
+
+
+def _require_mounts(flag: str, arguments: tuple[str, ...]) -> None:
+    """Raise ApiError if the program would write beneath the mount point of a missing disk."""
+    from holdfast.api import configured_mounts
+    from holdfast.api.errors import ApiError, Reason
+
+    words = [word for argument in arguments for word in argument.split("=", 1)]
+    directories = [Path(value) for name, value in pairwise(words) if name == flag]
+    if absent := configured_mounts.missing(directories):
+        raise ApiError(Reason.UNAVAILABLE, f"{absent[0].problem}: mount it first")
 
 
 def program_argv(name: str, arguments: tuple[str, ...]) -> list[str]:

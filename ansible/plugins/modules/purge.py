@@ -86,7 +86,7 @@ def cleaning(unit: str) -> list[str]:
 def mounts_below(folder: Path, mounts: str) -> list[str]:
     """Return the mount points under `folder`, innermost first. `mounts` is /proc/self/mounts."""
     points = [line.split()[1].replace("\\040", " ") for line in mounts.splitlines()]
-    return [point for point in reversed(points) if point.startswith(f"{folder}/")]
+    return [point for point in reversed(points) if point.startswith(f"{folder.resolve()}/")]
 
 
 def ours(link: Path) -> bool:
@@ -95,8 +95,8 @@ def ours(link: Path) -> bool:
 
 
 def contents(folder: Path) -> list[Path]:
-    """Return the paths to delete: the directory, or its contents if it is a mount point."""
-    if folder.is_mount():
+    """Return the paths to delete: the directory, or the contents of a mount point or a link."""
+    if folder.is_mount() or (folder.is_symlink() and folder.is_dir()):
         return [path for path in folder.iterdir() if path.name != "lost+found"]
     return [folder] if folder.exists() else []
 

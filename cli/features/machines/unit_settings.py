@@ -22,13 +22,14 @@ _RENAMED = {
     "default_not_ready_toleration_seconds": "not_ready_toleration_seconds",
 }
 """The flags whose setting has another name."""
+_BACKUP_DIRECTORY = re.compile(r"(?m)^ReadWritePaths=(?!/var/lib/holdfast -)-?(.+)$")
 
 
 def recover(units: Mapping[str, str]) -> dict[str, object]:
     """Return the settings that the flags imply. `units` has each service's text, by program."""
     lists = {
         "roles": [role for role in ("control", "node") if role in units],
-        "backup_directories": re.findall(r"(?m)^ReadWritePaths=-?(.+)$", units.get("control", "")),
+        "backup_directories": _BACKUP_DIRECTORY.findall(units.get("control", "")),
     }
     values: dict[str, object] = {"gateway": "gateway" in units}
     for flag, value in (pair for text in units.values() for pair in _flags(text)):

@@ -6,9 +6,10 @@ a rollback to one that lacks some programs or flags, and defaults to the running
 
 from __future__ import annotations
 
+import shlex
 from pathlib import Path
 
-from holdfast.api import atomic_files
+from holdfast.api import atomic_files, configured_mounts
 from holdfast.api.atomic_files import Durability
 from holdfast.api.features.enrollment.cluster_settings import PREFIX
 from holdfast.cli.features.machines import host_files, layout, purge, releases, systemd
@@ -43,6 +44,7 @@ def render(settings: MachineSettings, release: str = "") -> dict[str, str]:
         "self_managing": EXECUTOR in programs,
         "dns": settings.network.dns,
         "node_ips": ",".join(node_ips),
+        "linked_mounts": "".join(f" {shlex.quote(point)}" for point in _linked_mounts()),
     }
     variables = {PREFIX + name: value for name, value in {**values, **derived}.items()}
     return {
@@ -50,6 +52,17 @@ def render(settings: MachineSettings, release: str = "") -> dict[str, str]:
         for name in programs
         for path in sorted(TEMPLATES.glob(f"holdfast-{name}.*.j2"))
     }
+
+
+def _linked_mounts() -> list[str]:
+    """Return the mounts that a boot would not await, because systemd follows no link to them."""
+    folders = (layout.DATA, layout.CONTROL_DIR, layout.NODE_DIR)
+    return [
+        str(mount.point).replace("%", "%%")
+        for mount in configured_mounts.serving(folders, configured_mounts.read())
+        if mount.may_be_late
+        and not (mount.point.is_relative_to(layout.DATA) or layout.DATA.is_relative_to(mount.point))
+    ]
 
 
 def outdated(settings: MachineSettings, release: str = "") -> dict[str, str]:
