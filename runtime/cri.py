@@ -474,9 +474,11 @@ class CriRuntime:
 
     async def image_status(self, image: str) -> RuntimeImage | None:
         """Return the image, or None if it is not on the node."""
-        request = cri.ImageStatusRequest(image=cri.ImageSpec(image=image))
+        request = cri.ImageStatusRequest(image=cri.ImageSpec(image=image), verbose=True)
         reply = await self._call(self._images.ImageStatus(request, timeout=CALL_TIMEOUT_S))
-        return translate.image(reply.image) if reply.HasField("image") else None
+        if not reply.HasField("image"):
+            return None
+        return translate.image(reply.image)._replace(volumes=translate.image_volumes(reply.info))
 
     async def pull_image(self, image: str, credentials: RegistryCredentials | None = None) -> str:
         """Pull an image and return its reference."""

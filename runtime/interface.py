@@ -201,6 +201,8 @@ class RuntimeImage(NamedTuple):
     username: str = ""
     pinned: bool = False
     """Whether the runtime itself needs the image."""
+    volumes: tuple[str, ...] = ()
+    """The paths of its VOLUME instructions. Only `image_status` reports them."""
 
     @property
     def reference(self) -> str:

@@ -317,6 +317,12 @@ def process_id(info: Mapping[str, str]) -> int:
     return pid if isinstance(pid, int) else 0
 
 
+def image_volumes(info: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the paths of the VOLUME instructions from the `info` of a verbose image status."""
+    spec = json.loads(info.get("info", "{}")).get("imageSpec") or {}
+    return tuple(sorted((spec.get("config") or {}).get("Volumes") or ()))
+
+
 def network_namespace(info: Mapping[str, str]) -> Path | None:
     """Return the network namespace path from the `info` of a verbose sandbox status, or None."""
     linux = (json.loads(info.get("info", "{}")).get("runtimeSpec") or {}).get("linux") or {}

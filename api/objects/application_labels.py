@@ -11,6 +11,8 @@ from holdfast.api.objects.labels import COMPOSE_PROJECT
 
 SITE_LABEL = "app"
 MANAGED_BY, SITE_MANAGER = "app.kubernetes.io/managed-by", "holdfast-deploy"
+PROCESS_ANNOTATION = "compose.holdfast.dev/process"
+"""On a pod template of a site, the name of its process type, such as "web"."""
 SITES, PROJECTS = "sites", "projects"
 """What stands for the resource of an application, which is not an object."""
 
@@ -22,3 +24,8 @@ def application_in(labels: Mapping[str, str]) -> tuple[str, str] | None:
     if labels.get(MANAGED_BY) == SITE_MANAGER and (site := labels.get(SITE_LABEL)):
         return SITES, site
     return None
+
+
+def is_application_pod(labels: Mapping[str, str], annotations: Mapping[str, str]) -> bool:
+    """Return whether a pod belongs to a site or a project. A site's pods lack `MANAGED_BY`."""
+    return COMPOSE_PROJECT in labels or PROCESS_ANNOTATION in annotations

@@ -15,7 +15,10 @@ RECORD_TYPE = "holdfast.dev/release"
 APPLICATION = "holdfast.dev/release-of"
 """A label of a release's Secret: the application's name."""
 RELEASE = "holdfast.dev/release"
-"""On a workload: the name of the release that last changed it."""
+"""On a workload: the name of the release that last changed it.
+
+On a Service: that of the release that created it before a release command.
+"""
 UNFINISHED = "holdfast.dev/release-unfinished"
 """A label of a release's Secret, which only the release controller removes."""
 

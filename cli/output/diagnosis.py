@@ -134,7 +134,7 @@ async def search_excerpt(
         return b"\n".join(line.text for line in await streams.read_matches(client, request))
 
     command = f"holdfast logs {arguments} --search -n {request.namespace}"
-    return await _last_lines(read(), command, if_empty)
+    return await _last_lines(read(), command, if_empty, request.tail_lines or LOG_LINES)
 
 
 async def _excerpt(client: Client, log: wire.ContainerLog) -> list[str]:
@@ -158,7 +158,9 @@ async def _excerpt(client: Client, log: wire.ContainerLog) -> list[str]:
     return await _last_lines(read(), command, f"container {log.container} wrote nothing to its log")
 
 
-async def _last_lines(log: Awaitable[bytes], command: str, if_empty: str) -> list[str]:
+async def _last_lines(
+    log: Awaitable[bytes], command: str, if_empty: str, count: int = LOG_LINES
+) -> list[str]:
     """Return the lines that show the end of a log, or that say why it could not be read."""
     try:
         async with asyncio.timeout(LOG_TIMEOUT_S):
@@ -169,7 +171,7 @@ async def _last_lines(log: Awaitable[bytes], command: str, if_empty: str) -> lis
         if error.reason is Reason.FORBIDDEN:
             return ["its log may show the cause, but you may not read it"]
         return [f"its log could not be read ({error.message}); try `{command}`"]
-    last_lines = data.decode(errors="replace").splitlines()[-LOG_LINES:]
+    last_lines = data.decode(errors="replace").splitlines()[-count:]
     if not last_lines:
         return [if_empty]
     truncated = (line if len(line) <= LINE_MAX else f"{line[:LINE_MAX]}…" for line in last_lines)

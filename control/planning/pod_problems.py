@@ -89,7 +89,18 @@ def describe(
     problems += _readiness_gate_problems(pod)
     if problems := problems or [*_before_containers(warnings)]:
         return problems
-    return [HealthProblem("Starting", f"{node.metadata.name} is starting it")]
+    image = _image_being_pulled(pod, events)
+    activity = f'is pulling the image "{image}"' if image else "is starting it"
+    return [HealthProblem("Starting", f"{node.metadata.name} {activity}")]
+
+
+def _image_being_pulled(pod: core.Pod, events: Sequence[core.Event]) -> str:
+    """Return the image of a container whose newest Event says that its pull has begun, or ""."""
+    for container in (*pod.spec.initContainers, *pod.spec.containers):
+        newest = next(_container_events(container.name, events), None)
+        if newest is not None and newest.reason == "Pulling":
+            return container.image
+    return ""
 
 
 def status_problem(pod: core.Pod) -> HealthProblem | None:

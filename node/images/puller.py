@@ -23,6 +23,7 @@ from holdfast.api.concurrency import shield
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
 from holdfast.api.names import STORED_IMAGES, image_name, image_on_node
+from holdfast.api.objects import image_volumes
 from holdfast.api.times import duration_text
 from holdfast.node.dependencies import StoredImageSource
 from holdfast.node.images import keyring, pull_records
@@ -53,6 +54,8 @@ class PullResult(NamedTuple):
 
     took_s: float
     size_bytes: int
+    volumes: tuple[str, ...] = ()
+    """The paths of the image's VOLUME instructions."""
 
 
 class ImagePuller:
@@ -96,21 +99,25 @@ class ImagePuller:
         local = image_on_node(pod.metadata.namespace, image)
         owner = [f"namespace:{pod.metadata.namespace}"] if local != image else []
         policy = container.imagePullPolicy or "IfNotPresent"
-        already_present = events.ImageReady(
-            name, f'Container image "{image}" already present on machine', False
-        )
+
+        def already_present(status: RuntimeImage) -> Event:
+            if not used:
+                _report_unmounted(container, status.volumes, report)
+            message = f'Container image "{image}" already present on machine'
+            return events.ImageReady(name, message, False)
+
         try:
             image_status = None if policy == "Always" else await self._runtime.image_status(local)
             if image_status and (
                 used in (image_status.id, *image_status.digests)
                 or self._records.allows(image_status, local, owner)
             ):
-                return already_present
+                return already_present(image_status)
             secrets = await self._secrets(pod, report) if image_status or policy != "Never" else []
             if image_status and self._records.allows(
                 image_status, local, pull_records.credential_ids(image, secrets)
             ):
-                return already_present
+                return already_present(image_status)
             if policy == "Never":
                 message = f'Container image "{image}" is not present with pull policy of Never'
                 return events.ImageFailed(name, "ErrImageNeverPull", message)
@@ -130,6 +137,8 @@ class ImagePuller:
             return _pull_failed_event(
                 name, image, ContainerRuntimeError(RuntimeErrorCode.FAILED, str(error))
             )
+        if not used:
+            _report_unmounted(container, pulled.volumes, report)
         return events.ImageReady(
             name, _success_message(image, pulled, time.monotonic() - started_at), True
         )
@@ -208,7 +217,7 @@ class ImagePuller:
             else:
                 ids = [*owner, pull_records.SALTED] if owner else [pull_records.PUBLIC]
                 await self._records.grant(status.id, image, ids, intended=True)
-            return PullResult(time.monotonic() - started_at, status.size_bytes if status else 0)
+            return _pull_result(status, time.monotonic() - started_at)
 
     async def _share(
         self,
@@ -256,7 +265,7 @@ class ImagePuller:
                 await self._records.grant(
                     status.id, image, credential_ids, intended=bool(credentials)
                 )
-            return PullResult(time.monotonic() - started_at, status.size_bytes if status else 0)
+            return _pull_result(status, time.monotonic() - started_at)
 
     async def _try_credentials(
         self, image: str, credentials: tuple[RegistryCredentials, ...]
@@ -300,3 +309,18 @@ def _pull_failed_event(name: str, image: str, failure: ContainerRuntimeError) ->
     return events.ImageFailed(
         name, "ErrImagePull", f'Failed to pull image "{image}": {failure.message}'
     )
+
+
+def _pull_result(status: RuntimeImage | None, took_s: float) -> PullResult:
+    if status is None:
+        return PullResult(took_s, 0)
+    return PullResult(took_s, status.size_bytes, status.volumes)
+
+
+def _report_unmounted(
+    container: core.Container, declared: Iterable[str], report: RecordEvent
+) -> None:
+    """Record an Event for each VOLUME without a volume. Many are caches, so it is no warning."""
+    mount_paths = (mount.mountPath for mount in container.volumeMounts)
+    for path in image_volumes.unmounted(declared, mount_paths):
+        report("Normal", image_volumes.UNMOUNTED, image_volumes.describe(container.name, path))

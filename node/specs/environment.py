@@ -17,6 +17,7 @@ from fractions import Fraction
 
 from holdfast.api import ip_families, quantity
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.objects.application_labels import is_application_pod
 
 _REFERENCE = re.compile(r"\$(\$|\(([^$)]+)\))")
 _SUBSCRIPT = re.compile(r"metadata\.(labels|annotations)\['([^']+)'\]\Z")
@@ -266,6 +267,8 @@ def service_variables(pod: core.Pod, services: Iterable[core.Service]) -> dict[s
     """Return the variables for the Services in the pod's namespace and for `kubernetes`."""
     spec = pod.spec
     links_enabled = spec.enableServiceLinks if spec.HasField("enableServiceLinks") else True
+    if not links_enabled and _expects_docker(pod):
+        return {}
     variables: dict[str, str] = {}
     for service in services:
         meta = service.metadata
@@ -273,6 +276,20 @@ def service_variables(pod: core.Pod, services: Iterable[core.Service]) -> dict[s
         if is_api_service or (links_enabled and meta.namespace == pod.metadata.namespace):
             variables.update(_links(service))
     return variables
+
+
+def _expects_docker(pod: core.Pod) -> bool:
+    """Return whether a pod is of an application from `deploy` or Compose, and has no API token.
+
+    Frameworks such as Spring Boot change their defaults if they find KUBERNETES_SERVICE_HOST.
+    """
+    if not is_application_pod(pod.metadata.labels, pod.metadata.annotations):
+        return False
+    spec = pod.spec
+    if spec.automountServiceAccountToken or not spec.HasField("automountServiceAccountToken"):
+        return False
+    sources = (each for volume in spec.volumes for each in volume.volumeSource.projected.sources)
+    return not any(source.HasField("serviceAccountToken") for source in sources)
 
 
 def _links(service: core.Service) -> dict[str, str]:

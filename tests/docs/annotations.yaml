@@ -175,6 +175,7 @@ sections:
       compose.holdfast.dev/built-as: Deployment, Job | The name in the Compose file for which each built image stands.
       compose.holdfast.dev/release-command: Workload | Its [release command](../guides/deploy.md#releases).
       compose.holdfast.dev/procfile compose.holdfast.dev/process: A site's Deployment, pod template | Its Procfile, and its process type.
+      compose.holdfast.dev/backup: A site's Deployment | `deploy --backup` has asked for a backup before each release command.
       compose.holdfast.dev/digest: Job, pod template | The digest of the Compose definitions with which it restarts.
       control-plane.alpha.kubernetes.io/leader endpoints.kubernetes.io/over-capacity: Endpoints | It serves a leader election, or it is truncated.
       csi.alpha.kubernetes.io/node-id: VolumeAttachment | The driver's name for the node.

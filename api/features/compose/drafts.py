@@ -5,7 +5,6 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-import posixpath
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
@@ -21,7 +20,7 @@ from holdfast.api.features.releases.changes import DescribedObject, LiveTrees
 from holdfast.api.features.releases.merge import AllFields
 from holdfast.api.features.releases.planner import ReleaseDraft
 from holdfast.api.features.releases.records import ObjectChange, ObjectName
-from holdfast.api.objects import rollouts
+from holdfast.api.objects import image_volumes, rollouts
 
 
 class DraftOptions(NamedTuple):
@@ -199,14 +198,11 @@ def _overridden_variables(
 def _unmounted_volumes(workload: Tree, converted: ComposeConversion) -> Iterator[str]:
     """Name the paths at which a built image expects a volume, and gets none."""
     container = one_off.main_container(workload)
-    mounts = [mount["mountPath"].rstrip("/") + "/" for mount in container.get("volumeMounts", ())]
+    mount_paths = [mount["mountPath"] for mount in container.get("volumeMounts", ())]
     builds = (
         each for each in converted.options.builds.values() if each.image == container["image"]
     )
-    for path in dict.fromkeys(path for build in builds for path in build.volumes):
-        if not f"{posixpath.normpath(path)}/".startswith(tuple(mounts)):
-            hint = f"give --volume {path}" if converted.options.site else "add it to its volumes"
-            yield (
-                f"the image of {container['name']} has a VOLUME at {path}, whose files are lost"
-                f" with each pod: {hint}"
-            )
+    declared = (path for build in builds for path in build.volumes)
+    for path in image_volumes.unmounted(declared, mount_paths):
+        hint = f"give --volume {path}" if converted.options.site else "add it to its volumes"
+        yield f"{image_volumes.describe(container['name'], path)}: {hint}"

@@ -24,10 +24,11 @@ BUILT_AS_ANNOTATION = "compose.holdfast.dev/built-as"
 """On a workload, SERVICE=IMAGE for each built image and the name that it stands for."""
 RELEASE_COMMAND_ANNOTATION = "compose.holdfast.dev/release-command"
 """On a workload, the command that runs in its image before each release."""
-PROCESS_ANNOTATION = "compose.holdfast.dev/process"
-"""On a pod template of a site, the name of its process type, such as "web"."""
+PROCESS_ANNOTATION = application_labels.PROCESS_ANNOTATION
 PROCFILE_ANNOTATION = "compose.holdfast.dev/procfile"
 """On the web Deployment of a site, the command of each process type in its Procfile, as JSON."""
+BACKUP_ANNOTATION = "compose.holdfast.dev/backup"
+"""On the web Deployment of a site: its namespace is backed up before each release command."""
 SITE_LABEL = application_labels.SITE_LABEL
 MANAGED_BY, SITE_MANAGER = application_labels.MANAGED_BY, application_labels.SITE_MANAGER
 HTTP_PORT_NAME = "http"

@@ -85,6 +85,8 @@ class Site:
     """The number of pods of each process type other than web."""
     prefers_previous_node: bool | None = None
     """By default, a site with one pod does."""
+    backup: bool | None = None
+    """Whether the namespace is backed up before each release command."""
 
     @property
     def secret(self) -> str:
@@ -136,6 +138,8 @@ def draft(
     target = drafts.with_live_settings(target, live)
     previous = _previous(requested, live)
     site = _next(requested, previous, live)
+    if requested.backup and RELEASE not in (site.processes or ()):
+        raise ApiError(Reason.BAD_REQUEST, "--backup needs a line release in the Procfile")
     converted = _convert(site, target, live)
     wanted = dict(converted.objects)
     stored = replace(previous, variables=None)
@@ -211,6 +215,7 @@ def _workload_settings(requested: Site, deployment: Tree, live: LiveTrees) -> di
         * pod.get("nodeSelector", {}).get(containers.ARCHITECTURE_LABEL, ""),
         "volumes": [path for path in paths if _claim(name, path) in claims],
         "processes": processes,
+        "backup": names.BACKUP_ANNOTATION in objects.annotations_of(deployment),
         "worker_replicas": {process: tree["spec"]["replicas"] for process, tree in workers.items()},
         "prefers_previous_node": pod.get("affinity", {}).get("podAffinity") == own_affinity,
         "build": None,
@@ -273,8 +278,10 @@ def _convert(site: Site, target: ConvertOptions, live: LiveTrees) -> ComposeConv
             converted.objects["Deployment", _service(site.name, process)]
         )
         template["metadata"].setdefault("annotations", {})[names.PROCESS_ANNOTATION] = process
+    annotations = converted.objects["Deployment", site.name]["metadata"]["annotations"]
+    if site.backup:
+        annotations[names.BACKUP_ANNOTATION] = "true"
     if site.processes:
-        annotations = converted.objects["Deployment", site.name]["metadata"]["annotations"]
         annotations[names.PROCFILE_ANNOTATION] = procfiles.encode(site.processes)
     return converted
 
@@ -304,6 +311,7 @@ def _project(site: Site, port: int) -> ComposeProject:
         "issuer": site.issuer,
         "health_path": site.health_path,
         "release": shlex.join(release),
+        "backup": bool(site.backup and release),
     }
     replicas = 1 if site.replicas is None else site.replicas
     services[site.name] |= {"scale": replicas, EXTENSION: compact(settings)}

@@ -23,6 +23,7 @@ from holdfast.api.features.releases.records import (
     ReleaseStep,
     StepPurpose,
 )
+from holdfast.api.objects.release_marks import RELEASE
 
 COMMAND_S_MAX = 3600
 """How long a release command may run."""
@@ -94,7 +95,7 @@ def plan_steps(
         or (key[0] in ("NetworkPolicy", "Service") and key not in live)
     }
     early |= {source for key in early for source in objects.sources_of(trees[key])}
-    prepared = [change for change in completed if change.key in early]
+    prepared = [_marked_if_new(change, release) for change in completed if change.key in early]
     rest = [change for change in completed if change.key not in early]
     awaited = changes.awaited(completed, release)
     ready = sorted(key for key in early if key[0] == "Deployment" or key in awaited)
@@ -105,6 +106,13 @@ def plan_steps(
         *(_command_step(trees[key], pending, release) for key in releasing),
         ReleaseStep(StepPurpose.ROLLOUT, rest, awaited),
     ]
+
+
+def _marked_if_new(change: ObjectChange, release: str) -> ObjectChange:
+    """Name the release on a new Service, so that `why` can say why it has no pods yet."""
+    if change.kind != "Service" or change.before is not None or change.after is None:
+        return change
+    return change._replace(after=objects.annotated(change.after, {RELEASE: release}))
 
 
 def _command_step(workload: Tree, pending: Mapping[ObjectName, Tree], release: str) -> ReleaseStep:

@@ -208,6 +208,11 @@ def release_name(application: str, number: int) -> str:
     return f"{application}-release-{number}"
 
 
+def application_of(release: str) -> str:
+    """Return the application in a result of `release_name`."""
+    return release.rpartition("-release-")[0]
+
+
 def data_restore_name(application: str) -> str:
     """Return the name of an application's Secret of the type `DATA_RESTORE_TYPE`."""
     return f"{application}-data-restore"

@@ -43,7 +43,7 @@ from holdfast.cli.features.compose.files import LocalFiles
 from holdfast.cli.features.gateway import exposed_hosts
 from holdfast.cli.features.images import builders, publisher
 from holdfast.cli.features.images.push import ImagePusher
-from holdfast.cli.features.releases import commits, following, release_flags
+from holdfast.cli.features.releases import commits, following, image_volumes, release_flags
 from holdfast.cli.output import write_results
 from holdfast.cli.session import ClusterTarget, WarningPrinter
 
@@ -57,7 +57,17 @@ if TYPE_CHECKING:
 DOCKERFILES = ("Dockerfile", "Containerfile")
 UNLIMITED_START_S = 86400.0
 """The time for the start of a pod that `--timeout 0` allows."""
-_SITE_FLAGS = ("host", "redirect", "volume", "image", "port", "health_path", "replicas", "issuer")
+_SITE_FLAGS = (
+    "host",
+    "redirect",
+    "volume",
+    "image",
+    "port",
+    "health_path",
+    "replicas",
+    "issuer",
+    "backup",
+)
 
 
 @click.command("deploy")
@@ -115,6 +125,11 @@ _SITE_FLAGS = ("host", "redirect", "volume", "image", "port", "health_path", "re
     help="Issuer of the certificate, such as cluster-ca, or none. A new site has letsencrypt.",
 )
 @click.option(
+    "--backup/--no-backup",
+    default=None,
+    help="Back up the namespace before each release command of the Procfile.",
+)
+@click.option(
     "--builder", type=click.Choice(builders.BUILDERS), help="Program that builds the images."
 )
 @release_flags.description
@@ -158,7 +173,8 @@ def _project_preparer(
 ) -> _Preparer:
     if folder is not None:
         raise click.UsageError("-f names the Compose file, so it takes no folder")
-    for flag in filter(opts.get, _SITE_FLAGS):
+    given = [flag for flag in _SITE_FLAGS if opts[flag] or opts[flag] is False]
+    for flag in given:
         raise click.UsageError(
             f"--{flag.replace('_', '-')} is for a folder: set it in the Compose file"
         )
@@ -267,6 +283,7 @@ def _from_flags(target: ClusterTarget, folder: Path | None, opts: dict[str, Any]
         host=next(iter(served), None),
         more_hosts=served[1:],
         redirects=opts["redirect"],
+        backup=opts["backup"],
         volumes=[*dict.fromkeys(map(posixpath.normpath, opts["volume"]))],
         **{key: opts[key] for key in ("image", "issuer", "port", "health_path", "replicas")},
     )
@@ -351,6 +368,7 @@ async def _release(
     awaited = following.awaited_objects(releases, workloads)
     if failures.count or not await waiting.wait_until_ready(client, awaited, timeout_s, failures):
         return
+    await image_volumes.warn_of_unmounted(releases, draft)
     ingresses = [each for each in draft.changes if each.kind == "Ingress" and each.after]
     # This comes before the wait, because a certificate needs the DNS record.
     for ingress in ingresses:

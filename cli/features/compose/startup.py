@@ -56,7 +56,7 @@ from holdfast.cli.features.compose.files import LocalFiles
 from holdfast.cli.features.compose.inventory import ProjectObject
 from holdfast.cli.features.compose.lifecycle import POLL_S, ProjectClient
 from holdfast.cli.features.images import publisher
-from holdfast.cli.features.releases import commits, following
+from holdfast.cli.features.releases import commits, following, image_volumes
 from holdfast.cli.input.manifests import ObjectManifest
 from holdfast.cli.progress import StatusLine
 
@@ -130,6 +130,7 @@ class ProjectStartup:
         if options.wait and not failures.count:
             awaited = following.awaited_objects(releases, publication.draft.changes)
             if await waiting.wait_until_ready(self._client, awaited, options.timeout_s, failures):
+                await image_volumes.warn_of_unmounted(releases, publication.draft)
                 count = len(awaited)
                 click.echo(f"{count} object{' is' if count == 1 else 's are'} ready", err=True)
 

@@ -44,6 +44,8 @@ if TYPE_CHECKING:
 
 WRITES_S = 30.0
 """How long to wait for the leader to write a step, or to take it back, whatever the timeout."""
+FAILURE_LOG_LINES = 50
+"""How much of a failure's log is shown. Ruby, Java and Node print the stack after the error."""
 
 
 async def publish(
@@ -97,10 +99,12 @@ def awaited_object(releases: ReleaseClient, key: ObjectName) -> AwaitedObject:
     return AwaitedObject(kinds.by_resource(resource), BulkKey(resource, releases.namespace, key[1]))
 
 
-async def print_log(releases: ReleaseClient, selector: str) -> None:
+async def print_log(
+    releases: ReleaseClient, selector: str, lines: int = diagnosis.LOG_LINES
+) -> None:
     """Print the end of the log of some of an application's pods, which may be gone."""
     request = LogSearchRequest(
-        namespace=releases.namespace, label_selector=selector, tail_lines=diagnosis.LOG_LINES
+        namespace=releases.namespace, label_selector=selector, tail_lines=lines
     )
     arguments, if_empty = f"-l {selector}", "its log is empty, or no longer kept"
     for line in await diagnosis.search_excerpt(releases.client, request, arguments, if_empty):
@@ -242,7 +246,7 @@ class _Follower:
             ):
                 click.echo(line, err=True)
         elif state.pods:
-            await print_log(self._releases, state.pods)
+            await print_log(self._releases, state.pods, FAILURE_LOG_LINES)
         done = [step.purpose for step in self._plan.steps[: state.step]]
         if StepPurpose.BACKUP in done and not self._plan.is_first:
             releases = self._releases

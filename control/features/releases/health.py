@@ -1,20 +1,26 @@
-"""Shows a release that was rolled back in the health of one of its Deployments.
+"""Shows the effects of releases in the health of an application's objects.
 
-The earlier release serves again, so nothing else would show the failure once the client is gone.
+After a rollback the earlier release serves again, so nothing else would show the failure once the
+client is gone. A new Service has no pods until the release command has succeeded, which would look
+like a mistake in its selector.
 
 Pure module: no I/O, clock or randomness.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from holdfast.api.features.releases import records
+from holdfast.api.features.releases.records import ReleasePhase, StoredRelease
+from holdfast.api.objects.release_marks import RELEASE
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState
 from holdfast.control.planning.diagnosis.rules import HealthRules
 
 if TYPE_CHECKING:
+    from holdfast.api.core.v1.core_pb2 import Service
     from holdfast.control.cache import CacheEntry
 
 FAILED_S = 3600.0
@@ -27,7 +33,7 @@ def _add_failure(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagno
         diagnosis.report(
             "ReleaseFailed",
             cause,
-            f"correct it and deploy again; see `holdfast app releases -n {entry.key.namespace}`",
+            _advice(entry),
             state=ProblemState.LASTING,
             since=int(time),
             topic="rollback",
@@ -35,6 +41,51 @@ def _add_failure(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagno
         )
 
 
+def _awaited_release(context: DiagnosisContext, entry: CacheEntry[Service]) -> StoredRelease | None:
+    """Return the newest release, if none has yet created the workload of an early Service."""
+    namespace, name = entry.key.namespace, entry.message.metadata.annotations.get(RELEASE)
+    if not name or not (selector := dict(entry.message.spec.selector)):
+        return None
+    if any(context.selected_workloads(namespace, selector)):
+        return None
+    secrets = context.cluster.list("secrets", namespace)
+    application = records.application_of(name)
+    history = records.history(
+        [each.message for each in secrets if each.labels.get(records.APPLICATION) == application]
+    )
+    if not history or history[-1].state.phase is ReleasePhase.SUCCEEDED:
+        return None
+    return history[-1]
+
+
+def _diagnose_early_service(
+    context: DiagnosisContext, entry: CacheEntry[Service], _pods: Sequence[CacheEntry]
+) -> Diagnosis:
+    release = _awaited_release(context, entry)
+    assert release is not None, "the rule applies only then"
+    subject = f"release {release.info.number}"
+    if release.state.phase is ReleasePhase.RELEASING:
+        return Diagnosis(progress=f"{subject} starts its pods after the release command")
+    diagnosis = Diagnosis()
+    diagnosis.report(
+        "ReleaseFailed",
+        f"it has no pods, because {subject} has failed before it started them",
+        _advice(entry),
+        state=ProblemState.FAILED,
+        since=release.state.since,
+    )
+    return diagnosis
+
+
+def _advice(entry: CacheEntry) -> str:
+    return f"correct it and deploy again; see `holdfast app releases -n {entry.key.namespace}`"
+
+
 def register(rules: HealthRules) -> None:
-    """Add the feature's health rule."""
+    """Add the feature's health rules."""
+    rules.override(
+        ("services",),
+        lambda context, entry: _awaited_release(context, entry) is not None,
+        _diagnose_early_service,
+    )
     rules.extend(("deployments.apps",), _add_failure)

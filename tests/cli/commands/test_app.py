@@ -74,6 +74,7 @@ def test_releases_an_undo_and_the_removal_of_a_project(team):
     team.write(services(), volumes={"data": None})
     first = team.deploy()
     assert first.code == 0, first.err
+    assert "pods are gone" not in first.err
     assert first.lines.index("deployment.apps/db created") < first.lines.index(
         "deployment.apps/worker created"
     )
@@ -88,6 +89,7 @@ def test_releases_an_undo_and_the_removal_of_a_project(team):
     assert (
         failed.code == 1 and "release 2 was rolled back: the release command failed" in failed.err
     )
+    assert "the last state" not in failed.err
     assert team.container("deployment/worker")["image"] == "app:1"
     assert "release 2 was rolled back" in team.attempt("why", "deployment/worker").out
 

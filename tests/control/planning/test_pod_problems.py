@@ -175,3 +175,14 @@ async def test_the_newest_warning_of_each_reason() -> None:
         }  # fmt: skip
         await world.create("events", tree)
     assert latest_warnings(world.cache, "u") == {"Unhealthy": "b"}
+
+
+def test_a_pull_is_named_until_it_ends() -> None:
+    message = decode({**pod("p", nodeName="n1"), "status": {"phase": "Pending"}})
+    (main,) = message.spec.containers
+    pulling, pulled = core.Event(reason="Pulling"), core.Event(reason="Pulled")
+    for event in (pulling, pulled):
+        event.involvedObject.fieldPath = f"spec.containers{{{main.name}}}"
+    during = pod_problems.describe(message, NODE, {}, [pulling])
+    assert during == [f'n1 is pulling the image "{main.image}"']
+    assert pod_problems.describe(message, NODE, {}, [pulled, pulling]) == ["n1 is starting it"]

@@ -188,3 +188,19 @@ def test_variables_are_only_in_the_secret(live):
     assert [
         key for key in live if base64.b64encode(b"hidden").decode() in json.dumps(live[key])
     ] == [("Secret", "web-env")]
+
+
+def test_a_backup_before_the_release_command_stays_until_it_is_turned_off(live):
+    def is_backed_up(**flags):
+        planned = draft(live, image="web:3", processes=processes, **flags)
+        steps = planned.plan_steps(planned.changes, "web-release-3")
+        return StepPurpose.BACKUP in [step.purpose for step in steps]
+
+    with pytest.raises(ApiError, match="--backup needs a line release in the Procfile"):
+        draft(live, backup=True)
+    processes = {"release": ["migrate"]}
+    assert not is_backed_up() and is_backed_up(backup=True)
+    live = released(live, image="web:2", processes=processes, backup=True)
+    assert is_backed_up() and not is_backed_up(backup=False)
+    live = released(live, image="web:2", processes=processes, backup=False)
+    assert not is_backed_up()

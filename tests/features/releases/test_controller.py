@@ -8,6 +8,7 @@ from holdfast.api.features.releases import changes, planner, records
 from holdfast.api.features.releases.records import ReleasePhase, undo_range
 from holdfast.api.identity import Identity
 from holdfast.api.objects.release_marks import UNFINISHED
+from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.registry.intents import Intent, IntentVerb
 from tests.control.controllers.world import ADMIN
 from tests.features.releases.applications import LABEL, Shop, services
@@ -105,6 +106,23 @@ async def test_the_first_release_starts_the_database_before_its_command():
     await shop.end_command("Succeeded")
     assert (await shop.finish()).phase is SUCCEEDED
     assert shop.running == FIRST
+
+
+async def test_a_service_that_waits_for_the_release_command_is_not_a_mistake():
+    def obstacle():
+        context = DiagnosisContext(shop.world.cache, shop.world.now + 600)
+        diagnosis = context.rules.examine(context, context.get("services", "default", "web-http"))
+        assert not any("patch" in hint.command for hint in diagnosis.hints)
+        return diagnosis.obstacle()
+
+    shop = await Shop.create()
+    await shop.deploy(services(release="migrate"))
+    assert obstacle() == "release 1 starts its pods after the release command"
+    await shop.end_command("Failed")
+    await shop.finish()
+    assert obstacle() == "it has no pods, because release 1 has failed before it started them"
+    await shop.deploy(services(release="migrate"))
+    assert obstacle() == "release 2 starts its pods after the release command"
 
 
 async def test_a_release_that_supersedes_another_falls_back_to_the_last_good_one(shop):

@@ -16,6 +16,10 @@ PROJECT = """\
 services:
   tool: {image: "localhost/holdfast-demo:1", environment: {COLOR: red}, stop_grace_period: 1s}
 """
+READY_MADE = """\
+services:
+  cache: {image: "IMAGE", command: /busybox sleep 1d, restart: always, stop_grace_period: 1s}
+"""
 
 
 def test_a_procfile_and_one_off_commands(folder, tmp_path):
@@ -38,11 +42,12 @@ def test_a_procfile_and_one_off_commands(folder, tmp_path):
         first = deploy(1, "COLOR='red'", "--host=shop.test", "--issuer=none", "--volume=/media")
         assert first.stdout.endswith("http://shop.test/\n"), first.stderr
         assert "migrated for red" in first.stderr and "give --volume /cache" in first.stderr
+        assert first.stderr.count("the image of web has a VOLUME") == 1, first.stderr
 
         failed = deploy(2, "COLOR=blue\nCRASH=1")
         assert failed.returncode == 1 and "migrated for blue" in failed.stderr
         assert "release 2 was rolled back: deployment/web-worker failed" in failed.stderr
-        script = "echo $COLOR $CRASH; /busybox cat /version /media/log -; exit 7"
+        script = "echo $COLOR $CRASH $KUBERNETES_PORT; /busybox cat /version /media/log -; exit 7"
         result = ada("app", "run", "/bin/sh", "-c", script, stdin="input\n")
         assert (result.returncode, result.stdout) == (7, "red\n1\n1\n2\ninput\n"), result.stderr
 
@@ -51,6 +56,14 @@ def test_a_procfile_and_one_off_commands(folder, tmp_path):
         for verb in (("run", "--rm"), ("exec",)):
             result = ada(*compose, *verb, "tool", "sh", "-c", "echo $COLOR; cat", stdin="input\n")
             assert result.stdout == "red\ninput\n", result.stderr
+
+        # Only the node knows the VOLUME of an image that this deploy has not built.
+        image = ada("get", "deployment/web", "-ojsonpath={..containers[0].image}").stdout
+        (tmp_path / "cache.yaml").write_text(READY_MADE.replace("IMAGE", image))
+        cache = "compose", "-n", "shop", "-p", "cache", "-f", str(tmp_path / "cache.yaml")
+        result = ada(*cache, "up", "--wait")
+        assert "the image of cache has a VOLUME at /cache" in result.stderr, result.stderr
+        assert ada(*cache, "down").returncode == 0
 
         assert "several applications" in ada("app", "remove").stderr
         removed = ada("app", "remove", "-a", "web", "--delete-data")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.objects.labels import COMPOSE_PROJECT
 from holdfast.node.specs import environment
 from holdfast.node.specs.environment import ContainerConfigError, EnvSources
 
@@ -147,6 +148,12 @@ def test_service_links():
     test_pod.spec.enableServiceLinks = False
     env = environment.resolve(test_pod, container, sources)
     assert {name.partition("_")[0] for name in env} == {"KUBERNETES"}
+    test_pod.spec.automountServiceAccountToken = False
+    assert environment.resolve(test_pod, container, sources) == env
+    test_pod.metadata.labels[COMPOSE_PROJECT] = "shop"
+    assert environment.resolve(test_pod, container, sources) == {}
+    test_pod.spec.automountServiceAccountToken = True
+    assert environment.resolve(test_pod, container, sources) == env
 
 
 def test_whole_objects_and_keys_may_be_missing_when_optional():
