@@ -21,6 +21,8 @@ from tests.machines.namespaces import COMMAND_S, ROOT, Namespace
 HOLDFAST = str(ROOT / ".venv/bin/holdfast")
 NODE_ADDRESS = "198.51.100.2"
 """The address that `node_address` gives the node."""
+PURGE_S = 600.0
+"""How long a purge may take. Deleting the unpacked images of real programs takes minutes."""
 LOG_TAIL = 3_000
 """How many characters from the end of the supervisor's log to quote when a command fails."""
 
@@ -108,7 +110,7 @@ def cluster() -> Iterator[Cluster]:
         try:
             yield lab
         finally:
-            lab.attempt(HOLDFAST, "down", "--purge")
+            lab.attempt(HOLDFAST, "down", "--purge", timeout_s=PURGE_S)
         assert not lab.data_dir.exists(), list(lab.data_dir.iterdir())
         assert not haproxy_pids(lab.data_dir), "`down` left HAProxy running"
         assert_no_network(lab)
@@ -128,7 +130,7 @@ def node_address(lab: Cluster) -> Iterator[None]:
     try:
         yield
     finally:
-        lab.attempt(HOLDFAST, "down", "--purge")
+        lab.attempt(HOLDFAST, "down", "--purge", timeout_s=PURGE_S)
         lab.run("ip", "link", "delete", "uplink")
 
 
