@@ -264,6 +264,10 @@ class Machines:
         """
         return self._processes_of(*self._check([name])).entering() if name else self.lan.entering
 
+    def set_cpu_weight(self, processes: int) -> None:
+        """Give the booted set the CPU weight of this many of the host's processes, not of one."""
+        self._processes_of("").set_cpu_weight(processes)
+
     def prioritize(self) -> list[str]:
         """Let the machines run before the host's other work, for a test that has time limits.
 
@@ -271,7 +275,7 @@ class Machines:
         the returned prefix instead of `entering()`, or the machines would starve it in turn. It
         then weighs as much as all of them together.
         """
-        self._processes_of("").set_cpu_weight(PRIORITY_WEIGHT)
+        self.set_cpu_weight(PRIORITY_WEIGHT)
         return [*self._processes_of("test").set_cpu_weight(len(self.members)), *self.entering()]
 
     def save_journals(self, directory: Path) -> None:

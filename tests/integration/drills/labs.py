@@ -23,6 +23,8 @@ from tests.integration.lifecycle.clusters import FIRST, InstalledCluster
 from tests.machines import packages, sets
 from tests.machines.sets import Machines
 
+_PROGRAMS = 3
+"""About how many programs of a machine are busy at a time."""
 _INSTALL_UFW = "apt-get update && apt-get install --yes --no-remove --no-install-recommends ufw"
 
 
@@ -76,6 +78,7 @@ class DrillLabs:
             lab = self._running = self._labs[layout.name] = lab or self._create(layout)
             lab.upstream.is_answering = True
             lab.machines.restore(lab.update)
+            _share_cpu(lab.machines)
         return lab
 
     def power_off(self) -> None:
@@ -107,8 +110,13 @@ def install(layout: ClusterLayout, directory: Path) -> Path:
     return directory / layout.name
 
 
+def _share_cpu(machines: Machines) -> None:
+    """Weigh the machines like their programs on the host, because the drills have time limits."""
+    machines.set_cpu_weight(_PROGRAMS * len(machines.members))
+
+
 def _set_up(cluster: InstalledCluster, layout: ClusterLayout) -> None:
-    machines = cluster.machines
+    _share_cpu(machines := cluster.machines)
     for name in cluster.names:
         resolv_conf = machines.root(name) / "etc/resolv.conf"
         resolv_conf.write_text(f"nameserver {machines.lan.own_address}\n")
