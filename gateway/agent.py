@@ -142,6 +142,7 @@ class RoutingAgent:
                 applied_sequence=self._applied_sequence,
                 listening_ports=sorted(status.listening_ports),
                 problem=status.problem,
+                is_diverged=status.is_diverged,
                 serves_path_responses=True,
                 verifies_certificates=True,
                 redirect_loops=self._plane.redirect_loops,

@@ -49,6 +49,8 @@ class DataPlaneStatus(NamedTuple):
     listening_ports: frozenset[int]
     problem: str = ""
     """Why the proxy cannot serve, or cannot serve everything."""
+    is_diverged: bool = False
+    """Whether the proxy does not have the table, although it was told to load it."""
 
 
 class RequestTarget(NamedTuple):

@@ -77,6 +77,8 @@ RESTORED_SHOWN_MAX = 6
 
 SLOW_STEP_S = 1.0
 """A rule update that takes longer than this is logged as a warning."""
+STUCK_SYNC_S = 60.0
+"""A sync that takes longer than this is reported to the agent."""
 
 ESSENTIAL_COMPONENTS = ("rules", "sysctls", "routes", "dns", "peers")
 """The components that pods cannot do without. Their problems are shown on the Node."""
@@ -130,12 +132,20 @@ class ProxyAgent:
         # kernel and new ARP announcements.
         self._held: frozenset[str] | None = None
         self._router = PodRouter(config, self._report_restored, self.state.has_lost_address)
-        self._prober = DependencyProber(config, self.state, self._router, self._changed.set)
+        self._prober = DependencyProber(
+            config,
+            self.state,
+            self._router,
+            self._changed.set,
+            self._server.forwarder,
+            self._staleness,
+        )
         self._resolvers = set(SYSTEMD_RESOLVED)
         # What the next sync compares with the kernel. It sets the event when it has ended.
         self._suspects: set[KernelPart] = set()
         self._checked = asyncio.Event()
         self._is_resync_due = False
+        self._sync_started_at: float | None = None  # None between syncs.
         # The routes, addresses and links that were found missing, and are not back yet.
         self._missing: set[str] = set()
         self._problems: dict[str, frozenset[str]] = {}
@@ -233,6 +243,7 @@ class ProxyAgent:
         """Compare the suspected parts with what was last written, and sync."""
         suspects, self._suspects = self._suspects, set()
         is_resync, self._is_resync_due = self._is_resync_due, False
+        self._sync_started_at = time.monotonic()
         try:
             if KernelPart.SERVICE_RULES in suspects:
                 self._filter.forget()
@@ -254,7 +265,14 @@ class ProxyAgent:
             self._suspects |= suspects
             raise
         finally:
+            self._sync_started_at = None
             self._checked.set()
+
+    def _staleness(self) -> str:
+        started_at = self._sync_started_at
+        if started_at is not None and time.monotonic() > started_at + STUCK_SYNC_S:
+            return "is stuck in an update of the packet rules and routes"
+        return self._informer.auditor.problem
 
     async def _sync(self) -> None:
         """Sync the rules, routes, addresses and health checks with the cluster state."""

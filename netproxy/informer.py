@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
-from holdfast.api.client import Client, Event, EventType, Reflector
+from holdfast.api.client import Client, Event, EventType, Reflector, watch_audit
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
 from holdfast.api.tls.connection import keep_connected
 from holdfast.netproxy.cluster_state import ENDPOINT_SLICES, ProxyState, watched_resources
@@ -24,6 +24,9 @@ CREDENTIALS_WAIT_S = 0.25
 
 CREDENTIALS_CHECK_S = 10.0
 """The interval between checks for renewed credentials."""
+
+AUDITED_PER_S = 2000
+"""How many objects a second the audits of all proxies together may list."""
 
 
 class _ObjectIdentity(NamedTuple):
@@ -79,6 +82,7 @@ class ProxyInformer:
         self.synced = asyncio.Event()
         self.drain_revision = self.slices_revision = 0
         self.reconnection = ReconnectionDelay(lambda: len(state.nodes))
+        self.auditor = watch_audit.WatchAuditor()
         self._state = state
         self._directory = directory
         self._changed = changed
@@ -90,6 +94,13 @@ class ProxyInformer:
 
     async def _watch(self, client: Client) -> None:
         client.before_resuming = lambda: self.reconnection.wait(client)
+        while True:
+            try:
+                await self._watch_until_stale(client)
+            except* watch_audit.StaleWatchError:
+                pass  # New watches replace the whole state.
+
+    async def _watch_until_stale(self, client: Client) -> None:
         async with asyncio.TaskGroup() as group:
             sync_tasks = []
             reflectors = {}
@@ -102,6 +113,7 @@ class ProxyInformer:
                 pruning = group.create_task(self._prune_after_sync(resource, reflector))
                 if resource not in proxy_hooks().peer_sources:
                     sync_tasks.append(pruning)
+            group.create_task(self._audit(client, reflectors))
             for task in sync_tasks:
                 await task
             self.drain_revision = max(self.drain_revision, reflectors[ENDPOINT_SLICES].revision)
@@ -110,6 +122,19 @@ class ProxyInformer:
             self._changed()
             if self._writer:
                 group.create_task(self._writer(client))
+
+    async def _audit(self, client: Client, reflectors: Mapping[str, Reflector]) -> None:
+        watches = [
+            watch_audit.AuditedWatch(reflector, resource)
+            for resource, reflector in reflectors.items()
+            if resource not in proxy_hooks().peer_sources
+        ]
+
+        def interval_s() -> float:
+            count = sum(len(watch.reflector.objects) for watch in watches)
+            return max(watch_audit.INTERVAL_S, count * len(self._state.nodes) / AUDITED_PER_S)
+
+        await self.auditor.run(client, watches, interval_s)
 
     def _event_handler(self, resource: str) -> Callable[[list[Event]], None]:
         def apply_events(events: list[Event]) -> None:

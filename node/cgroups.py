@@ -138,6 +138,16 @@ class CgroupManager:
                 )
         return cgroups
 
+    def pod_uids(self) -> set[str]:
+        """Return the UIDs of the pods that have a cgroup."""
+        controllers = _V1_CONTROLLERS if self.version == 1 else ("",)
+        names = {
+            path.name for name in controllers for path in (self.mount / name / self.top).glob("*")
+        }
+        if self.systemd:
+            return set(slices.pod_uids(self._root, {n for n in names if n.endswith(".slice")}))
+        return {name.removeprefix("pod") for name in names if name.startswith("pod")}
+
     def processes(self, uid: str) -> dict[str, set[int]]:
         """Return the PIDs in a pod's cgroup, by the ID of their container or sandbox.
 

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.network_probes import PROXY_SILENT
-from holdfast.api.objects.node_network import NETPROXY_DOWN
+from holdfast.api.objects.node_network import DIVERGED, NETPROXY_DOWN
 from holdfast.api.objects.pods import ephemeral, features, resize
 
 FEATURES = (*features.DECLARED, ephemeral.FEATURE, resize.FEATURE)
@@ -101,7 +101,10 @@ class NodeHealth:
     not_ready_message: str = ""
     """Why the node is not ready, or "" if it is."""
     problems: Mapping[str, str] = field(default_factory=dict)
-    """The message of each active problem, by condition type. See also NETWORK_UNAVAILABLE."""
+    """The message of each active problem, by condition type. See also NETWORK_UNAVAILABLE.
+
+    An empty message for DIVERGED means False. Without the key, the Node keeps what it has.
+    """
     since: Mapping[str, tuple[str, int]] = field(default_factory=dict)
     """Each condition's status and last transition time in Unix seconds, maintained by `observe`."""
 
@@ -118,6 +121,8 @@ class NodeHealth:
             values[NETWORK_UNAVAILABLE] = str(bool(problems[NETWORK_UNAVAILABLE]))
         elif PROXY_SILENT in problems:
             values[NETWORK_UNAVAILABLE] = "Unknown"
+        if DIVERGED in problems:
+            values[DIVERGED] = str(bool(problems[DIVERGED]))
         transitions = {}
         for kind, value in values.items():
             before = self.since.get(kind)
@@ -176,6 +181,7 @@ def build_status(node_info: NodeDescription, health: NodeHealth, now: float) -> 
         _condition(node_status, health, NETWORK_UNAVAILABLE, reason, message, now)
     elif silence := health.problems.get(PROXY_SILENT):
         _condition(node_status, health, NETWORK_UNAVAILABLE, PROXY_SILENT, silence, now)
+    _add_divergence(node_status, health, now)
     if health.not_ready_message:
         _condition(node_status, health, "Ready", "KubeletNotReady", health.not_ready_message, now)
     else:
@@ -183,6 +189,13 @@ def build_status(node_info: NodeDescription, health: NodeHealth, now: float) -> 
             node_status, health, "Ready", "KubeletReady", "kubelet is posting ready status", now
         )
     return node_status
+
+
+def _add_divergence(node_status: core.NodeStatus, health: NodeHealth, now: float) -> None:
+    if (differences := health.problems.get(DIVERGED)) is not None:
+        reason = "DifferenceLasts" if differences else "NoDifference"
+        message = differences or "the node runs what the cluster has on record"
+        _condition(node_status, health, DIVERGED, reason, message, now)
 
 
 def _condition(

@@ -1,6 +1,7 @@
 """What the agent, netproxy and the leader exchange about the probes of a node's network.
 
 The agent regularly sends its `ProbedPod`s to netproxy, and the answer shows that netproxy is alive.
+It is one line, which says why netproxy's rules are outdated, and is otherwise empty.
 netproxy publishes the `FailedProbe`s in its `NetworkReport`.
 
 Pure module: no I/O, clock or randomness.
@@ -42,6 +43,9 @@ class NetworkProbeKind(StrEnum):
     PODS = "pods"
     HOST_PORTS = "host-ports"
     API = "api"
+    UPSTREAM_DNS = "upstream-dns"
+    RESOLV_CONF = "resolv-conf"
+    """The machine has no upstream server. The target is one that it had, or empty."""
 
 
 _KINDS = {kind.value: kind for kind in NetworkProbeKind}

@@ -8,8 +8,8 @@ objects that those pods reference. It can write only:
 - its pods' status, eviction and final deletion, and the mirror pods of its static pods
 - Events that name it as their source
 - the finalizer of a VolumeAttachment that marks the volume as mounted on the node
-- the annotation of a PersistentVolume that says its directory was created, and the removal of its
-  finalizer once the data has been erased
+- the annotation of a PersistentVolume that says its directory was created, those about its use, and
+  the removal of its finalizer once the data has been erased
 
 A node cannot change its own taints and labels or delete its Node, because that would let it remove
 the restrictions that keep pods off it (CVE-2025-5187).
@@ -24,6 +24,7 @@ from typing import Any
 
 from holdfast.api.kinds.columns.storage import node_of
 from holdfast.api.kinds.table import declarations
+from holdfast.api.messages import copy_of
 from holdfast.api.objects.pods import mirrors
 from holdfast.api.objects.storage import csi_migration, directories, size_limits
 from holdfast.api.objects.storage.claims import CLAIMS, NODE_DATA_FINALIZER, VOLUMES, used_by
@@ -193,11 +194,11 @@ def _allow_volume_read(node: str, request: AccessAttributes) -> str | None:
 
 
 def _own_data(node: str, request: AccessAttributes) -> str | None:
-    """Allow only three updates of a PersistentVolume whose data is in a directory on the node.
+    """Allow only a few updates of a PersistentVolume whose data is in a directory on the node.
 
-    The node may annotate that it has created the directory, and whether it enforces the size. Once
-    the volume is being deleted, the node may also remove the finalizer that waits for the data to
-    be erased.
+    The node may annotate that it has created the directory, whether it enforces the size, when
+    the volume was used and which writes it has lost. Once the volume is being deleted, the node may
+    also remove the finalizer that waits for the data to be erased.
     """
     old, new = request.old, request.new
     if old is None:
@@ -214,6 +215,8 @@ def _own_data(node: str, request: AccessAttributes) -> str | None:
             with_size_limit.metadata.annotations[size_limits.ANNOTATION] = size_limit
             if submitted == with_size_limit:
                 return None
+        if _reports_use(with_annotation, submitted):
+            return None
         with_annotation.metadata.annotations[directories.ANNOTATION] = (
             directories.DirectoryState.CREATED
         )
@@ -228,6 +231,17 @@ def _own_data(node: str, request: AccessAttributes) -> str | None:
         f'node "{node}" may only report that it created the directories of its own volumes, or '
         "removed the data of its own deleted volumes"
     )
+
+
+def _reports_use(old: Any, new: Any) -> bool:
+    """Return whether an update only sets a volume's time of use, and perhaps its lost period."""
+    if not (used_at := directories.used_at(new)):
+        return False
+    expected = copy_of(old)
+    expected.metadata.annotations[directories.USED_AT] = str(used_at)
+    if period := directories.lost_period(new):
+        expected.metadata.annotations[directories.REWOUND] = f"{period[0]},{period[1]}"
+    return bool(new == expected)
 
 
 def _own_pods_token(node: str, request: AccessAttributes) -> str | None:

@@ -49,6 +49,7 @@ log = structlog.get_logger()
 _MAINTENANCE_INTERVAL_S = 0.5
 _SWEEP_INTERVAL_S = 60.0
 _UPDATE_INTERVAL_S = 5.0
+_VERIFY_INTERVAL_S = 15.0
 _POLL_INTERVAL_S = 2.0
 _POLL_TIMEOUT_S = 8.0
 _POLL_TIMEOUTS_MAX = 3
@@ -84,6 +85,9 @@ class HaproxyDataPlane:
         """Whether the worker is known to have the table."""
         self._swept_at = time.monotonic()
         self._next_update_at = 0.0
+        self._next_verification_at = 0.0
+        self._had_difference = False
+        self._drift_problem = ""
         self._update_problem = ""
         self._proxy_problem = ""
         self._disk_problem = ""
@@ -248,6 +252,7 @@ class HaproxyDataPlane:
                 (self._directory / LOG_SOCKET).chmod(0o666)
             self._save()
             await self._adopt_update()
+            await self._verify_worker()
             self._table.pool.grow_ahead()
             await self._sync(await self._admit_waiting())
             if self._worker is not None:
@@ -283,6 +288,25 @@ class HaproxyDataPlane:
             except (HaproxyError, OSError) as error:
                 self._update_problem = f"the old HAProxy keeps serving after an update: {error}"
                 self._is_synced = self._loader.admin == admin
+
+    async def _verify_worker(self) -> None:
+        """Have the worker replaced if it has lost the table, as after another program's reload."""
+        worker, now = self._worker, time.monotonic()
+        if not (worker and worker.is_stamped and self._is_synced):
+            return
+        if now < self._next_verification_at:
+            return
+        self._next_verification_at = now + _VERIFY_INTERVAL_S
+        try:
+            difference = await worker.find_difference(self._table.all_servers())
+        except HaproxyError as error:
+            difference = str(error)
+        if difference:
+            log.warning("HAProxy differs from the routing table, reloading it", why=difference)
+            self._is_synced = False
+        has_lasted = difference and self._had_difference
+        self._drift_problem = f"HAProxy keeps losing changes: {difference}" if has_lasted else ""
+        self._had_difference = bool(difference)
 
     async def _load(self, layout: ProxyLayout) -> None:
         """Replace the worker by one that has the table. Raises HaproxyError or OSError."""
@@ -376,8 +400,9 @@ class HaproxyDataPlane:
 
     def _publish_status(self) -> None:
         rejected = self._worker.rejected if self._worker else ()
+        divergence = self._proxy_problem or self._drift_problem
         problems = [
-            *filter(None, (self._proxy_problem, self._update_problem, self._disk_problem)),
+            *filter(None, (divergence, self._update_problem, self._disk_problem)),
             *self._loader.port_problems,
             *self._certificates.problems.values(),
             *(f"{key}: {problem}" for key, problem in self._table.problems.items()),
@@ -386,7 +411,7 @@ class HaproxyDataPlane:
         problems = phrases.list_first(problems, _PROBLEMS_SHOWN_MAX)
         frontends = self._loader.layout.frontends if self._loader.layout else ()
         ports = frozenset(frontend.port for frontend in frontends)
-        status = DataPlaneStatus(ports, "; ".join(problems))
+        status = DataPlaneStatus(ports, "; ".join(problems), is_diverged=bool(divergence))
         if status != self._status:
             self._status = status
             self._status_changed.set()

@@ -33,6 +33,8 @@ _HTTP_STREAM = re.compile(
     re.MULTILINE,
 )
 _SERVER_PATH = re.compile(rf"^((?:[htz]\d+|{VERIFIER})/\w+) ", re.MULTILINE)
+_ENABLED_SERVER = re.compile(r"^\d+ (\S+) \d+ (\S+) \S+ \d+ [04] ", re.MULTILINE)
+"""A line of `show servers state`. The admin state 4 only says that the server began as disabled."""
 _AN_RES_WAIT_HTTP = 0x00400000
 """HAProxy's analyzer that runs from the connection to a server until its response headers."""
 _DELETIONS_MAX = 100
@@ -48,6 +50,7 @@ class ProxyWorker:
         """The keys of the routes with a regular expression that PCRE2 rejects."""
         self.is_stamped = False
         """Whether this agent has applied a change, so that `rejected` is known."""
+        self._stamp = 0
         self._draining: dict[str, None] = {}
         """The paths of the disabled servers, which can be deleted once they have no connections."""
         self._reuse_options = ""
@@ -104,8 +107,17 @@ class ProxyWorker:
         response = await send_commands(self.admin, commands)
         if response.count("New server registered") != new_servers or "stamped " not in response:
             raise HaproxyError(f"HAProxy did not apply a change: {response.strip()[:300]!r}")
-        self.is_stamped = True
+        self.is_stamped, self._stamp = True, generation
         self.rejected = [unquote(key) for key in re.findall(r"\nrejected (\S+)", response)]
+
+    async def find_difference(self, servers: Iterable[PoolServer]) -> str:
+        """Return what the worker has lost since the last `apply`, or "". It needs `servers`."""
+        if await self.generation() != self._stamp:
+            return "it has another version of the routing table"
+        response = await send_command(self.admin, "show servers state")
+        enabled = set(map("/".join, _ENABLED_SERVER.findall(response)))
+        lost = next((server for server in servers if server.path not in enabled), None)
+        return f"its server for {lost.address} is missing or disabled" if lost else ""
 
     async def _read_reuse_options(self) -> str:
         """Return the value of REUSE_VARIABLE, which admin commands do not expand."""

@@ -32,6 +32,7 @@ from holdfast.netproxy.dependencies.device import PACKET_BYTES_MAX, ProbeDevice
 from holdfast.netproxy.dependencies.handshakes import begin_handshake
 from holdfast.netproxy.dependencies.misses import DependencyResult, MissCounter
 from holdfast.netproxy.dependencies.targets import DependencyTarget
+from holdfast.netproxy.dns.forwarder import DnsForwarder
 from holdfast.netproxy.forwarding import PortProtocol, ServiceEndpoint, ServicePort
 from holdfast.netproxy.routes.desired import internal_ip, pod_cidrs, router_address
 from holdfast.netproxy.routes.echo import SERVICE_PROBE
@@ -50,7 +51,10 @@ log = structlog.get_logger()
 
 
 class DependencyProber:
-    """Probes one node. `request_sync` is called after a change of `state`."""
+    """Probes one node. `request_sync` is called after a change of `state`.
+
+    `staleness` returns the answer to the agent: why the rules are outdated, or "".
+    """
 
     def __init__(
         self,
@@ -58,6 +62,8 @@ class DependencyProber:
         state: ProxyState,
         router: PodRouter,
         request_sync: Callable[[], None],
+        forwarder: DnsForwarder,
+        staleness: Callable[[], str],
     ) -> None:
         self.obstacle = ""
         """Why this node cannot probe itself, or ""."""
@@ -65,6 +71,8 @@ class DependencyProber:
         self._state = state
         self._router = router
         self._request_sync = request_sync
+        self._forwarder = forwarder
+        self._staleness = staleness
         self._family = config.families[0]
         self._device = ProbeDevice()
         self._misses: MissCounter | None = None
@@ -114,7 +122,7 @@ class DependencyProber:
             self._pods = network_probes.decode_pods(data)
             self._pods_expire_at = time.monotonic() + PODS_AGE_S_MAX
             self._has_agent.set()
-            writer.write(b"\n")
+            writer.write(f"{self._staleness()}\n".encode())
 
     async def _round(self, misses: MissCounter) -> None:
         node = self._state.node(self._config.name)
@@ -169,6 +177,7 @@ class DependencyProber:
 
     def _own_targets(self, node: core.Node) -> Iterator[DependencyTarget]:
         yield DependencyTarget(NetworkProbeKind.ADDRESS, ServiceEndpoint(self._node_ip, 0))
+        yield from self._upstream_targets()
         if self.obstacle:
             return
         if self._dns.address:
@@ -178,6 +187,16 @@ class DependencyProber:
         yield from self._listeners(node)
         if time.monotonic() < self._pods_expire_at:
             yield from targets.pod_targets(self._pods, self._node_ip)
+
+    def _upstream_targets(self) -> Iterator[DependencyTarget]:
+        if not self._forwarder.outage.is_suspected(asyncio.get_running_loop().time()):
+            return
+        resolver = self._forwarder.default_resolver
+        for address in resolver.addresses:
+            yield DependencyTarget(NetworkProbeKind.UPSTREAM_DNS, ServiceEndpoint(address, 0))
+        if not resolver.addresses:
+            former = ServiceEndpoint(resolver.former_address, 0)
+            yield DependencyTarget(NetworkProbeKind.RESOLV_CONF, former)
 
     def _listeners(self, node: core.Node) -> Iterator[DependencyTarget]:
         yield from targets.gateway_targets(node, self._family, self._state.local_policy_ports())
@@ -201,6 +220,8 @@ class DependencyProber:
                 return await self._probe_service(endpoint)
             case NetworkProbeKind.DNS:
                 probe: Awaitable[object] = self._resolve()
+            case NetworkProbeKind.UPSTREAM_DNS | NetworkProbeKind.RESOLV_CONF:
+                probe = self._probe_upstream()
             case NetworkProbeKind.PODS:
                 probe = self._device.ping_pod(endpoint.address)
             case NetworkProbeKind.API:
@@ -216,6 +237,10 @@ class DependencyProber:
         # Another server that captures the queries has no authority for the cluster's zone.
         is_ours = int.from_bytes(answer[2:4]) & dns.flags.AA
         return DependencyResult.ANSWERED if is_ours else DependencyResult.LOST
+
+    async def _probe_upstream(self) -> DependencyResult:
+        is_working = await self._forwarder.is_upstream_working()
+        return DependencyResult.ANSWERED if is_working else DependencyResult.LOST
 
     async def _probe_service(self, service: ServiceEndpoint) -> DependencyResult:
         if backend := await self._answering_peer():

@@ -11,11 +11,12 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 
 import dns.rcode
 import structlog
 
-from holdfast.api.concurrency import cancel_and_wait, shield
+from holdfast.api.concurrency import TaskSet, cancel_and_wait, shield
 from holdfast.api.objects.dns_service import DnsForwardError, parse_forwarding
 from holdfast.netproxy.dns.answers import error_reply, question_name
 from holdfast.netproxy.dns.cache import (
@@ -25,7 +26,8 @@ from holdfast.netproxy.dns.cache import (
     parse_query,
     parse_response,
 )
-from holdfast.netproxy.dns.upstream import UpstreamResolver
+from holdfast.netproxy.dns.outages import UpstreamOutage
+from holdfast.netproxy.dns.upstream import UpstreamResolver, is_answer
 from holdfast.netproxy.dns.zone import DnsZone
 from holdfast.netproxy.metrics import DnsCounters
 
@@ -50,6 +52,8 @@ class DnsForwarder:
         self, zone: DnsZone, upstream: UpstreamResolver, on_answer: AnswerHandler | None
     ) -> None:
         self.counters = DnsCounters()
+        self.outage = UpstreamOutage()
+        """The failures of `default_resolver`, on the event loop's clock."""
         self._zone = zone
         self._upstream = upstream
         self._on_answer = on_answer
@@ -81,6 +85,26 @@ class DnsForwarder:
         if response.addresses:
             await self._report(name, response.addresses, ttl_s)
         return response.render(query, ttl_s, random.getrandbits(16))
+
+    @property
+    def default_resolver(self) -> UpstreamResolver:
+        """The servers of the names that are in no forwarded domain."""
+        return self._resolver_for("")
+
+    async def is_upstream_working(self) -> bool:
+        """Probe `default_resolver`. The caller sets the timeout."""
+        if self.outage.is_certain(asyncio.get_running_loop().time()):
+            return False
+        probes = TaskSet()
+        try:
+            ask = partial(self.default_resolver.ask, tcp=False)
+            tasks = [probes.spawn(ask(query)) for query in self.outage.control_queries]
+            for result in asyncio.as_completed(tasks):
+                if (wire := await result) and is_answer(wire):
+                    return True
+            return False
+        finally:
+            await cancel_and_wait(*probes)
 
     async def close(self) -> None:
         """Cancel the upstream queries, and close the sockets to the forwarded domains' servers."""
@@ -116,7 +140,10 @@ class DnsForwarder:
     async def _fetch(self, name: str, query: bytes, *, tcp: bool) -> UpstreamResponse | None:
         cache = self._cache  # If the rules change meanwhile, the new cache must not get the answer.
         try:
-            wire = await self._resolver_for(name).ask(query, tcp=tcp)
+            resolver = self._resolver_for(name)
+            wire = await resolver.ask(query, tcp=tcp)
+            if resolver is self.default_resolver:
+                self._record_result(name, query, wire)
             if wire is None:
                 return None
             response = parse_response(wire)
@@ -127,6 +154,12 @@ class DnsForwarder:
             del self._pending[query, tcp]
         cache.put(query, response, asyncio.get_running_loop().time())
         return response
+
+    def _record_result(self, name: str, query: bytes, response: bytes | None) -> None:
+        if response and is_answer(response):
+            self.outage.record_answer(query)
+        else:
+            self.outage.record_failure(name, asyncio.get_running_loop().time())
 
     def _resolver_for(self, name: str) -> UpstreamResolver:
         while name and name not in self._resolvers:

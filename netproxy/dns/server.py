@@ -90,8 +90,8 @@ class DnsServer:
         self, zone: DnsZone, upstream: UpstreamResolver, on_answer: AnswerHandler | None = None
     ) -> None:
         self._zone = zone
-        self._forwarder = DnsForwarder(zone, upstream, on_answer)
-        self.counters = self._forwarder.counters
+        self.forwarder = DnsForwarder(zone, upstream, on_answer)
+        self.counters = self.forwarder.counters
         self.probe_source = ""
         """The address of this node's probes, whose queries are not counted."""
         self._cache: dict[bytes, tuple[bytes, ...]] = {}
@@ -132,7 +132,7 @@ class DnsServer:
         await cancel_and_wait(*self._tasks, *self._connections)
         while self._spares:
             self._spares.pop().close()
-        await self._forwarder.close()
+        await self.forwarder.close()
         await asyncio.sleep(0)  # A transport closes its socket in the next loop iteration.
 
     # --- UDP --------------------------------------------------------------------------------------
@@ -184,8 +184,8 @@ class DnsServer:
         self, data: bytes, step: DnsForward | CnameChase, *, tcp: bool
     ) -> bytes:
         if isinstance(step, CnameChase):
-            return answers.join(step, await self._forwarder.ask(step.question, tcp=tcp))
-        return await self._forwarder.ask(data, tcp=tcp)
+            return answers.join(step, await self.forwarder.ask(step.question, tcp=tcp))
+        return await self.forwarder.ask(data, tcp=tcp)
 
     # --- TCP --------------------------------------------------------------------------------------
 

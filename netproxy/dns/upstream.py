@@ -97,7 +97,7 @@ def _is_response_to(data: bytes, question: bytes) -> bool:
     return len(data) >= HEADER_BYTES and bool(data[2] & 0x80) and same
 
 
-def _is_answer(response: bytes) -> bool:
+def is_answer(response: bytes) -> bool:
     """Return False for the responses after which glibc asks the next server."""
     flags, code = int.from_bytes(response[2:4]), response[3] & 0xF
     is_referral = not (code or any(response[6:8]) or flags & (Flag.AA | Flag.RA | Flag.TC))
@@ -109,9 +109,16 @@ class UpstreamResolver:
 
     def __init__(self, servers: Iterable[NameServer] = ()) -> None:
         self._servers = list(servers)
+        self.former_address = ""
+        """The first server from before the list became empty, or ""."""
         self._sockets: dict[NameServer, list[_Socket]] = {}
         self._opening = asyncio.Lock()
         self._in_flight = 0
+
+    @property
+    def addresses(self) -> list[str]:
+        """The servers' addresses, sorted."""
+        return sorted({server.address for server in self._servers})
 
     async def set_servers(self, servers: Sequence[str], port: int = PORT) -> None:
         """Switch to these servers, in this order, and close the existing sockets.
@@ -120,6 +127,7 @@ class UpstreamResolver:
         """
         wanted = [NameServer(address, port) for address in servers]
         if set(wanted) != set(self._servers):
+            self.former_address = "" if wanted else self._servers[0].address
             self._servers = wanted
             await self.close()
 
@@ -169,7 +177,7 @@ class UpstreamResolver:
                 self._failed(latest, error)
                 continue
             awaited -= 1
-            if response and _is_answer(response):
+            if response and is_answer(response):
                 return response
             if response:  # It may have failed for this name alone, so it keeps its place.
                 rejection, unasked = response, [each for each in unasked if each != server]

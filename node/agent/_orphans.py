@@ -82,7 +82,7 @@ class OrphanReaper:
         self._deliver(uid, event)
 
     def adopt(self, machine: PodMachine) -> None:
-        """Hold a pod that has unexpected processes. Call it before the machine's first event."""
+        """Hold a pod that has unexpected processes. A new machine needs it before any event."""
         if self._deps.cgroups.processes(machine.uid).keys() - running_ids(machine):
             self._hold(machine)
 

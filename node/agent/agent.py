@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -20,7 +20,7 @@ from pathlib import Path
 import structlog
 
 from holdfast.api import podstop
-from holdfast.api.client import Client, Event, EventType, Reflector
+from holdfast.api.client import Client, Event, EventType, Reflector, watch_audit
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.conditions import condition
 from holdfast.api.objects.node_network import NETPROXY_DOWN
@@ -30,6 +30,7 @@ from holdfast.node import admission, checkpoints, directories, host
 from holdfast.node.agent import allocatable, reclaim, shutdown
 from holdfast.node.agent._orphans import OrphanReaper
 from holdfast.node.agent.cni import CniConfigurator, PodNetwork
+from holdfast.node.agent.effects import EffectCallbacks, EffectChecker
 from holdfast.node.agent.executor import InstructionExecutor
 from holdfast.node.agent.housekeeping import NodeHousekeeper
 from holdfast.node.agent.image_maintenance import ImageMaintenance, create_collector
@@ -66,6 +67,7 @@ from holdfast.node.uplink import peers
 from holdfast.node.uplink.link import StartupMilestones, Uplink, UplinkHandlers
 from holdfast.node.uplink.recorder import REAL_NODE_SCALE, NodeEventRecorder
 from holdfast.node.uplink.session import SessionHooks
+from holdfast.node.uplink.volume_auditor import VolumeAuditor
 from holdfast.node.uplink.writer import StatusWriter
 from holdfast.node.volumedata.context import VolumeContext
 from holdfast.node.volumedata.executor import VolumeTaskExecutor
@@ -165,6 +167,26 @@ class NodeAgent:
             self.pods.machines, timers.now, self.stats.count, self._report_pod_metrics
         )
         self.eviction = self._eviction_manager(deps, timers)
+        self._auditor = watch_audit.WatchAuditor()
+        self.effects = self._effect_checker(deps)
+        self._volume_auditor = VolumeAuditor(
+            node_info.name, deps.node_context.data, timers.now, self._expect_volumes
+        )
+
+    def _expect_volumes(self) -> None:
+        if self.uplink is not None:
+            self.uplink.volumes.wanted.set()
+
+    def _effect_checker(self, deps: NodeDependencies) -> EffectChecker:
+        callbacks = EffectCallbacks(
+            self._recorded_pods,
+            self._program_problems,
+            self.pleg.request_relist,
+            self._reaper.adopt,
+            self.writer.record,
+            self._update_conditions,
+        )
+        return EffectChecker(deps, self.pods.machines, callbacks)
 
     def _attach_features(self, settings: AgentSettings, credentials_dir: Path) -> AgentParts:
         node, deps = self._node_info.name, self._deps
@@ -174,7 +196,7 @@ class NodeAgent:
             deps.cgroups,
             self.pods.machines,
             reserved_disk_bytes=partial(settings.eviction.hard_minimum, EvictionSignal.NODE_DISK),
-            expect_volumes=lambda: self.uplink.volumes.wanted.set() if self.uplink else None,
+            expect_volumes=self._expect_volumes,
         )
         parts = AgentParts(
             deps,
@@ -275,6 +297,7 @@ class NodeAgent:
                 group.create_task(self._proxies.listen())
                 group.create_task(self._proxy_monitor.run())
                 group.create_task(self._repairer.run())
+                group.create_task(self.effects.run())
                 group.create_task(self.eviction.run())
                 group.create_task(self._deps.drivers.registry.run())
                 group.create_task(self._devices.run())
@@ -301,7 +324,15 @@ class NodeAgent:
 
         `ca_pem` is the cluster's CA certificate. `on_node` gets the events of this node's Node.
         """
+        while True:
+            try:
+                await self._serve_until_stale(client, ca_pem, on_node)
+            except* watch_audit.StaleWatchError:
+                log.info("reconnecting to the control plane")
 
+    async def _serve_until_stale(
+        self, client: Client, ca_pem: bytes, on_node: Callable[[list[Event]], None] | None
+    ) -> None:
         def node_changed(batch: list[Event]) -> None:
             self._on_node(batch)
             if on_node is not None:
@@ -322,7 +353,9 @@ class NodeAgent:
         )
         limit_size = partial(pvc.limit_size, data=self._deps.node_context.data)
         remove = partial(reclaim.remove_volume, self._deps, self._parts.volume_tasks)
-        handlers = UplinkHandlers(dialer.serve_ticket, hooks, remove, limit_size)
+        handlers = UplinkHandlers(
+            dialer.serve_ticket, hooks, remove, limit_size, self._volume_auditor.observe_volumes
+        )
         self.uplink = Uplink(
             client, self._node_info, self._timers, self.writer, self.pods, handlers, self.milestones
         )
@@ -343,11 +376,42 @@ class NodeAgent:
                 group.create_task(own_node.run())
                 group.create_task(self.executor.steps.run(self.uplink.session.report))
                 group.create_task(self._sync_csinode(client))
+                group.create_task(self._audit_watches(client, self.uplink, own_node))
+                group.create_task(self._audit_volumes(client, self.uplink))
                 await self.uplink.watch.synced.wait()
                 self.pleg.request_relist()  # Remove what is left of pods that no longer exist.
         finally:
             self.uplink = None
             await dialer.stop()
+
+    async def _audit_watches(self, client: Client, uplink: Uplink, own_node: Reflector) -> None:
+        name = self._node_info.name
+        watches = (
+            watch_audit.AuditedWatch(uplink.watch, "pods", f"spec.nodeName={name}"),
+            watch_audit.AuditedWatch(own_node, "nodes", f"metadata.name={name}"),
+        )
+        await self.milestones.registered.wait()
+        await self.milestones.inventory_taken.wait()  # The watch of pods waits for both.
+        await self._auditor.run(
+            client, watches, lambda: watch_audit.INTERVAL_S * uplink.session.pace
+        )
+
+    async def _audit_volumes(self, client: Client, uplink: Uplink) -> None:
+        await self.milestones.registered.wait()
+        await self._volume_auditor.run(client, lambda: uplink.session.pace)
+
+    def _recorded_pods(self) -> list[core.Pod] | None:
+        if self.uplink is None or not self.uplink.session.connected or self._shutdown_reason:
+            return None
+        return [*self.uplink.watch.objects.values()]
+
+    def _program_problems(self) -> Iterator[str]:
+        if self.pleg.is_relist_failing:
+            yield "its agent cannot list the runtime's containers"
+        if self._auditor.problem:
+            yield f"its agent {self._auditor.problem}"
+        if self._proxy_monitor.staleness:
+            yield f"its netproxy {self._proxy_monitor.staleness}"
 
     def _refresh_credentials(self, request: RefreshCredentials) -> bool:
         if request.old_token_key:  # The next refresh of the pods' volumes replaces its tokens.
@@ -490,7 +554,7 @@ class NodeAgent:
 
     def _update_conditions(self) -> None:
         if self.uplink is not None:
-            problems = dict(self._pressure_conditions)
+            problems = {**self._pressure_conditions, **self.effects.conditions}
             if self._proxies.is_absent:
                 problems[NETWORK_UNAVAILABLE] = problems[NETPROXY_DOWN] = "netproxy is not running"
             elif self._network_problems is not None:
@@ -599,6 +663,8 @@ class NodeAgent:
             if event.type is EventType.ADDED:  # A deleted Node has taken its CSINode along.
                 self._deps.drivers.registry.changed.set()
             if event.type is not EventType.DELETED:
+                self.effects.observe_node(event.object)
+                self._volume_auditor.observe_node(event.object)
                 self.executor.encryption.set_node(event.object, self._network.is_enabled)
                 spec, conditions = event.object.spec, event.object.status.conditions
                 self._had_proxy = condition(conditions, NETWORK_UNAVAILABLE) is not None

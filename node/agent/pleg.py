@@ -116,6 +116,7 @@ class Pleg:
         self._on_runtime_error = on_runtime_error
         self._pods_synced = pods_synced
         self.relist_durations = BucketCounts()
+        self.is_relist_failing = False
         self._relist_now = asyncio.Event()
 
     async def run(self) -> None:
@@ -183,8 +184,10 @@ class Pleg:
                 await self.relist()
                 self.relist_durations.observe(time.monotonic() - started_at)
                 self._on_runtime_error("")
+                self.is_relist_failing = False
                 retry.clear()
             except (ContainerRuntimeError, OSError) as error:
+                self.is_relist_failing = True
                 pause_s = min(pause_s, retry.fail(0.0))
                 log.warning("failed to relist containers", why=str(error))
             await wait_for_event(self._relist_now, pause_s)

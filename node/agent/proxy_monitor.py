@@ -18,6 +18,7 @@ from holdfast.node.nodestatus import NETWORK_UNAVAILABLE
 INTERVAL_S = 10.0
 """The interval between requests. After a miss it is half as long, and so is the timeout."""
 MISSES_MAX = 6
+_ANSWER_BYTES_MAX = 300
 
 
 class ProxyMonitor:
@@ -31,6 +32,8 @@ class ProxyMonitor:
     ) -> None:
         self.has_proxy = asyncio.Event()
         """Set this once a proxy has connected to the agent."""
+        self.staleness = ""
+        """Why netproxy's rules are outdated, as it last answered, or ""."""
         self._directory = directory
         self._machines = machines
         self._on_change = on_change
@@ -64,9 +67,11 @@ class ProxyMonitor:
                     writer.write(network_probes.encode_pods(probed_pods(self._machines.values())))
                     with contextlib.suppress(RuntimeError):  # uvloop's error for a closed socket
                         writer.write_eof()
-                    return bool(await reader.read(1))
+                    answer = await reader.read(_ANSWER_BYTES_MAX)
         except OSError:
-            return False
+            answer = b""
+        self.staleness = answer.decode(errors="replace").strip()
+        return bool(answer)
 
 
 def probed_pods(machines: Iterable[PodMachine]) -> Iterator[ProbedPod]:

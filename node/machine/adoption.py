@@ -19,6 +19,7 @@ from holdfast.node.machine import pod_resize, restarts, transitions
 from holdfast.node.machine.backoff import CRASH_FIRST_S, CRASH_MAX_S, crash_delay_after
 from holdfast.node.machine.containers import (
     NODE_STOPPED,
+    OUT_OF_MEMORY,
     RESTARTING_ALL,
     STATUS_UNKNOWN,
     UNKNOWN_CODE,
@@ -38,6 +39,7 @@ LOST = (
 )
 """The kubelet's message for a container that the runtime has lost."""
 INTERRUPTED = "The container's start was interrupted. It may have run, so it is not started again."
+_SHUTDOWN_CODES = (0, 137, 143)
 
 
 def adopt(
@@ -197,6 +199,9 @@ def _adopt_container(
             record.stage = ContainerStage.STOPPED
         elif _was_interrupted(status, newest):
             record.attempt, record.interrupted = newest.attempt + 1, True
+        elif _ended_with_machine(machine, record, newest):
+            record.mark_stopped_with_node()
+            record.attempt, record.interrupted = newest.attempt + 1, True
         else:
             restarts.after_end(record, machine.pod, now)
     else:
@@ -233,6 +238,23 @@ def _was_interrupted(status: core.ContainerStatus | None, container: RuntimeCont
         status is not None
         and status.state.waiting.reason in reasons
         and status.lastState.terminated.containerID.endswith(container.id)
+    )
+
+
+def _ended_with_machine(
+    machine: PodMachine, record: ContainerRecord, container: RuntimeContainer
+) -> bool:
+    """Return whether a container that runs again was stopped by a shutdown, and did not crash.
+
+    The shutdown has taken its sandbox too. The container has then obeyed SIGTERM, or died of it or
+    of SIGKILL.
+    """
+    return (
+        machine.sandbox_state is SandboxState.DEAD
+        and container.exit_code in _SHUTDOWN_CODES
+        and container.reason != OUT_OF_MEMORY
+        and restarts.runs_again(record, machine.pod.spec, container.exit_code)
+        and not restarts.restarts_all(record)
     )
 
 

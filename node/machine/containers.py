@@ -337,7 +337,7 @@ class ContainerRecord:
         return first
 
     def mark_stopped_with_node(self) -> None:
-        """Record that the last run ended because `holdfast down` stopped it."""
+        """Record that the last run ended because `holdfast down` or a shutdown stopped it."""
         if self.ended is not None:
             self.ended = self.ended._replace(reason=NODE_STOPPED)
 

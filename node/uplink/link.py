@@ -78,6 +78,8 @@ class UplinkHandlers(NamedTuple):
     remove_volume: Remove = remove_nothing
     """Deletes the data of a built-in volume."""
     limit_volume_size: LimitSize | None = None
+    observe_volumes: Callable[[list[Event]], None] = lambda _batch: None
+    """Gets the events of the node's volumes."""
 
 
 class Uplink:
@@ -116,11 +118,9 @@ class Uplink:
         client.before_resuming = self.session.wait_to_reconnect
         limit_size = handlers.limit_volume_size
         self._sizes = VolumeSizeReporter(client, limit_size) if limit_size else None
+        self._observe_volumes = handlers.observe_volumes
         self.volumes = LocalVolumeDeleter(
-            client,
-            node_info.name,
-            handlers.remove_volume,
-            self._sizes.observe if self._sizes else None,
+            client, node_info.name, handlers.remove_volume, self._on_volumes
         )
         self.watch = Reflector(
             client,
@@ -232,6 +232,11 @@ class Uplink:
         elif kind in ("volume_move", "volume_task"):
             self.volumes.wanted.set()  # The node may get a volume that no pod of it uses.
         self._serve_ticket(ticket)
+
+    def _on_volumes(self, batch: list[Event]) -> None:
+        self._observe_volumes(batch)
+        if self._sizes is not None:
+            self._sizes.observe(batch)
 
     def _on_pods(self, batch: list[Event]) -> None:
         for event in batch:

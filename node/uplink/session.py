@@ -73,6 +73,7 @@ HEARTBEAT_SLACK_DIVISOR = 20
 
 The slack lets the heartbeats of many nodes in one process be sent and received together.
 """
+_SMALL_CLUSTER_INTERVAL_S = 0.5
 
 log = structlog.get_logger()
 
@@ -219,6 +220,11 @@ class UplinkSession:
             self._reconnect_at = random.uniform(now, max(now, latest))  # noqa: S311
         if now < self._reconnect_at:
             await wait_for_event(self._is_needed, self._reconnect_at - now)
+
+    @property
+    def pace(self) -> float:
+        """By how much periodic requests must be slowed down, which is 1 for up to 500 nodes."""
+        return max(1.0, self._interval_s / _SMALL_CLUSTER_INTERVAL_S)
 
     def require(self) -> bool:
         """Return whether a session is open. If none is, reconnect without waiting for a turn."""

@@ -11,9 +11,12 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from enum import StrEnum
 from typing import TYPE_CHECKING
+
+from holdfast.api.objects.storage import claims
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -22,6 +25,11 @@ ANNOTATION = "holdfast.dev/directory"
 """The PersistentVolume annotation that holds the `DirectoryState`."""
 ACCEPT_LOSS = "holdfast.dev/accept-data-loss"
 """A claim annotation. The value "true" lets the node recreate a lost directory empty, once."""
+USED_AT = "holdfast.dev/used-at"
+"""A volume's annotation: the latest time of use that its node has on disk, in Unix seconds."""
+REWOUND = "holdfast.dev/rewound"
+"""The annotation of a volume whose disk was restored: the start and the end of what is lost."""
+_TIME = "([0-9]{1,10})"
 
 
 class DirectoryState(StrEnum):
@@ -51,6 +59,33 @@ def state(volume: core.PersistentVolume, pods: Sequence[core.Pod]) -> DirectoryS
     else:
         unused = recorded == DirectoryState.PENDING
     return DirectoryState.PENDING if unused else DirectoryState.CREATED
+
+
+def build_volume(name: str, directory: str, node: str) -> core.PersistentVolume:
+    """Return a built-in volume without a size, class or claim."""
+    from holdfast.api.core.v1.core_pb2 import PersistentVolume  # The CLI starts without it.
+
+    volume = PersistentVolume()
+    volume.metadata.name = name
+    volume.metadata.annotations[claims.PROVISIONED_BY] = claims.LOCAL
+    volume.metadata.finalizers.append(claims.NODE_DATA_FINALIZER)
+    volume.spec.volumeMode = "Filesystem"
+    volume.spec.persistentVolumeSource.local.path = directory
+    term = volume.spec.nodeAffinity.required.nodeSelectorTerms.add()
+    term.matchFields.add(key="metadata.name", operator="In", values=[node])
+    return volume
+
+
+def used_at(volume: core.PersistentVolume) -> int:
+    """Return the time in `USED_AT`, or 0 if there is no valid one."""
+    match = re.fullmatch(_TIME, volume.metadata.annotations.get(USED_AT, ""))
+    return int(match[1]) if match else 0
+
+
+def lost_period(volume: core.PersistentVolume) -> tuple[int, int] | None:
+    """Return the times in `REWOUND`, or None if there are no valid ones."""
+    match = re.fullmatch(f"{_TIME},{_TIME}", volume.metadata.annotations.get(REWOUND, ""))
+    return (int(match[1]), int(match[2])) if match else None
 
 
 def has_started(pod: core.Pod) -> bool:

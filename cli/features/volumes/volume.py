@@ -1,8 +1,10 @@
-"""`holdfast volume`: list built-in and replicated volumes, and move their data."""
+"""`holdfast volume`: list built-in and replicated volumes, and move, adopt or discard them."""
 
 from __future__ import annotations
 
 import math
+import sys
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -19,11 +21,21 @@ if TYPE_CHECKING:
     from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMove, VolumeMoveSpec
 
 _SECONDS_MAX = 2**31 - 1
+_node_option = click.option(
+    "--node",
+    default="",
+    metavar="NODE",
+    shell_complete=completers.names_of("nodes"),
+    help="The node that has the volume, if several have one of that name.",
+)
+_timeout_option = duration_option(
+    "--timeout", default="1m", show_default=True, help="How long to wait. 0 means no limit."
+)
 
 
 @click.group("volume")
 def command() -> None:
-    """List built-in and replicated volumes, and move them between nodes and classes."""
+    """List built-in and replicated volumes, move them, and adopt forgotten ones."""
 
 
 @command.command("list")
@@ -31,11 +43,14 @@ def command() -> None:
 async def list_volumes(client: Client, target: ClusterTarget) -> None:
     """List the built-in and replicated volumes, and whether their size is enforced.
 
-    With -n, it lists only those of that namespace's claims.
+    A second table has the built-in volumes that no claim uses: those that the cluster has
+    forgotten, and the released ones. With -n, it lists only those of that namespace's claims.
     """
     from holdfast.api.kinds.columns.storage import node_of
     from holdfast.api.objects.storage import matching, replicated, size_limits
+    from holdfast.cli.features.volumes import unclaimed
 
+    volumes = (await client.list(claims.VOLUMES)).objects
     rows = sorted(
         (
             volume.spec.claimRef.namespace or "<none>",
@@ -44,17 +59,82 @@ async def list_volumes(client: Client, target: ClusterTarget) -> None:
             size.string if (size := volume.spec.capacity.get(matching.STORAGE)) else "",
             "enforced" if replicated.is_replicated(volume) else size_limits.explanation(volume),
         )
-        for volume in (await client.list(claims.VOLUMES)).objects
+        for volume in volumes
+        if not unclaimed.is_unclaimed(volume)
         if claims.is_builtin(volume) or replicated.is_replicated(volume)
         if target.namespace_flag in (None, volume.spec.claimRef.namespace)
     )
-    if not rows:
+    others = sorted(
+        (item.name, item.node, item.state, item.former_claim or "<unknown>")
+        for item in await unclaimed.list_all(client, volumes)
+        if target.namespace_flag in (None, item.origin.namespace)
+    )
+    if rows:
+        _print_table([("NAMESPACE", "CLAIM", "NODE", "SIZE", "LIMIT"), *rows])
+    if rows and others:
+        click.echo()
+    if others:
+        _print_table([("UNCLAIMED VOLUME", "NODE", "STATE", "CLAIM"), *others])
+    if not (rows or others):
         click.echo("No built-in or replicated volumes found.", err=True)
-        return
-    table = [("NAMESPACE", "CLAIM", "NODE", "SIZE", "LIMIT"), *rows]
+
+
+def _print_table(table: Sequence[Sequence[str]]) -> None:
     widths = [max(map(len, column)) for column in zip(*table, strict=True)]
     for row in table:
         click.echo("   ".join(map(str.ljust, row, widths)).rstrip())
+
+
+@command.command("adopt")
+@click.argument("volume")
+@session.flags
+@click.option(
+    "--claim",
+    default="",
+    metavar="NAME",
+    help="The claim that gets the volume. By default, that is the one that had it.",
+)
+@_node_option
+@_timeout_option
+def adopt(target: ClusterTarget, volume: str, claim: str, node: str, timeout: float) -> None:
+    """Give a forgotten or released built-in VOLUME to a claim.
+
+    If the claim has another volume, its pods are replaced, and that volume is kept. If it has none
+    or does not exist yet, VOLUME is reserved for it. The adopted volume has the policy Retain.
+    """
+    from holdfast.cli.features.volumes import unclaimed
+
+    async def work(client: Client) -> None:
+        found = await unclaimed.find(client, volume, node)
+        if not (name := claim or found.origin.claim):
+            raise click.UsageError(f"it is unknown which claim had {volume}: name one with --claim")
+        namespace = target.namespace_flag or found.origin.namespace or target.namespace
+        click.echo(await unclaimed.adopt(client, found, namespace, name, timeout))
+
+    session.run(target, work)
+
+
+@command.command("discard")
+@click.argument("volume")
+@session.flags
+@_node_option
+@_timeout_option
+@click.option("-y", "--yes", is_flag=True, help="Do not ask for confirmation.")
+def discard(target: ClusterTarget, volume: str, node: str, timeout: float, *, yes: bool) -> None:
+    """Delete the data of a forgotten or released built-in VOLUME."""
+    from holdfast.cli.features.volumes import unclaimed
+
+    async def work(client: Client) -> None:
+        found = await unclaimed.find(client, volume, node)
+        if not yes:
+            if not sys.stdin.isatty():
+                raise click.UsageError("nothing was changed: add --yes to delete the data")
+            click.confirm(f"Delete all data in {volume} on {found.node}?", abort=True, err=True)
+            found = await unclaimed.find(client, volume, found.node)  # A claim may have it by now.
+        await unclaimed.discard(client, found, timeout)
+        click.echo(f"volume {volume} discarded")
+
+    session.run(target, work)
 
 
 @command.command("move")

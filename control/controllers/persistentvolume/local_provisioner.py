@@ -30,24 +30,18 @@ def build_volume(
     The volume's name is derived from the claim, so a claim never gets two volumes. Its path is
     relative to the node's volume directory.
     """
-    volume = core.PersistentVolume()
+    name = claims.volume_name_for(claim)
+    volume = directories.build_volume(name, name, node)
     meta, spec = volume.metadata, volume.spec
-    meta.name = claims.volume_name_for(claim)
-    meta.annotations[claims.PROVISIONED_BY] = claims.LOCAL
     has_source = claims.source_kind(claim) is not None
     state = DirectoryState.POPULATING if has_source else DirectoryState.PENDING
     meta.annotations[directories.ANNOTATION] = state
-    meta.finalizers.append(claims.NODE_DATA_FINALIZER)
     size = claim.spec.resources.requests.get(matching.STORAGE)
     spec.capacity.get_or_create(matching.STORAGE).string = size.string if size else "0"
     spec.accessModes.extend(claim.spec.accessModes)
     spec.persistentVolumeReclaimPolicy = storage_class.reclaimPolicy
     spec.storageClassName = storage_class.metadata.name
-    spec.volumeMode = "Filesystem"
     spec.claimRef.CopyFrom(claim_reference(claim))
-    spec.persistentVolumeSource.local.path = meta.name
-    term = spec.nodeAffinity.required.nodeSelectorTerms.add()
-    term.matchFields.add(key="metadata.name", operator="In", values=[node])
     return volume
 
 

@@ -148,6 +148,8 @@ class RoutingTerm:
     def mark_synced(self) -> None:
         """Allow the table to be sent."""
         self._synced.set()
+        for node, stream in self._streams.items():
+            self._track_lag(node, stream)
         self._notify_waiters()
 
     @property
@@ -235,7 +237,9 @@ class RoutingTerm:
     def _on_report(self, node: str, stream: _GatewayStream, report: GatewayReport) -> None:
         stream.serves_path_responses = report.serves_path_responses
         stream.verifies_certificates = report.verifies_certificates
+        applied = stream.feed.applied
         stream.feed.acknowledge(report.applied_sequence)
+        self._track_lag(node, stream, has_advanced=stream.feed.applied != applied)
         if stream.feed.applied is not None:
             self._runner.enqueue(self._endpoints, self._endpoints.caught_up(node))
         self._report_progress(node, stream)
@@ -256,9 +260,20 @@ class RoutingTerm:
             connected=True, listening_ports=ports, problem=problem, redirect_loops=loops
         )
         self._set_state(node, state)
+        since, _ = self.connections.diverged.pop(node, (self._clock(), ""))
+        if report.is_diverged:
+            self.connections.diverged[node] = since, problem
+
+    def _track_lag(self, node: str, stream: _GatewayStream, *, has_advanced: bool = False) -> None:
+        if has_advanced or stream.has_applied(self._position.version):
+            self.connections.behind_since.pop(node, None)
+        if self.is_synced and not stream.has_applied(self._position.version):
+            self.connections.behind_since.setdefault(node, self._clock())
 
     def _disconnect(self, node: str) -> None:
         stream = self._streams.pop(node)
+        self.connections.behind_since.pop(node, None)
+        self.connections.diverged.pop(node, None)
         self._on_applied(node, 0)
         self._notify_waiters()
         if node in self._states:
@@ -341,8 +356,9 @@ class RoutingTerm:
     def _publish(self, changed: Sequence[str]) -> None:
         if changed:
             self._position = self._position._replace(version=self._position.version + 1)
-            for stream in self._streams.values():
+            for node, stream in self._streams.items():
                 stream.feed.advance(self._position, changed)
+                self._track_lag(node, stream)
                 stream.may_send.set()
             for node in self.gateway_connections().keys() - self._streams.keys():
                 self._record_missed_change(node)

@@ -7,15 +7,16 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
 from typing import TYPE_CHECKING
 
+from holdfast.api.ip_families import canonical_address
 from holdfast.api.kinds.indexes import FAILED_PROBES, NETWORK_REPORT
 from holdfast.api.objects import network_probes
 from holdfast.api.objects.conditions import condition
 from holdfast.api.objects.network_probes import SKIP_ANNOTATION, FailedProbe, NetworkProbeKind
 from holdfast.api.objects.node_network import NETPROXY_DOWN, report_of
-from holdfast.api.recovery_steps import repair_step, shell_line
+from holdfast.api.recovery_steps import RecoveryStep, repair_step, shell_line
 from holdfast.control.features.network.nodes import has_proxy, is_up
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
 from holdfast.control.planning.diagnosis.nodes import is_in_maintenance
@@ -34,8 +35,17 @@ _SYMPTOMS = {
     NetworkProbeKind.PODS: ("PodsUnreachable", "packets do not reach its pods at {}"),
     NetworkProbeKind.HOST_PORTS: ("HostPortUnreachable", "clients cannot reach its host ports {}"),
     NetworkProbeKind.API: ("APIUnreachable", "pods cannot connect to the API at {}"),
+    NetworkProbeKind.UPSTREAM_DNS: (
+        "UpstreamDNSFailing",
+        "its pods' lookups of outside names keep failing at the DNS server {}",
+    ),
+    NetworkProbeKind.RESOLV_CONF: (
+        "NoUpstreamDNS",
+        "its pods' lookups of outside names keep failing, because /etc/resolv.conf has no server",
+    ),
 }
 _OFTEN_RESTRICTED = (NetworkProbeKind.GATEWAY, NetworkProbeKind.HOST_PORTS, NetworkProbeKind.API)
+_UPSTREAM = (NetworkProbeKind.UPSTREAM_DNS, NetworkProbeKind.RESOLV_CONF)
 
 NodeFailures = Mapping[NetworkProbeKind, Sequence[FailedProbe]]
 
@@ -100,24 +110,40 @@ def diagnose_probes(context: DiagnosisContext, node: Node) -> Diagnosis:
             blocks=False,
         )
     for kind in (kind for kind in NetworkProbeKind if kind in failures):
-        step = repair_step(name, "repair its network settings, firewall and services")
+        step = _step(name, failures[kind][0])
         diagnosis.report(_SYMPTOMS[kind][0], cause_of(failures[kind]), steps=[step], blocks=False)
         if failures[kind][0].peer:
             diagnosis.suggest("allow those ports in any firewall between the machines")
+    if upstream := failures.keys() & set(_UPSTREAM):
+        text = "if its pods are not meant to resolve outside names, turn this probe off"
+        diagnosis.suggest(text, _skip_command(node, upstream))
     if restricted := failures.keys() & set(_OFTEN_RESTRICTED):
-        kinds = ",".join(
-            sorted(network_probes.skipped_kinds(node.metadata.annotations) | restricted)
-        )
         diagnosis.suggest(
             "if a firewall admits only certain clients on purpose, turn these probes off",
-            shell_line(
-                "holdfast", "annotate", "--overwrite", "node", name, f"{SKIP_ANNOTATION}={kinds}"
-            ),
+            _skip_command(node, restricted),
         )
     if diagnosis.problems and is_in_maintenance(context, name):
         diagnosis.update(state=ProblemState.IN_PROGRESS)
     _note_gaps(node, diagnosis)
     return diagnosis
+
+
+def _step(name: str, probe: FailedProbe) -> RecoveryStep:
+    if probe.kind is NetworkProbeKind.UPSTREAM_DNS:
+        text = "make that server answer this machine, or name a working one in /etc/resolv.conf"
+        return RecoveryStep(text, (), name)
+    if probe.kind is not NetworkProbeKind.RESOLV_CONF:
+        return repair_step(name, "repair its network settings, firewall and services")
+    if not (former := canonical_address(probe.target)):
+        return RecoveryStep("add a nameserver line to /etc/resolv.conf", (), name)
+    command = shell_line("printf", r"\nnameserver %s\n", former) + " >>/etc/resolv.conf"
+    return RecoveryStep("put back the DNS server that the machine had", (command,), name)
+
+
+def _skip_command(node: Node, kinds: Set[str]) -> str:
+    skipped = ",".join(sorted(network_probes.skipped_kinds(node.metadata.annotations) | kinds))
+    setting = f"{SKIP_ANNOTATION}={skipped}"
+    return shell_line("holdfast", "annotate", "--overwrite", "node", node.metadata.name, setting)
 
 
 def diagnose_coverage(context: DiagnosisContext) -> dict[str, Diagnosis]:

@@ -1,6 +1,7 @@
 """Requires that the creator of a VolumeMove may evict pods and change claims in its namespace.
 
-The status names the directories that nodes copy and delete, so only Holdfast may write it.
+The status names the directories that nodes copy and delete, so only Holdfast may write it. A node's
+list of forgotten volumes arrives with its status.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -14,7 +15,7 @@ from holdfast.api.features.volumes import moves
 from holdfast.api.identity import ADMINS
 from holdfast.api.objects import conditions
 from holdfast.api.objects.field_errors import FieldErrors
-from holdfast.api.objects.storage import claims
+from holdfast.api.objects.storage import claims, forgotten
 from holdfast.control.access.authorization import decide
 from holdfast.control.features.volumes import rebinding
 from holdfast.control.registry.drafts import RequestContext
@@ -23,6 +24,7 @@ from holdfast.control.registry.strategies.generic import Strategy
 from holdfast.control.store import formats
 
 if TYPE_CHECKING:
+    from holdfast.api.core.v1.core_pb2 import Node
     from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMove
 
 _PERMISSIONS = (("create", "pods", "eviction"), ("update", claims.CLAIMS, ""))
@@ -84,7 +86,24 @@ class VolumeMoveStrategy(Strategy):
 STRATEGIES = {moves.RESOURCE: VolumeMoveStrategy()}
 
 
+def _accept_forgotten(new: Node, _old: Node, sent: Node, context: RequestContext) -> bool:
+    if not (context.caller.node and sent.metadata.uid):  # A plain status has no metadata.
+        return False
+    text, annotations = (
+        sent.metadata.annotations.get(forgotten.ANNOTATION),
+        new.metadata.annotations,
+    )
+    if text == annotations.get(forgotten.ANNOTATION) or len(text or "") > forgotten.BYTES_MAX:
+        return False
+    if text is None:
+        del annotations[forgotten.ANNOTATION]
+    else:
+        annotations[forgotten.ANNOTATION] = text
+    return True
+
+
 def register(admission: AdmissionRegistry) -> None:
     """Add the strategy of VolumeMoves, and protect what they write into claims."""
     admission.add_strategies(STRATEGIES)
     admission.add_plugin([claims.CLAIMS], AdmissionPlugin(before_update=rebinding.keep_binding))
+    admission.add_plugin(["nodes"], AdmissionPlugin(annotate_status=_accept_forgotten))

@@ -1,4 +1,4 @@
-"""Gives a bound claim another volume, for a move to another class, a standby or a lost volume.
+"""Gives a bound claim another volume, for a conversion, a standby, a lost volume or an adoption.
 
 The claim keeps its name and UID, so nothing that refers to it changes. The writes belong in one
 atomic commit, at a time when no pod uses the claim. The old volume becomes Released, and so only
@@ -26,6 +26,13 @@ FORMER_CLASSES = "holdfast.dev/former-storage-classes"
 MOVE_CONTROLLER = identity.for_controller("volume-move")
 STANDBY_CONTROLLER = identity.for_controller("standby")
 POOL_CONTROLLER = identity.for_controller("storage-pool")
+ADOPTER = "volume-adoption"
+_REBINDERS = (
+    MOVE_CONTROLLER,
+    STANDBY_CONTROLLER,
+    POOL_CONTROLLER,
+    identity.for_controller(ADOPTER),
+)
 
 
 def rebound_claim(
@@ -62,7 +69,7 @@ def keep_binding(
     new: core.PersistentVolumeClaim, old: core.PersistentVolumeClaim, context: RequestContext
 ) -> None:
     """Keep users from rebinding a claim, and let their manifests go on naming a former class."""
-    if context.caller in (MOVE_CONTROLLER, STANDBY_CONTROLLER, POOL_CONTROLLER):
+    if context.caller in _REBINDERS:
         return
     for key in (claims.REBOUND_TO, FORMER_CLASSES):
         if (value := old.metadata.annotations.get(key)) is not None:

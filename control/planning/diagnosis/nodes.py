@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api import ip_families
 from holdfast.api.objects import readiness, requests, taints, unreachable
-from holdfast.api.objects.node_network import CLONES, NETPROXY_DOWN
+from holdfast.api.objects.node_network import CLONES, DIVERGED, NETPROXY_DOWN
 from holdfast.api.objects.storage import claims
 from holdfast.api.phrases import join_first
 from holdfast.api.recovery_steps import RecoveryStep, repair_step, replacement_step, shell_line
@@ -110,7 +110,9 @@ def check_conditions(context: DiagnosisContext, node: core.Node) -> Diagnosis:
     diagnosis = Diagnosis()
     _check_readiness(context, node, diagnosis)
     for condition in node.status.conditions:
-        if condition.type != "Ready" and condition.status == "True":
+        if condition.type == DIVERGED:
+            _check_divergence(node, condition, diagnosis)
+        elif condition.type != "Ready" and condition.status == "True":
             is_known = condition.type.endswith(("Pressure", "Unavailable"))
             is_over = condition.message.startswith(taints.SHORTAGE_OVER)
             start = repair_step(node.metadata.name, "start netproxy")
@@ -125,6 +127,22 @@ def check_conditions(context: DiagnosisContext, node: core.Node) -> Diagnosis:
                 steps=[start] if condition.reason == NETPROXY_DOWN else [],
             )
     return diagnosis
+
+
+def _check_divergence(node: core.Node, state: core.NodeCondition, diagnosis: Diagnosis) -> None:
+    if state.status != "True" or not readiness.node_ready(node):
+        return
+    name = node.metadata.name
+    diagnosis.report(
+        DIVERGED,
+        f"it does not run what the cluster has on record: {state.message}",
+        steps=[
+            repair_step(name, "restart its container runtime and its programs"),
+            RecoveryStep("if that does not help, reboot the machine", ("systemctl reboot",), name),
+        ],
+        since=state.lastTransitionTime.seconds,
+        blocks=False,
+    )
 
 
 def _check_readiness(context: DiagnosisContext, node: core.Node, diagnosis: Diagnosis) -> None:

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api.objects import first_request, readiness
+from holdfast.api.objects import first_request, readiness, terminations
 from holdfast.api.objects.storage import claims
 from holdfast.control.planning import pod_problems
 from holdfast.control.planning.diagnosis import storage
@@ -101,7 +101,8 @@ def failing_since(context: DiagnosisContext, entry: CacheEntry) -> float | None:
     if pod.spec.schedulingGates:
         return None
     statuses = (*pod.status.initContainerStatuses, *pod.status.containerStatuses)
-    if any(_has_just_crashed(status, context.now) for status in statuses):
+    blamed = (item for item in statuses if not terminations.restarted_without_fault(pod, item))
+    if any(_has_just_crashed(status, context.now) for status in blamed):
         return since
     if readiness.pod_ready(pod):
         return None

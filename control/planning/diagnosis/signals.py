@@ -16,9 +16,11 @@ from holdfast.api.objects.fault_events import (
     DENIED_CLIENT,
     PID_LIMIT,
     VOLUME_FULL,
+    VOLUME_REPLACED,
     full_claim,
 )
 from holdfast.api.objects.storage import claims
+from holdfast.api.recovery_steps import RecoveryStep, shell_line
 from holdfast.control.cache.indexes import INVOLVED
 from holdfast.control.planning import event_history
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
@@ -27,6 +29,7 @@ from holdfast.control.planning.diagnosis.result import (
     DiagnosisHint,
     HealthProblem,
     ProblemState,
+    hint_of,
 )
 from holdfast.control.store.commands import Key
 
@@ -34,8 +37,9 @@ if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.control.cache import CacheEntry
 
-REASONS = {VOLUME_FULL: 45.0, PID_LIMIT: 45.0, DENIED: 150.0}
+REASONS = {VOLUME_FULL: 45.0, PID_LIMIT: 45.0, VOLUME_REPLACED: 45.0, DENIED: 150.0}
 """For each reason, the seconds for which an Event applies: a little over two repetitions."""
+_OWN_FAULTS = (VOLUME_FULL, PID_LIMIT, VOLUME_REPLACED)
 SHOWN_MAX = 3
 """The most Events that are reported for one pod."""
 
@@ -55,9 +59,7 @@ def diagnose(context: DiagnosisContext, entry: CacheEntry, *, as_server: bool = 
         for event in dict.fromkeys((*outgoing, *own))
         if event_history.seen_at(event.message) >= created_at
     )
-    problems = sorted(
-        filter(None, current), key=lambda problem: problem.reason not in (VOLUME_FULL, PID_LIMIT)
-    )
+    problems = sorted(filter(None, current), key=lambda problem: problem.reason not in _OWN_FAULTS)
     diagnosis.problems = problems[:SHOWN_MAX]
     diagnosis.hints = [*dict.fromkeys(item.step for item in diagnosis.problems if item.step)]
     return diagnosis
@@ -95,6 +97,24 @@ def read_pid_limit(_context: DiagnosisContext, entry: CacheEntry) -> HealthProbl
         ProblemState.LASTING,
         step=DiagnosisHint(hint),
         subject=Key("pods", entry.key.namespace, entry.message.involvedObject.name),
+    )
+
+
+def read_replaced_volume(_context: DiagnosisContext, entry: CacheEntry) -> HealthProblem:
+    """Return the problem that a VolumeReplaced Event reports."""
+    namespace, name = entry.key.namespace, entry.message.involvedObject.name
+    step = RecoveryStep(
+        "put the directory back, or else replace the pod",
+        (shell_line("holdfast", "delete", f"pod/{name}", "-n", namespace),),
+        erases="the files that only its containers still see",
+    )
+    return HealthProblem(
+        VOLUME_REPLACED,
+        event_history.message_of(entry.message),
+        ProblemState.LASTING,
+        step=hint_of(step),
+        steps=(step,),
+        subject=Key("pods", namespace, name),
     )
 
 

@@ -87,6 +87,7 @@ def health_rules() -> HealthRules:
     rules.cluster_rules += (database.diagnose, controllers.diagnose, admission.diagnose_conversions)
     rules.events[fault_events.VOLUME_FULL] = signals.read_full_volume
     rules.events[fault_events.PID_LIMIT] = signals.read_pid_limit
+    rules.events[fault_events.VOLUME_REPLACED] = signals.read_replaced_volume
     register_features("control", "health", rules)
     rules.scalers.append(autoscalers.scalers_of)
     return rules

@@ -20,6 +20,14 @@ from tests.features.gateway.test_gateway import annotate, populate
 from tests.features.network.test_network_health import SERVICE, ShopWorld, problems
 from tests.features.networkpolicy.test_connections import only_default
 
+UPSTREAM = {
+    NetworkProbeKind.UPSTREAM_DNS: ("UpstreamDNSFailing", ()),
+    NetworkProbeKind.RESOLV_CONF: (
+        "NoUpstreamDNS",
+        (r"printf '\nnameserver %s\n' 10.0.0.53 >>/etc/resolv.conf",),
+    ),
+}
+
 
 @pytest.fixture
 async def shop() -> ShopWorld:
@@ -57,11 +65,20 @@ async def set_unavailable(world: ShopWorld, name: str, status: str, reason: str 
 
 
 async def test_each_kind_is_a_problem_until_it_works_again(shop: ShopWorld) -> None:
-    for kind in NetworkProbeKind:
+    for kind in set(NetworkProbeKind) - UPSTREAM.keys():
         await shop.publish("n2", failed=(FailedProbe(kind, "10.0.0.2"),))
         assert [*blamed(shop)] == ["n2"]
     await shop.publish("n2")
     assert not blamed(shop)
+
+
+@pytest.mark.parametrize("kind", UPSTREAM)
+async def test_failing_lookups_have_their_own_step(shop: ShopWorld, kind: NetworkProbeKind) -> None:
+    await shop.publish("n2", failed=(FailedProbe(kind, "10.0.0.53"),))
+    context = DiagnosisContext(shop.cache, shop.now)
+    (problem,) = context.rules.examine(context, shop.cache.get("nodes", "", "n2")).lasting()
+    assert (problem.reason, problem.steps[0].commands) == UPSTREAM[kind]
+    assert problem.steps[0].machine == "n2"
 
 
 async def test_a_gateway_is_blamed_once_both_observers_agree(shop: ShopWorld) -> None:

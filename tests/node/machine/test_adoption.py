@@ -10,6 +10,8 @@ from __future__ import annotations
 
 import math
 
+import pytest
+
 from holdfast.node.machine import adoption, events
 from holdfast.node.specs.builder import fingerprint
 from holdfast.runtime.interface import ANNOTATION_HASH, ContainerState, RuntimeContainer, Sandbox
@@ -195,3 +197,16 @@ def test_lost_container_has_status_unknown():
     assert driver.begin() == ["sandbox 0", "image one"], "init containers run again"
     terminated = driver.container_status().state.terminated
     assert (terminated.reason, terminated.exitCode) == ("ContainerStatusUnknown", 137)
+
+
+@pytest.mark.parametrize(
+    ("code", "has_rebooted", "is_blamed"),
+    [(0, True, False), (143, True, False), (1, True, True), (0, False, True)],
+)
+def test_a_container_that_a_reboot_has_stopped_has_not_crashed(code, has_rebooted, is_blamed):
+    exited = found(attempt=2, state=ContainerState.EXITED, code=code)
+    machine = adoption.adopt(pod(), [sandbox(ready=not has_rebooted)], [exited], 991.0)
+    (record,) = machine.containers
+    assert (record.ended.reason != "NodeStopped") is is_blamed
+    assert (record.wait_reason == "CrashLoopBackOff") is is_blamed
+    assert record.attempt == 3

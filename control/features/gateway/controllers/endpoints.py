@@ -17,7 +17,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from holdfast.api import ip_families, kinds
@@ -113,6 +113,10 @@ class GatewayConnections:
     """When each node's gateway last disconnected."""
     services: Iterable[Key]
     """The gateway's Services."""
+    behind_since: dict[str, float] = field(default_factory=dict)
+    """For each connected gateway that lacks a change, since when it has applied none."""
+    diverged: dict[str, tuple[float, str]] = field(default_factory=dict)
+    """For each connected gateway whose HAProxy does not have the table, since when, and why."""
 
 
 _UNKNOWN = GatewayState()

@@ -25,21 +25,28 @@ if TYPE_CHECKING:
 def add_to_node(context: DiagnosisContext, entry: CacheEntry[Node], diagnosis: Diagnosis) -> None:
     """Add the problem, unless the whole node is away or has only just returned."""
     name, connections = entry.key.name, context.find(GatewayConnections)
-    if connections is None or name in connections.connected or not is_gateway_node(entry):
+    if connections is None or not is_gateway_node(entry):
         return
     ready = condition(entry.message.status.conditions, "Ready")
     if ready is None or ready.status != "True":
         return
-    since = max(
-        connections.lost_at.get(name, connections.began_at), ready.lastTransitionTime.seconds
-    )
+    reason, action = "GatewayOutdated", "restart the gateway"
+    if name not in connections.connected:
+        reason, action = "GatewayDisconnected", "start the gateway"
+        since = connections.lost_at.get(name, connections.began_at)
+        cause = "its gateway is not connected to the leader, so it misses new routes and pods"
+    elif name in connections.diverged:
+        since, problem = connections.diverged[name]
+        cause = f"its HAProxy does not have the current routes and pods: {problem}"
+    elif name in connections.behind_since:
+        since = connections.behind_since[name]
+        cause = "its gateway applies no changes, so it misses new routes and pods"
+    else:
+        return
+    since = max(since, ready.lastTransitionTime.seconds)
     if context.has_lasted(since, GATEWAY_FAILURE_S) and _gets_requests(context, connections, name):
         diagnosis.report(
-            "GatewayDisconnected",
-            "its gateway is not connected to the leader, so it misses new routes and pods",
-            steps=[repair_step(name, "start the gateway")],
-            since=since,
-            blocks=False,
+            reason, cause, steps=[repair_step(name, action)], since=since, blocks=False
         )
 
 

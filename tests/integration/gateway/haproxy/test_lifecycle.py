@@ -15,6 +15,7 @@ import pytest
 
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem, RoutingUpdate
 from holdfast.gateway.haproxy import process
+from holdfast.gateway.haproxy.directory import send_commands
 from holdfast.gateway.haproxy.plane import stop
 from tests.async_waiting import until
 from tests.integration.gateway.haproxy.harness import (
@@ -227,3 +228,22 @@ async def test_an_agent_has_not_started_while_the_haproxy_that_it_found_hangs(
             await plane.started.wait()
             assert plane.status == ({port}, "")
             assert (await get(port, "a.test")).status == 200
+
+
+@pytest.mark.parametrize("accident", ["reload", "disabled server"])
+async def test_a_worker_that_has_lost_changes_is_replaced(directory: Path, accident: str) -> None:
+    port = free_port()
+    async with echo_server() as server, agent(directory) as plane:
+        await plane.put(*frontend("http", port))
+        await plane.put(route("a.test"), backend("echo", server.port))
+        assert (await get(port, "a.test")).status == 200
+        worker, servers = plane._worker, [*plane._table.all_servers()]
+        assert not await worker.find_difference(servers)
+        if accident == "reload":
+            os.kill(process.master_pid(directory), signal.SIGUSR2)
+        else:
+            await send_commands(worker.admin, [f"disable server {item.path}" for item in servers])
+        await until(lambda: plane._worker is not worker and plane._is_synced, "a new worker", 60)
+        assert (await get(port, "a.test")).status == 200
+        assert not await plane._worker.find_difference(servers)
+        assert not plane.status.is_diverged
