@@ -135,7 +135,10 @@ sections:
       full-claim: Event | The claim whose volume is full.
       dependency-status: Pod | What it waits for.
       directory size-limit grows-on-node: PersistentVolume | The state of its directory, size limit and expansion.
-      rebound-to: Claim | The volume by which a move or a standby has replaced its own.
+      used-at rewound: PersistentVolume | When a pod last used it, and the period whose [writes it has lost](../guides/storage.md#a-volume-that-went-back-in-time), in Unix seconds.
+      adopt-for: PersistentVolume | The claim that is to [adopt](../guides/storage.md#forgotten-volumes) it.
+      forgotten-volumes: Node | The volumes on its disk that have no PersistentVolume.
+      rebound-to: Claim | The volume by which a move, a standby or an adoption has replaced its own.
       helps-move: Pod, claim | The VolumeMove that it serves.
       storage-pool: Node | The ID of the storage pool, which starts the node's storage daemon.
       gateway-annotations gateway-labels: Service | The keys that its Gateway asked for.

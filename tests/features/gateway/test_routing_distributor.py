@@ -356,3 +356,24 @@ async def test_settings_follow_the_annotations_and_the_nodes(leader: RoutingLead
     assert (await call.read()).items[0].settings.trusted_sources == ["192.0.2.3/32"]
     await annotate(leader.world, TRUSTED_PROXIES, "")
     assert (await call.read()).removed == ["settings"]
+
+
+async def test_a_connected_gateway_is_known_to_be_behind_or_diverged(leader: RoutingLeader) -> None:
+    term, connections = leader.term, leader.term.connections
+    term.mark_synced()
+    call = await leader.connect()
+    update = await call.read()
+    assert "n1" in connections.behind_since
+    await call.write(GatewayReport(applied_sequence=update.sequence))
+    await until(lambda: not connections.behind_since, "the gateway has caught up")
+    term.put("shop", [route("shop", "web")])
+    assert "n1" in connections.behind_since
+    report = GatewayReport(applied_sequence=(await call.read()).sequence)
+    await call.write(
+        GatewayReport(applied_sequence=report.applied_sequence, problem="no", is_diverged=True)
+    )
+    await until(lambda: connections.diverged, "the report")
+    assert connections.diverged["n1"][1] == "no"
+    await call.write(report)
+    await until(lambda: not connections.diverged, "the repair")
+    call.cancel()
