@@ -157,6 +157,12 @@ class ApiError(Exception):
         """The HTTP status code that corresponds to `reason`."""
         return CODES[self.reason]
 
+    @property
+    def is_history_lost(self) -> bool:
+        """Whether a watch has expired because the cluster went back to before its revision."""
+        is_too_new = any(cause.reason is CauseReason.TOO_NEW for cause in self.causes)
+        return self.reason is Reason.EXPIRED and is_too_new
+
 
 class tolerating:  # noqa: N801 (like contextlib.suppress)
     """A context manager that suppresses an ApiError that has one of these reasons."""

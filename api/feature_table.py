@@ -47,6 +47,7 @@ FEATURES = (
     "nodepools",
     "builtin_objects",
     "users",
+    "rewinds",
 )
 """The features, in the order in which they register."""
 DEPENDENCIES = {
@@ -75,6 +76,7 @@ DEPENDENCIES = {
         "backups",
         "rollouts",
     ),
+    "rewinds": ("machines",),
     "rollouts": ("objectives",),
     "rotation": ("gateway",),
     "storagepool": ("backups", "machines", "network", "volumes"),

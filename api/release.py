@@ -18,7 +18,7 @@ BASE_VERSION = "0.3.0"
 
 FIRST = 1
 """The format of release 0.1.0."""
-KNOWN = 11
+KNOWN = 12
 """The newest format that this program reads and writes."""
 
 

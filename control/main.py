@@ -182,7 +182,13 @@ class ControlNode:
         self._ids = IdGenerator(random.Random(), DerivedRandomness)  # noqa: S311
         self._ca = open_ca(config.data_dir, time.time, self._rng)
         self._store = backends.create(
-            config, joined, self._ca, self._ids.uid(), secrets.randbelow, self._authenticate_peer
+            config,
+            joined,
+            self._ca,
+            self._ids.uid(),
+            secrets.randbelow,
+            self._authenticate_peer,
+            time.time,
         )
         self._group = self._store.group
         cipher = Cipher(derive_root_key(self._ca.key), secrets.token_bytes(SALT_BYTES))

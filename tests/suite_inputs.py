@@ -34,6 +34,7 @@ BY_FEATURE = {
     "objectives": "applications gateway",
     "operations": "applications data-protection",
     "releases": "deploys applications stacks",
+    "rewinds": "drills seeds",
     "rollouts": "applications deploys conformance stacks",
     "rotation": "credentials lifecycle",
     "storagepool": "storage-faults drills replicated external-storage storage-machines",

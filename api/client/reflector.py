@@ -2,8 +2,9 @@
 
 It starts with a watch that lists the existing objects and continues with their changes. After a
 disconnect it resumes from the last revision. If that has been compacted, it lists again and reports
-the differences. With `latest_only`, it also does so if the server finds that cheaper. Retries use
-exponential backoff with jitter. The node agent and netproxy use it.
+the differences. So it does if the cluster has gone back to before that revision. With
+`latest_only`, it also does so if the server finds that cheaper. Retries use exponential backoff
+with jitter. The node agent and netproxy use it.
 """
 
 from __future__ import annotations
@@ -39,6 +40,7 @@ class Reflector:
     - `objects` maps (namespace, name) to the latest message.
     - `synced` is an event that is set once the initial list has been delivered.
     - `connected` is true while a watch is established.
+    - `on_rewind` is called when the cluster turns out to have gone back in time, before the list.
     """
 
     def __init__(
@@ -55,6 +57,8 @@ class Reflector:
         self.objects: dict[Key, Any] = {}
         self.synced = asyncio.Event()
         self.connected = False
+        self.on_rewind: Callable[[], None] = lambda: None
+        self._is_rewound = False  # true from such an error until the next list is complete
         self._client = client
         self._resource = resource
         self._on_batch = on_batch
@@ -104,6 +108,9 @@ class Reflector:
         if error.reason is Reason.EXPIRED:
             self._expired_revision = self.revision
             self._revision = 0
+        if error.is_history_lost:
+            self._is_rewound = True
+            self.on_rewind()
 
     def _apply_batch(self, batch: list[Event]) -> None:
         """Apply a batch of watch events to `objects`, and report the changes to `on_batch`."""
@@ -138,9 +145,12 @@ class Reflector:
         if event.type is not EventType.BOOKMARK:
             self._initial_objects[key_of(event.object)] = event.object
             return []
-        if event.revision < self._expired_revision:
+        if event.revision < self._expired_revision and not self._is_rewound:
             raise ApiError(Reason.UNAVAILABLE, "the control node has not caught up yet")
-        events = difference(self.objects, self._initial_objects, event.revision)
+        events = difference(
+            self.objects, self._initial_objects, event.revision, is_rewound=self._is_rewound
+        )
+        self._is_rewound = False
         self.objects, self._initial_objects = self._initial_objects, None
         return events
 
@@ -157,10 +167,13 @@ def key_of(message: Any) -> Key:
     return message.metadata.namespace, message.metadata.name
 
 
-def difference(before: dict[Key, Any], after: dict[Key, Any], revision: int) -> list[Event]:
+def difference(
+    before: dict[Key, Any], after: dict[Key, Any], revision: int, *, is_rewound: bool = False
+) -> list[Event]:
     """Return the events that transform the objects `before` into the objects `after`.
 
     An object whose UID changed is reported as deleted and then added. Deletions get `revision`.
+    With `is_rewound`, an equal resourceVersion does not prove that an object is unchanged.
     """
     events = []
     for key, old in before.items():
@@ -172,6 +185,8 @@ def difference(before: dict[Key, Any], after: dict[Key, Any], revision: int) -> 
         object_revision = int(new.metadata.resourceVersion or 0)
         if old is None or old.metadata.uid != new.metadata.uid:
             events.append(Event(EventType.ADDED, object_revision, new))
-        elif old.metadata.resourceVersion != new.metadata.resourceVersion:
+        elif old.metadata.resourceVersion != new.metadata.resourceVersion or (
+            is_rewound and old != new
+        ):
             events.append(Event(EventType.MODIFIED, object_revision, new))
     return events

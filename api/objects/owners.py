@@ -43,6 +43,12 @@ def is_controlled_by(item: meta_pb2.ObjectMeta, uid: str) -> bool:
     return owner is not None and owner.uid == uid
 
 
+def is_stateful(item: meta_pb2.ObjectMeta) -> bool:
+    """Return whether a pod belongs to a StatefulSet, and so must never run twice (I5)."""
+    owner = controller_of(item)
+    return owner is not None and owner.kind == "StatefulSet"
+
+
 def controller_reference(kind: Kind, owner: Any) -> meta_pb2.OwnerReference:
     """Return a controller reference to `owner`, which also blocks its foreground deletion."""
     return meta_pb2.OwnerReference(

@@ -70,6 +70,8 @@ class Cache:
     ) -> None:
         self.engine = engine
         self.changes = 0
+        self.lost_listeners: list[Callable[[str, int], None]] = []
+        """Called with a node's name and a revision of a lost history that its watch resumed at."""
         self._message_type = message_type
         self._types: dict[str, type[Message] | None] = {}
         self._tables: dict[str, ResourceTable] = {}
@@ -379,7 +381,8 @@ class TableRebuild:
             table = self.tables[resource] = ResourceTable(resource)
         old_table = self._old.get(resource)
         old = old_table.get(namespace, name) if old_table else None
-        if old is not None and old.revision == row.revision:
+        # After a rewind in an older data format, two histories can have the same revision.
+        if old is not None and old.revision == row.revision and old.data == row.value:
             table.put(old)
             return
         message = self._decode(resource, row.value)

@@ -27,6 +27,7 @@ from holdfast.control.cache.indexes import NAME, NODE_AT, ON_NODES
 from holdfast.control.cache.ring import BYTES_MAX, RECORDS_MAX, ChangeRing
 from holdfast.control.cache.selections import ANY_COMMIT, Topic, WatchFilter, WatchSelection
 from holdfast.control.cache.watcher import AsyncFilter, CacheWatcher, SharedDelivery
+from holdfast.control.store import epochs
 from holdfast.control.store.commands import Change
 
 WAKES_MAX = 32
@@ -182,8 +183,11 @@ class WatchHub:
         """Start a new ring after a snapshot has been installed, and wake every watcher.
 
         The skipped changes exist only in the store's history, from which the watchers catch up.
+        If the snapshot is of another history, the watches end, and are checked when they resume.
         """
         before = self.ring.revision
+        if epochs.is_lost(epochs.gaps(self.cache.engine.row), self.cache.revision, before):
+            self.end_watches()
         self.ring = self._new_ring()
         queue_was_empty = not self._due
         for waiting in self._waiting.values():

@@ -22,16 +22,18 @@ is limited by CPU cache misses, so this path touches as few objects of each watc
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import math
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.errors import ApiError, Cause, CauseReason, Reason
 from holdfast.control.cache.coalescing import BYTES_MAX, EVENTS_MAX, BatchBuilder
 from holdfast.control.cache.entries import CacheEntry, CacheEventType
 from holdfast.control.cache.events import CacheEvent, ChangeRecord, EventBatch, bookmark
 from holdfast.control.cache.selections import ANY_COMMIT, Topic, WatchFilter
+from holdfast.control.store import epochs
 from holdfast.control.store.commands import Change
 from holdfast.control.store.engine import ExpiredError, StoreError
 
@@ -106,6 +108,7 @@ class CacheWatcher:
         "_hub",
         "_initial",
         "_initial_index",
+        "_is_start_checked",
         "_latest_only",
         "_quiet_since",
         "_woken",
@@ -135,6 +138,7 @@ class CacheWatcher:
         self._cursor = after
         self._initial = initial
         self._initial_index = 0
+        self._is_start_checked = initial is not None
         self._latest_only = latest_only
         self._woken: asyncio.Future[None] | None = None  # resolved by `wake`, awaited by `next`
         self._awaited = ANY_COMMIT  # the topic that `_woken` waits for
@@ -150,8 +154,8 @@ class CacheWatcher:
     async def next(self) -> EventBatch:
         """Return the next batch of at least one event, which is a bookmark if the watch was idle.
 
-        Raises ApiError Expired if the client must list again, Timeout if the start revision was
-        never reached, and ServiceUnavailable if the watch is closed or the store has failed.
+        Raises ApiError Expired if the client must list again, Timeout if this node has not reached
+        the start revision, and ServiceUnavailable if the watch is closed or the store has failed.
         """
         batch = await self._next()
         self._quiet_since = asyncio.get_running_loop().time()
@@ -234,6 +238,8 @@ class CacheWatcher:
     async def _next(self) -> EventBatch:
         if self._initial is not None and not self._closed:
             return await self._initial_batch(self._initial)
+        if not self._is_start_checked and not self._closed:
+            await self._check_start_revision()
         if self._cursor > self._hub.ring.revision:
             await self._wait_for_start_revision()
         while not self._closed:
@@ -272,6 +278,27 @@ class CacheWatcher:
         self._initial = None
         return EventBatch((*events, bookmark(self._cursor)), self._cursor)
 
+    async def _check_start_revision(self) -> None:
+        """Raise ApiError unless the watch resumes at a revision of this history.
+
+        One that no control node has reached belongs to a history that was lost in a rewind. Waiting
+        for it would skip the changes until then.
+        """
+        engine = self._hub.cache.engine
+        is_current = False
+        if self._cursor > engine.revision:
+            with contextlib.suppress(TimeoutError, StoreError):
+                async with asyncio.timeout(REVISION_WAIT_S):
+                    await engine.barrier()
+                is_current = True
+        if self._cursor > engine.revision and not is_current:
+            raise _not_reached(self._cursor, engine.revision)
+        if epochs.is_lost(epochs.gaps(engine.row), engine.revision, self._cursor):
+            message = f"revision {self._cursor} is no part of this cluster's history; list again"
+            cause = Cause(CauseReason.TOO_NEW, "", "Too large resource version")
+            raise ApiError(Reason.EXPIRED, message, causes=(cause,))
+        self._is_start_checked = True
+
     async def _wait_for_start_revision(self) -> None:
         """Wait until this node has reached the revision after which the watch resumes."""
         hub, loop = self._hub, asyncio.get_running_loop()
@@ -279,10 +306,7 @@ class CacheWatcher:
         # Installing a snapshot replaces the hub's ring, so do not keep it across an await.
         while self._cursor > (latest := hub.ring.revision) and not self._closed:
             if loop.time() >= deadline:
-                raise ApiError(
-                    Reason.TIMEOUT,
-                    f"revision {self._cursor} has not been reached; the latest is {latest}",
-                )
+                raise _not_reached(self._cursor, latest)
             timer = loop.call_at(deadline, self.wake)
             try:
                 await self._wait(ANY_COMMIT)
@@ -409,6 +433,11 @@ class CacheWatcher:
             if untouched:
                 self._cursor = max(self._cursor, hub.ring.revision)
         return not untouched
+
+
+def _not_reached(revision: int, latest: int) -> ApiError:
+    message = f"revision {revision} has not been reached; the latest is {latest}"
+    return ApiError(Reason.TIMEOUT, message)
 
 
 def _closed() -> ApiError:

@@ -34,10 +34,13 @@ def create(
     new_cluster_id: str,
     randomness: Callable[[int], int],
     authenticate: Authenticate,
+    clock: Callable[[], float] | None = None,
 ) -> EtcdBackend | raft_backend.RaftBackend:
     """Return the backend for the result of `join_if_needed`. The arguments are `RaftBackend`'s."""
     if isinstance(joined, StoreMarker):
         from holdfast.control.cluster import etcd_backend
 
         return etcd_backend.EtcdBackend(config, joined, ca, new_cluster_id)
-    return raft_backend.RaftBackend(config, joined, ca, new_cluster_id, randomness, authenticate)
+    return raft_backend.RaftBackend(
+        config, joined, ca, new_cluster_id, randomness, authenticate, clock
+    )

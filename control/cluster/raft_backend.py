@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Any
 
 import structlog
@@ -69,11 +70,12 @@ class RaftBackend:
         new_cluster_id: str,
         randomness: Callable[[int], int],
         authenticate: peers.Authenticate,
+        clock: Callable[[], float] | None = None,
     ) -> None:
         """`joined` is set if this control node has just joined a cluster.
 
         `new_cluster_id` is used only if a new cluster is created. `authenticate` identifies calling
-        peers.
+        peers. `clock` returns Unix seconds, for the store's epochs.
         """
         self._config = config
         self._transport = GrpcRaftTransport(
@@ -85,11 +87,12 @@ class RaftBackend:
         ca.listeners.append(self._transport.recheck_callers)
         # An existing store has its own cluster ID, so the new one is passed only if there is none.
         cluster_id = "" if directory.has_store(config.data_dir) else new_cluster_id
+        options = RaftEngineOptions(joined.member, ()) if joined else RaftEngineOptions()
         self.engine = self.group = RaftEngine(
             config.data_dir,
             randomness,
             cluster_id=joined.cluster_id if joined else cluster_id,
-            options=RaftEngineOptions(joined.member, ()) if joined else RaftEngineOptions(),
+            options=replace(options, clock=clock),
             transport=self._transport,
         )
 

@@ -104,6 +104,7 @@ class NodeSession:
         "proxy_running_since",
         "refreshed",
         "shutting_down",
+        "stateful_pods",
         "status_delay_s",
         "subscription",
     )
@@ -146,6 +147,8 @@ class NodeSession:
         """Since when the agent reports that a proxy runs, on the loop's clock, or infinity."""
         self.refreshed: dict[bool, int] = {}
         """The revision of the last RefreshCredentials that was confirmed, by its `certificate`."""
+        self.stateful_pods: frozenset[str] | None = None
+        """The UIDs of the StatefulSets' pods in the latest heartbeat, if it has listed them."""
         self.shutting_down = False
         """Whether the agent has announced that its machine is shutting down."""
         self.metrics = NodeMetricsCache()
@@ -243,10 +246,8 @@ class NodeSession:
         self, message: wire.NodeMessage, commit: WriteCommitter, check_policies: PolicyChecker
     ) -> None:
         match message.WhichOneof("message"):
-            case "beat" if not message.beat.applied:
-                self.proxy_running_since = math.inf
-            case "beat" if self.proxy_running_since == math.inf:
-                self.proxy_running_since = asyncio.get_running_loop().time()
+            case "beat":
+                self._record_heartbeat(message.beat)
             case "policy_check":
                 answer = self._answer_check(message.policy_check, check_policies)
                 self._policy_checks.spawn(answer).add_done_callback(_log_failure)
@@ -267,6 +268,14 @@ class NodeSession:
                 future = self._probes.pop(message.probe_result.number, None)
                 if future is not None and not future.done():
                     future.set_result(message.probe_result.reached)
+
+    def _record_heartbeat(self, heartbeat: wire.Beat) -> None:
+        if not heartbeat.applied:
+            self.proxy_running_since = math.inf
+        elif self.proxy_running_since == math.inf:
+            self.proxy_running_since = asyncio.get_running_loop().time()
+        has_list = heartbeat.HasField("stateful_pods")
+        self.stateful_pods = frozenset(heartbeat.stateful_pods.uids) if has_list else None
 
     async def _answer_check(self, check: wire.PolicyCheck, check_policies: PolicyChecker) -> None:
         pending = ""
@@ -300,7 +309,8 @@ class NodeSession:
     async def _send_ack(
         self, sequence: int, *, served: bool = False, leased: bool | None = None
     ) -> None:
-        ack = wire.Echo(sequence=sequence, served=served, leased=leased)
+        revision = self._policy_status().revision
+        ack = wire.Echo(sequence=sequence, served=served, leased=leased, revision=revision)
         await self.send(wire.ControlMessage(echo=ack))
 
     def ack(self, sequence: int, *, served: bool = False, leased: bool | None = None) -> None:

@@ -143,6 +143,10 @@ class NodeSessions:
         self._session_observer: SessionObserver = lambda _node, _is_open: None
         self.progress: ProgressObserver | None = None
         """Set it before the first session opens."""
+        self.observe_seen_revision: Callable[[str, int], None] = lambda _node, _revision: None
+        """Gets each connecting node's name, and the latest revision that it has heard of."""
+        self.holds_stateful_pods: Callable[[], bool] = lambda: False
+        """Call `announce_policy_status` when its result changes."""
         self._reset(0, 0.0)
 
     def get(self, node: str) -> NodeSession | None:
@@ -217,6 +221,7 @@ class NodeSessions:
             )
         await self._wait_for_term()
         await self._exclude_clone(hello_message, source_address)
+        self.observe_seen_revision(node, hello_message.seen_revision)
         session = self._begin(hello_message, stream)
         # A connection through WireGuard comes from a pod range, and says nothing about NAT.
         is_tunnelled = self._registry.ranges.block_of(source_address)
@@ -477,6 +482,10 @@ class NodeSessions:
             self._policies_exist = policies_exist
             self._policy_status_changed.set()
 
+    def announce_policy_status(self) -> None:
+        """Send all agents the present PolicyStatus."""
+        self._policy_status_changed.set()
+
     async def _send_policy_status(self) -> None:
         """Notify the agents whenever the first NetworkPolicy is created or the last is deleted."""
         while True:
@@ -487,7 +496,12 @@ class NodeSessions:
                 await asyncio.sleep(0)  # Let this message be sent before the next one is queued.
 
     def _policy_status(self) -> wire.PolicyStatus:
-        return wire.PolicyStatus(revision=self._cache.revision, policies_exist=self._policies_exist)
+        holds = self.holds_stateful_pods()
+        return wire.PolicyStatus(
+            revision=self._cache.revision,
+            policies_exist=self._policies_exist or holds,
+            holds_stateful_pods=holds,
+        )
 
     async def _monitor(self) -> None:
         """Evaluate liveness at each deadline, and time out drains and overdue status reports."""

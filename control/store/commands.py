@@ -162,6 +162,17 @@ class Compact(NamedTuple):
     floor: int
 
 
+class Epoch(NamedTuple):
+    """A command that skips ahead to the revision `first`, unless the store has reached it.
+
+    `epochs` explains it, and the other fields.
+    """
+
+    first: int
+    began_at: int
+    written_at: int
+
+
 class HashCheck(NamedTuple):
     """A command that carries the leader's revision and checksum after the log entry at `index`.
 

@@ -7,20 +7,31 @@ created under a temporary name and then renamed, so a partial one is never visib
 
 from __future__ import annotations
 
+import contextlib
 import fcntl
 import os
+import shutil
 import sqlite3
 from typing import TYPE_CHECKING
 
 from holdfast.api import atomic_files
 from holdfast.control.store import formats, image
-from holdfast.control.store.engine import CorruptStoreError, FatalStoreError, StoreError
+from holdfast.control.store.engine import (
+    CorruptStoreError,
+    DiskFullError,
+    FatalStoreError,
+    StoreError,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
 
 FILE = "store.db"
+DIVERGED = "diverged"
+"""The directory with the copies of diverged stores, each in a directory named by its revision."""
+COPIES_MAX = 3
+"""How many of them are kept. A new one displaces the oldest."""
 _LOCK = "store.lock"
 _HEADER_BYTES = 100
 _MAGIC = b"SQLite format 3\0"
@@ -106,6 +117,45 @@ def create_store(directory: Path, create: Callable[[sqlite3.Connection], None]) 
         raise StoreError(f"creating {path} failed: {error.strerror}") from error
     except sqlite3.Error as error:
         raise StoreError(f"creating {path} failed: {error}") from error
+
+
+def keep_copy(connection: sqlite3.Connection, directory: Path, revision: int) -> Path:
+    """Copy a store durably into DIVERGED, and return the copy's directory. This blocks.
+
+    Raises DiskFullError or sqlite3.Error.
+    """
+    copies = directory / DIVERGED
+    target = copies / str(revision)
+    temporary = copies / f"{FILE}.new"
+    try:
+        copies.mkdir(mode=0o700, exist_ok=True)
+        temporary.unlink(missing_ok=True)
+        try:
+            temporary.touch(mode=0o600)
+            with contextlib.closing(sqlite3.connect(temporary)) as copy:
+                connection.backup(copy)
+            atomic_files.sync(temporary)
+            target.mkdir(mode=0o700, exist_ok=True)
+            temporary.rename(target / FILE)
+        finally:
+            temporary.unlink(missing_ok=True)
+        for parent in (target, copies, directory):
+            atomic_files.sync(parent)
+        others = (path for path in copies.iterdir() if path.name.isdecimal() and path != target)
+        for old in sorted(others, key=os.path.getmtime, reverse=True)[COPIES_MAX - 1 :]:
+            shutil.rmtree(old)
+    except OSError as error:  # Like a full disk, this may pass, and the store is unharmed.
+        raise DiskFullError(f"copying the store to {target} failed: {error.strerror}") from error
+    return target
+
+
+def written_at(directory: Path) -> float:
+    """Return when the store was last written, in Unix seconds, or 0 if there is none."""
+    times = [0.0]
+    for name in (FILE, FILE + "-wal"):
+        with contextlib.suppress(OSError):
+            times.append((directory / name).stat().st_mtime)
+    return max(times)
 
 
 def wal_bytes(directory: Path) -> int:

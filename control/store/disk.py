@@ -73,6 +73,15 @@ class Disk(Protocol):
     async def open_snapshot(self) -> DatabaseConnection:
         """Open a connection that keeps seeing the current state, whatever is written later."""
 
+    async def keep_copy(self, revision: int) -> str:
+        """Keep a copy of the database, which is at `revision`, and return where it is.
+
+        Raises DiskFullError or FatalStoreError.
+        """
+
+    def written_at(self) -> float:
+        """Return when the store was last written, in Unix seconds, or 0 if there is none."""
+
     def file_bytes(self) -> int:
         """Return the size on disk in bytes, including the write-ahead log."""
 
@@ -126,6 +135,18 @@ class FileDisk:
             await database.close()
             raise
         return database
+
+    async def keep_copy(self, revision: int) -> str:
+        """See Disk."""
+        database = await self.open_snapshot()
+        try:
+            return str(await database.run(directory.keep_copy, self.path, revision))
+        finally:
+            await database.close()
+
+    def written_at(self) -> float:
+        """See Disk."""
+        return directory.written_at(self.path)
 
     def file_bytes(self) -> int:
         """See Disk."""

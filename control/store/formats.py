@@ -39,6 +39,8 @@ NODE_POOLS = 10
 """The first format whose releases all know node pools, and join tokens for one name."""
 STORED_IMAGES = 11
 """The first format whose releases all keep images."""
+EPOCHS = 12
+"""The first format whose releases all apply the command that begins an epoch."""
 
 
 class RowLookup(Protocol):

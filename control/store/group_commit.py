@@ -19,6 +19,7 @@ from holdfast.control.store.commands import (
     Commit,
     CommitResult,
     Compact,
+    Epoch,
     StoreWriteOutcome,
     size,
 )
@@ -38,7 +39,7 @@ WAITING_BYTES_MAX = 256 << 20
 PARTS_AT_ONCE = 16
 """The number of parts of one batch that can be queued at the same time."""
 
-QueuedCommand = Commit | Compact
+QueuedCommand = Commit | Compact | Epoch
 """A command whose result a caller awaits."""
 Add = Callable[[QueuedCommand, int, int], Future[CommitResult]]
 """A function that queues a command, given its write count and size in bytes.

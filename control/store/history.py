@@ -21,6 +21,7 @@ from collections.abc import Iterable, Sequence
 from operator import attrgetter
 
 from holdfast.control.store.commands import Change, Key, StoreRow
+from holdfast.control.store.epochs import RevisionGap, revision_before
 
 KEPT_S = 300.0
 KEPT_MAX = 200_000
@@ -93,13 +94,20 @@ class RevisionSamples:
         """Record the revision at time `now`, in seconds on a monotonic clock."""
         self._samples.append((now, revision))
 
-    def desired_floor(self, now: float, revision: int, floor: int) -> int:
+    def discard_above(self, revision: int) -> None:
+        """Forget the samples of a history that was replaced by one that ends at `revision`."""
+        while self._samples and self._samples[-1][1] > revision:
+            self._samples.pop()
+
+    def desired_floor(
+        self, now: float, revision: int, floor: int, gaps: Sequence[RevisionGap] = ()
+    ) -> int:
         """Return the desired history floor, given the store's present `revision` and `floor`.
 
         It is the latest sampled revision that is at least KEPT_S old. It is raised if necessary, so
-        that it is never below `floor` and at most KEPT_MAX below `revision`.
+        that it is never below `floor` and at most KEPT_MAX changes below `revision`.
         """
-        wanted = max(floor, revision - KEPT_MAX)
+        wanted = max(floor, revision_before(gaps, revision, KEPT_MAX))
         for time, sampled_revision in self._samples:
             if time <= now - KEPT_S:
                 wanted = max(wanted, sampled_revision)

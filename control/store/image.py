@@ -214,6 +214,18 @@ def read_history(connection: sqlite3.Connection, after: int, limit: int) -> list
         return [Change(row[0], Key(*row[1:4]), *row[4:]) for row in next(chunks, ())]
 
 
+def revision_after(connection: sqlite3.Connection, after: int, rows: int) -> int:
+    """Return the revision of the row that is `rows` rows after the revision `after`.
+
+    If there are fewer, the result is higher than any revision.
+    """
+    row = connection.execute(
+        "SELECT revision FROM changes WHERE revision > ? ORDER BY revision LIMIT 1 OFFSET ?",
+        (after, rows - 1),
+    ).fetchone()
+    return int(row[0]) if row else _LAST
+
+
 def sweep(connection: sqlite3.Connection, after: int, upto: int) -> None:
     """Delete the rows that the changes in (after, upto] replaced, and the tombstones in that range.
 

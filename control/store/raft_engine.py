@@ -11,12 +11,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
 import structlog
 
-from holdfast.control.raft.errors import RaftPanic
+from holdfast.control.raft.errors import ProposalDroppedError, RaftPanic
 from holdfast.control.raft.messages import HardState, RaftSnapshot
 from holdfast.control.raft.shell.interfaces import (
     DriverConfig,
@@ -27,12 +28,14 @@ from holdfast.control.raft.shell.interfaces import (
     Randomness,
 )
 from holdfast.control.raft.shell.null_transport import NullTransport
+from holdfast.control.store import epochs, formats, records
 from holdfast.control.store.commands import (
     ANY,
     Change,
     Commit,
     CommitResult,
     Compact,
+    Epoch,
     Key,
     StoreRow,
     StoreWrite,
@@ -85,6 +88,8 @@ class RaftEngineOptions:
     """The initial voters. None means only this member; empty means joining an existing group."""
     tuning: RaftTuning = field(default_factory=RaftTuning)
     retention: LogRetention = field(default_factory=LogRetention)
+    clock: Callable[[], float] | None = None
+    """Returns Unix seconds. Without it, the member begins no `epochs`."""
 
 
 class RaftEngine:
@@ -108,6 +113,11 @@ class RaftEngine:
         self.transport: RaftTransport = transport or NullTransport()
         self.timeout_factor: Callable[[], int] = lambda: 1
         """Returns the factor of the election timeout, as in `DriverConfig`."""
+        self.contradiction_listeners: list[Callable[[str], None]] = []
+        """Called with a sentence when this member's log contradicts a peer's."""
+        self._lost_listeners: list[Callable[[int], None]] = []
+        self._lost_revision = 0  # of the latest diverged state that a snapshot has replaced
+        self._written_at = 0  # when the disk was last written before the start
         self._randomness = randomness
         self._cluster_id = cluster_id
         self._options = options or RaftEngineOptions()
@@ -128,6 +138,7 @@ class RaftEngine:
         """
         await self.disk.claim()
         try:
+            self._written_at = int(self.disk.written_at())
             initial = self._initial_state() if self._cluster_id else None
             store = await open_store(self.disk, initial, self._cluster_id)
         except BaseException:
@@ -236,6 +247,7 @@ class RaftEngine:
         components = self._components
         assert components
         if view.leads and not self._was_leader:
+            self._begin_epoch(components)
             components.proposals.open()
             self._settle_start(None)
         elif self._was_leader and not view.leads:
@@ -243,6 +255,50 @@ class RaftEngine:
         self._was_leader = view.leads
         for callback in self._leadership_callbacks:
             callback(view)
+
+    def _begin_epoch(self, components: EngineComponents) -> None:
+        """Propose an epoch ahead of the term's first write. Nothing has to wait for it."""
+        if epoch := self._epoch_after(self.revision, self._written_at):
+            with suppress(ProposalDroppedError):  # The leadership is being transferred already.
+                components.driver.propose(records.encode([epoch]))
+
+    def _epoch_after(self, revision: int, written_at: int) -> Epoch | None:
+        """Return a new epoch, or None if this member has no clock or a peer may not know them."""
+        if self._options.clock is None or formats.current(self.row) < formats.EPOCHS:
+            return None
+        now = self._options.clock()
+        return Epoch(epochs.first_revision(revision, now, self._randomness), int(now), written_at)
+
+    async def skip_past(self, revision: int) -> None:
+        """Make sure that a revision above the latest is never assigned, if the format allows that.
+
+        Raises StoreError.
+        """
+        components = self._require_leader()
+        if self.revision < revision <= epochs.REVISION_MAX:
+            # An empty commit follows the term's own epoch, which usually skips the revision.
+            await self.commit(Commit(b"", ()))
+            if self.revision < revision and (epoch := self._epoch_after(revision, 0)):
+                await components.proposals.add(epoch, 0, 64)
+
+    def report_contradiction(self, description: str) -> None:
+        """Handle a log that contradicts a peer's. Only the components call this."""
+        log.warning("a control node's disk went back in time", why=description)
+        for listener in self.contradiction_listeners:
+            listener(description)
+
+    def report_lost(self, revision: int) -> None:
+        """Handle the replacement of a diverged state. Only the components call this."""
+        log.warning("refilled from the leader", lost_revision=revision, revision=self.revision)
+        self._lost_revision = revision
+        for listener in self._lost_listeners:
+            listener(revision)
+
+    def observe_lost(self, listener: Callable[[int], None]) -> None:
+        """Report the revision of each diverged state that is replaced, or was since the start."""
+        self._lost_listeners.append(listener)
+        if self._lost_revision:
+            listener(self._lost_revision)
 
     def report_removed(self) -> None:
         """Handle a peer's report that this member was removed. Only the components call this."""

@@ -25,6 +25,7 @@ from holdfast.control.store.commands import (
     CommitResult,
     Compact,
     Compare,
+    Epoch,
     HashCheck,
     Key,
     StoreWrite,
@@ -33,13 +34,14 @@ from holdfast.control.store.commands import (
 )
 
 VERSION = 2
-Command = Commit | Compact | HashCheck
+Command = Commit | Compact | HashCheck | Epoch
 
-_COMMIT, _COMPACT, _CHECK, _BATCH = 1, 2, 3, 4
+_COMMIT, _COMPACT, _CHECK, _BATCH, _EPOCH = 1, 2, 3, 4, 5
 _HEAD = struct.Struct("<BI")  # version, command count
 _COMMIT_HEAD = struct.Struct("<B?qBII")  # kind, atomic, term, ID length, writes, compares
 _FLOOR = struct.Struct("<Bq")  # kind, the oldest revision that stays readable
 _HASH_CHECK = struct.Struct("<Bqqq")  # kind, index, revision, checksum
+_NEW_EPOCH = struct.Struct("<Bqqq")  # kind, first revision, two times
 _WRITE = struct.Struct("<qiHHH")  # expect, value length (-1: delete), lengths of the key parts
 _COMPARE = struct.Struct("<qHHH")  # expect, lengths of the key parts
 _CHAIN = struct.Struct("<IQQB")  # previous checksum, index, term, entry type
@@ -75,6 +77,8 @@ def encode(commands: Sequence[Command]) -> bytes:
             parts.append(_FLOOR.pack(_COMPACT, command.floor))
         elif isinstance(command, HashCheck):
             parts.append(_HASH_CHECK.pack(_CHECK, *command))
+        elif isinstance(command, Epoch):
+            parts.append(_NEW_EPOCH.pack(_EPOCH, *command))
         else:
             _encode_commit(parts, command)
     return b"".join(parts)
@@ -135,6 +139,8 @@ def _decode(reader: _Reader) -> Command:
         return Compact(reader.take(_FLOOR)[1])
     if kind == _CHECK:
         return HashCheck(*reader.take(_HASH_CHECK)[1:])
+    if kind == _EPOCH:
+        return Epoch(*reader.take(_NEW_EPOCH)[1:])
     if kind not in (_COMMIT, _BATCH):
         raise RecordError(f"has a command of unknown kind {kind}")
     _, atomic, term, id_length, write_count, compare_count = reader.take(_COMMIT_HEAD)

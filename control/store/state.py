@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from holdfast.control.sequences import sized_chunks
+from holdfast.control.store import epochs
 from holdfast.control.store.batches import columns, creations
 from holdfast.control.store.batches.checksums import row_checksum
 from holdfast.control.store.commands import (
@@ -25,6 +26,7 @@ from holdfast.control.store.commands import (
     Change,
     Commit,
     CommitResult,
+    Epoch,
     Key,
     StoreRow,
     StoreWrite,
@@ -110,6 +112,15 @@ class StoreState(RowTables):
     def compact(self, floor: int) -> None:
         """Raise the history floor. It never decreases and never exceeds the revision."""
         self.position.floor = max(self.position.floor, min(floor, self.position.revision))
+
+    def begin_epoch(self, epoch: Epoch) -> AppliedCommit:
+        """Skip ahead to an epoch's first revision, which is that of the record of the gap."""
+        writes = []
+        if epoch.first > self.position.revision:
+            value = epochs.encode_with(epochs.gaps(self.row), self.position.revision, epoch)
+            writes.append(StoreWrite(epochs.KEY, value, ANY))
+            self.position.revision = epoch.first - 1
+        return self.apply(0, Commit(b"", writes))
 
     def apply(self, term: int, commit: Commit) -> AppliedCommit:
         """Apply one commit from a log entry of `term`.

@@ -17,6 +17,7 @@ from holdfast.control.access.attributes import AccessAttributes
 from holdfast.control.cache.hub import WatchHub
 from holdfast.control.cache.indexes import NODE, ON_NODES
 from holdfast.control.cache.watcher import DirectOutput
+from holdfast.control.store import epochs
 from holdfast.control.verbs.flowcontrol.controller import FlowController, SeatReservation
 from holdfast.control.verbs.read import ReadHandler
 from holdfast.control.verbs.selection import RequestSelection
@@ -110,6 +111,11 @@ class WatchHandler:
                     if batch.revision:  # the initial objects have all been sent
                         reservation.release()
                     del batch  # An idle watch would keep it.
+            except ApiError as error:
+                if error.is_history_lost and identity.node:  # A user could make up a revision.
+                    for listener in self._hub.cache.lost_listeners:
+                        listener(identity.node, request.after_revision)
+                raise
             finally:
                 watcher.close()
 
@@ -136,8 +142,11 @@ def _is_listing_cheaper(hub: WatchHub, selection: RequestSelection, after: int) 
     The store's history has no index by resource or node. After a restart, every node's watch would
     therefore read all recent changes of the whole cluster.
     """
-    excess = hub.ring.base - after - REPLAYED_MIN
-    if after <= 0 or excess <= 0:
+    if not 0 < after < hub.ring.base:
+        return False
+    gaps = epochs.gaps(hub.cache.engine.row)
+    excess = epochs.changes_between(gaps, after, hub.ring.base) - REPLAYED_MIN
+    if excess <= 0 or epochs.gap_with(gaps, after):  # The watch itself reports a lost revision.
         return False
     resource = selection.kind.resource
     node = selection.required.get(NODE) if resource in ON_NODES else None

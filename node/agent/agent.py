@@ -24,6 +24,7 @@ from holdfast.api.client import Client, Event, EventType, Reflector, watch_audit
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.conditions import condition
 from holdfast.api.objects.node_network import NETPROXY_DOWN
+from holdfast.api.objects.owners import is_stateful
 from holdfast.api.rpc.v1.sessions_pb2 import PolicyCheck, PolicyCheckResult, RefreshCredentials
 from holdfast.api.rpc.v1.usage_pb2 import Followed, NodeUsage
 from holdfast.node import admission, checkpoints, directories, host
@@ -350,6 +351,7 @@ class NodeAgent:
             self._policy_gate.set_status,
             searches_logs=True,
             refresh=self._refresh_credentials,
+            stateful_pods=self._stateful_pods,
         )
         limit_size = partial(pvc.limit_size, data=self._deps.node_context.data)
         remove = partial(reclaim.remove_volume, self._deps, self._parts.volume_tasks)
@@ -359,6 +361,7 @@ class NodeAgent:
         self.uplink = Uplink(
             client, self._node_info, self._timers, self.writer, self.pods, handlers, self.milestones
         )
+        self.uplink.watch.on_rewind = self._policy_gate.hold
         self.uplink.session.applied(self._proxy_revision)
         self._update_conditions()
         if self._usage is not None:
@@ -412,6 +415,12 @@ class NodeAgent:
             yield f"its agent {self._auditor.problem}"
         if self._proxy_monitor.staleness:
             yield f"its netproxy {self._proxy_monitor.staleness}"
+
+    def _stateful_pods(self) -> list[str] | None:
+        if self.uplink is None or not self.uplink.watch.synced.is_set():
+            return None
+        machines = self.pods.machines.values()
+        return [machine.uid for machine in machines if is_stateful(machine.pod.metadata)]
 
     def _refresh_credentials(self, request: RefreshCredentials) -> bool:
         if request.old_token_key:  # The next refresh of the pods' volumes replaces its tokens.

@@ -9,6 +9,8 @@ the control plane is unreachable or the node's proxy is down. Otherwise the node
 connections, or apply another pod's rules to them. There are two exceptions. Static pods must start
 without a control plane, so they wait only briefly. On a node that has no proxy, a pod waits only
 for the other nodes' proxies, and only while the leader responds.
+
+After the cluster went back in time, the leader holds back the pods of StatefulSets in the same way.
 """
 
 from __future__ import annotations
@@ -31,6 +33,7 @@ RECONNECT_S = 0.1
 RETRY_S = 1.0
 """The shortest interval between two checks of a pod."""
 WAITING = "Waiting for NetworkPolicy to be in force"
+HELD = "Waiting to start"
 
 SendCheck = Callable[[PolicyCheck], Awaitable[PolicyCheckResult | None]]
 """Sends a check to the leader. It returns None if there is no session or no response."""
@@ -45,13 +48,20 @@ class PolicyGate:
         self._started_at = now()
         self._has_seen_proxy = False
         self._policies_exist = False
+        self._is_held = False
         self._revision = 0  # The store revision at which `_policies_exist` is taken to hold.
         self._confirming = asyncio.Lock()  # lets the pods that arrive together share a request
 
     def set_status(self, status: PolicyStatus) -> None:
         """Record whether policies exist, as the leader has just reported."""
         self._policies_exist = status.policies_exist
+        self._is_held = status.holds_stateful_pods
         self._revision = max(self._revision, status.revision)
+
+    def hold(self) -> None:
+        """Ask before any pod starts, until the leader's next report, because of a rewind."""
+        self._policies_exist = self._is_held = True
+        self._revision = 0
 
     def proxy_connected(self) -> None:
         """Record that this node has a proxy, which pods must wait for even while it is down."""
@@ -83,7 +93,8 @@ class PolicyGate:
         await self.confirm(revision)
         if not self._policies_exist:
             return
-        report(WAITING)
+        waiting = HELD if self._is_held else WAITING
+        report(waiting)
         meta = machine.pod.metadata
         check = PolicyCheck(
             revision=revision, namespace=meta.namespace, pod=meta.name, address=machine.ip
@@ -97,10 +108,10 @@ class PolicyGate:
                     )
                     result = await self.send(check)
                     if result is None and check.has_proxy:
-                        report(f"{WAITING}: the node is not connected to the control plane")
+                        report(f"{waiting}: the node is not connected to the control plane")
                         await asyncio.sleep(RECONNECT_S)
                     elif result is not None and result.pending:
-                        report(f"{WAITING}: {result.pending}")
+                        report(f"{waiting}: {result.pending}")
                         await asyncio.sleep(sent_at + RETRY_S - self._now())
                     else:
                         return

@@ -118,6 +118,8 @@ class SessionHooks:
     """Whether the node serves log searches. Only a simulated node does not."""
     refresh: Callable[[sessions_pb2.RefreshCredentials], bool] | None = None
     """Starts to replace credentials during a rotation, and returns whether that is done."""
+    stateful_pods: Callable[[], list[str] | None] = lambda: None
+    """Returns the UIDs of the StatefulSets' pods that may run here, or None if that is unknown."""
 
 
 class UplinkSession:
@@ -165,6 +167,8 @@ class UplinkSession:
         # message arrives or the stream ends.
         self._written: asyncio.Future[sessions_pb2.Written] | None = None
         self._probes = TaskSet()
+        self._seen_revision = 0  # The leader's revision in its latest ack.
+        self._lists_stateful_pods = False
         self._leader_checks_policies = False
         self._check_number = 0
         self._pending_checks: dict[int, asyncio.Future[sessions_pb2.PolicyCheckResult | None]] = {}
@@ -321,6 +325,7 @@ class UplinkSession:
             self._probes.spawn(self.report(sessions_pb2.NodeMessage(refreshed=request)))
 
     def _report_policies(self, status: sessions_pb2.PolicyStatus) -> None:
+        self._lists_stateful_pods = status.holds_stateful_pods
         if self._hooks.policies is not None:
             self._hooks.policies(status)
 
@@ -380,6 +385,8 @@ class UplinkSession:
         )
         if self._applied_revision:
             heartbeat.applied_ago_us = round((time.monotonic() - self._applied_at) * 1e6)
+        if self._lists_stateful_pods and (uids := self._hooks.stateful_pods()) is not None:
+            heartbeat.stateful_pods.CopyFrom(sessions_pb2.StatefulPods(uids=uids))
         await self._send(sessions_pb2.NodeMessage(beat=heartbeat))
 
     def _resolve_ack(self, sequence: int, ack: sessions_pb2.Echo) -> None:
@@ -430,6 +437,7 @@ class UplinkSession:
                 is_hollow=not self._hooks.searches_logs,
                 local_address=local_address,
                 is_same_machine=identity.is_same_machine,
+                seen_revision=self._seen_revision,
             )
             self._sent_at = loop.time()
             await stream.write(sessions_pb2.NodeMessage(hello=hello))
@@ -481,6 +489,7 @@ class UplinkSession:
         if message.HasField("written"):
             self._resolve_batch(message.written)
         elif message.HasField("echo"):
+            self._seen_revision = message.echo.revision
             self._resolve_ack(message.echo.sequence, message.echo)
         elif message.HasField("policy_result"):
             self._report_policies(message.policy_result.status)
@@ -518,7 +527,8 @@ class UplinkSession:
         with contextlib.suppress(ApiError):
             while True:
                 is_reported = self._applied_revision == self._reported_revision
-                sent_at = self._sent_at if is_reported else self._heartbeat_sent_at
+                has_news = not is_reported or self._lists_stateful_pods
+                sent_at = self._heartbeat_sent_at if has_news else self._sent_at
                 due_at = math.ceil((sent_at + interval_s) / slack_s) * slack_s
                 wait_s = due_at - loop.time()
                 if wait_s > 0:

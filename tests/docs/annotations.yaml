@@ -19,6 +19,7 @@ sections:
       maintenance: Ingress, HTTPRoute | `true` answers requests with 503 and the [maintenance page](../guides/ingress.md#maintenance).
       maintenance-allow: Ingress, HTTPRoute | The addresses and CIDR ranges that are served as usual during maintenance.
       cordoned-for: Node | `reboot` while a [reboot](../guides/machines.md#reboots) has cordoned it. Remove it to keep the cordon afterwards.
+      rewind-acknowledged: Namespace `kube-system` | The revision to which the cluster [went back](../guides/repair.md#restoring-a-providers-snapshot). It ends that notice.
       skip-probes: Node | The [probes](../guides/networking.md#find-out-what-pods-and-clients-cannot-reach) that its firewall blocks on purpose, such as `gateway,host-ports`.
       cost: Node | Its [price](../guides/usage.md#prices-and-cost), such as `0.12$/h`.
       delete-data: Backup | `true` allows deleting a completed [backup](../guides/backup.md) with its data.

@@ -31,16 +31,21 @@ class MachineReportLink:
 
     async def send(self, report: MachineReport) -> MachineReportReply:
         """Send a report as this control node. Raises ApiError."""
-        if self._window.generation != self._manager.ca.generation:
-            await self.close()
-        client = self._client = self._client or self._connect()
-        client.learn(self._manager.member_list.addresses())
+        client = await self.client()
         try:
             return await reporter.send_report(client, report)
         except ApiError:
             if not self._window.is_open(self._manager.ca):
                 await self.close()
             raise
+
+    async def client(self) -> Client:
+        """Return a client that calls as this control node. `close` closes it."""
+        if self._window.generation != self._manager.ca.generation:
+            await self.close()
+        client = self._client = self._client or self._connect()
+        client.learn(self._manager.member_list.addresses())
+        return client
 
     async def close(self) -> None:
         """Close the connection, if there is one."""

@@ -9,7 +9,8 @@ The driver's owner runs the three `jobs` as tasks:
 
 Any code that steps the core routes its output immediately. An error in any task is fatal, and the
 owner must exit the process. When the disk is full, the driver discards all state that is not
-durable, as if the process had crashed and restarted.
+durable, as if the process had crashed and restarted. It does the same when a snapshot replaces a
+log that has diverged from the leader's, which the guard in `divergence` finds.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 
 from holdfast.control.raft.errors import ProposalDroppedError, StepError
 from holdfast.control.raft.messages import (
@@ -24,6 +26,7 @@ from holdfast.control.raft.messages import (
     ConfChange,
     ConfChangeV2,
     EntryType,
+    HardState,
     RaftEntry,
     RaftMessage,
     decode_conf_change,
@@ -31,6 +34,7 @@ from holdfast.control.raft.messages import (
 from holdfast.control.raft.node import RawNode
 from holdfast.control.raft.ready import RaftRole, RaftStatus
 from holdfast.control.raft.shell.appends import AppendQueue
+from holdfast.control.raft.shell.divergence import LogGuard
 from holdfast.control.raft.shell.interfaces import (
     DriverConfig,
     LogBatch,
@@ -78,6 +82,7 @@ class RaftDriver:
         machine: RaftStateMachine,
         transport: RaftTransport,
         observer: RaftObserver,
+        guard: LogGuard | None = None,
     ) -> None:
         self.view = MemberState(0, NONE, RaftRole.FOLLOWER, False)
         self._setup = setup
@@ -86,6 +91,10 @@ class RaftDriver:
         self._machine = machine
         self._transport = transport
         self._observer = observer
+        self._guard = guard or LogGuard(
+            setup.tuning.election_ticks, lambda _index, _term: None, lambda _description: None
+        )
+        self._refill: RaftMessage | None = None  # the snapshot that is to replace a diverged log
         self._node = self._new_node()
         self._inbox: deque[RaftMessage] = deque()
         self._wake = asyncio.Event()  # wakes the step loop for a message or a tick
@@ -96,7 +105,7 @@ class RaftDriver:
         )
         self._early_election = EarlyElection(setup, observer, self._campaign_early)
         self._flush_s = IDLE_FLUSH_S
-        self._paused = False  # the disk is full, so nothing is stepped
+        self._paused = False  # the disk is full or is being refilled, so nothing is stepped
         self._led_term = 0  # the last term in which this node led and applied an entry of that term
         self._halted = False  # nothing more is stepped; the write and apply loops drain and exit
         self._ended = False  # the write loop has exited
@@ -147,12 +156,21 @@ class RaftDriver:
     @property
     def awaits_snapshot(self) -> bool:
         """Whether a snapshot has been accepted but is not installed yet."""
-        return self._node.raft.log.unstable.snapshot is not None
+        return self._refill is not None or self._node.raft.log.unstable.snapshot is not None
+
+    def needs_snapshot(self, message: RaftMessage) -> bool:
+        """Return whether the log has diverged, so that this SNAP message must replace it."""
+        raft = self._node.raft
+        return self._guard.needs_snapshot(message, raft.log, raft.term)
 
     def deliver_snapshot(self, message: RaftMessage) -> bool:
         """Step a SNAP message whose data has arrived. Return whether it will be installed."""
         if self._paused or self._halted:
             return False
+        if self.needs_snapshot(message):
+            self._refill, self._paused = message, True
+            self._router.to_write.set()
+            return True
         was_awaiting = self.awaits_snapshot
         self._step(message)
         accepted = self.awaits_snapshot and not was_awaiting
@@ -235,7 +253,7 @@ class RaftDriver:
 
     def resume(self) -> None:
         """Resume immediately if the member was paused by a full disk."""
-        if self._paused and self._router.applied.is_set():
+        if self._paused and self._refill is None and self._router.applied.is_set():
             self._resume_with_new_node()
 
     def _campaign_early(self, node: RawNode) -> bool:
@@ -271,7 +289,17 @@ class RaftDriver:
         while self._inbox and now() < until:
             message = self._inbox.popleft()
             if not self._paused:
-                self._step(message)
+                self._step_screened(message)
+
+    def _step_screened(self, message: RaftMessage) -> None:
+        raft = self._node.raft
+        screened, reply = self._guard.screen(
+            message, raft.log, raft.term, leads=raft.role is RaftRole.LEADER
+        )
+        if screened is not None:
+            self._step(screened)
+        if reply is not None:
+            self._transport.send([reply])
 
     def _tick_intervals(self) -> int:
         """Return the number of intervals until the next tick. Elections are never slowed down."""
@@ -284,6 +312,7 @@ class RaftDriver:
             return
         self._node.tick()
         self._reads.tick()
+        self._guard.tick()
         if is_late and self._node.raft.heartbeat_elapsed:
             # A busy leader misses ticks, but its followers do not, and they would depose it.
             self._node.send_heartbeats()
@@ -300,7 +329,7 @@ class RaftDriver:
             node = self._node
             while node.has_ready():
                 ready = node.ready()
-                self._router.route(ready.messages)
+                self._router.route(self._guard.stamp(ready.messages))
                 if ready.read_states:
                     self._reads.resolve(ready.read_states)
             self._publish_state()
@@ -322,6 +351,9 @@ class RaftDriver:
         """Persist batches, one transaction each, until halted."""
         while not self._ended:
             await self._wait_for_work()
+            if self._refill is not None:
+                await self._replace_log(self._refill)
+                continue
             batch = self._router.appends.take()
             if batch.snapshot:
                 await self._router.applied.wait()
@@ -338,6 +370,21 @@ class RaftDriver:
                 self._respond(batch.responses)
             self._end_if_drained()
 
+    async def _replace_log(self, message: RaftMessage) -> None:
+        """Install a snapshot over a diverged log, and go on with a new core."""
+        await self._router.applied.wait()
+        assert message.snapshot
+        raft = self._node.raft
+        vote = raft.vote if raft.term == message.term else NONE
+        state = HardState(message.term, vote, message.snapshot.index)
+        with suppress(LogFullError):  # The leader sends another snapshot.
+            await self._writer.write(LogBatch(state, snapshot=message.snapshot))
+            self._guard.refilled()
+        self._refill, self._led_term = None, 0
+        self._router.appends = self._new_appends()
+        self._resume_with_new_node()
+        self._notify_applied()
+
     def _end_if_drained(self) -> None:
         if self._halted and self._router.applied.is_set() and not self._router.appends.urgent:
             self._ended = not self._writer.lagging
@@ -353,7 +400,7 @@ class RaftDriver:
 
     async def _wait_for_work(self) -> None:
         """Wait until a write is urgent, or applied changes have waited for the flush interval."""
-        while not self._router.appends.urgent:
+        while not self._router.appends.urgent and self._refill is None:
             self._router.to_write.clear()
             if self._halted and self._router.applied.is_set():
                 return

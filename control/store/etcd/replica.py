@@ -5,7 +5,8 @@ commits.
 
 The head key describes the latest transaction, and every transaction rewrites it. The replica reads
 that key every HEAD_POLL_S. If the watch does not deliver the key's revision, its connection is
-considered dead and the watch is reopened.
+considered dead and the watch is reopened. If the key is older than the replica, etcd was restored
+from a snapshot, and the control node must start again.
 
 As in etcd's own code, `main` is an etcd revision and `sub` is the position of a change within it.
 """
@@ -83,6 +84,7 @@ class EtcdReplica:
         self._follow_from = 0
         self._waiting: list[tuple[int, asyncio.Future[None]]] = []
         self._leader_changed = asyncio.Event()  # set when the leader key changes
+        self._is_ahead = False  # whether etcd has gone back to before `head_revision`
         self._stream: asyncio.Task[None] | None = None
 
     def subscribe(
@@ -201,6 +203,11 @@ class EtcdReplica:
                 start = self._follow_from
                 self._stream = asyncio.create_task(self._follow_once())
                 (outcome,) = await asyncio.gather(self._stream, return_exceptions=True)
+                if self._is_ahead:
+                    raise FatalStoreError(
+                        f"{self._connection.target} went back in time, as after the restore of a "
+                        "snapshot: restart this control node"
+                    )
                 if isinstance(outcome, WatchCompactedError):
                     await self._try_reload()
                 else:
@@ -242,7 +249,11 @@ class EtcdReplica:
         while True:
             await asyncio.sleep(HEAD_POLL_S)
             try:
+                known = self.head_revision
                 newest = await queries.head_revision(self._connection, self._layout, HEAD_POLL_S)
+                self._is_ahead |= newest < known
+                if self._is_ahead and self._stream:
+                    self._stream.cancel()
                 async with asyncio.timeout(HEAD_POLL_S):
                     await self.wait_applied(newest)
             except StoreError as error:  # the client has already failed over

@@ -15,6 +15,7 @@ from holdfast.api.concurrency import TaskSet
 from holdfast.api.metrics.histogram import BucketCounts
 from holdfast.control.raft.errors import ProposalDroppedError
 from holdfast.control.raft.messages import HardState, RaftSnapshot
+from holdfast.control.raft.shell.divergence import LogGuard
 from holdfast.control.raft.shell.driver import RaftDriver
 from holdfast.control.raft.shell.interfaces import DriverConfig, RaftObserver, RaftTransport
 from holdfast.control.store import formats, records
@@ -43,6 +44,12 @@ class ComponentOwner(RaftObserver, Protocol):
 
     def report_removed(self) -> None:
         """Handle a peer's report that this member was removed from the Raft group."""
+
+    def report_contradiction(self, description: str) -> None:
+        """Handle the discovery that this member's log contradicts a peer's."""
+
+    def report_lost(self, revision: int) -> None:
+        """Handle the replacement of a diverged state, which had reached `revision`."""
 
     async def compact(self, floor: int) -> None:
         """Raise the oldest readable revision to `floor`, so that older history can be deleted."""
@@ -91,11 +98,17 @@ class EngineComponents:
             owner.install,
         )
         self.driver = RaftDriver(
-            setup, store.log, self._writer, self._machine, owner.transport, owner
+            setup,
+            store.log,
+            self._writer,
+            self._machine,
+            owner.transport,
+            owner,
+            LogGuard(setup.tuning.election_ticks, store.log.find_crc, owner.report_contradiction),
         )
         self.membership = RaftMembership(store, self.driver, owner.report_removed)
         self.local_member = StoreMember(
-            store, self.driver, self.membership, self.begin, owner.failed
+            store, self.driver, self.membership, self.begin, owner.failed, owner.report_lost
         )
         store.log.use_snapshots(self.local_member.sender.offer)
         self._other_tasks = TaskSet()
@@ -159,6 +172,8 @@ class EngineComponents:
 
     def _on_snapshot_installed(self) -> None:
         """Handle the installation of a received snapshot."""
+        self._machine.forget_checksums()
+        self.local_member.sender.withdraw_offer()
         self.maintenance.switched()
         self.proposals.wake()
 

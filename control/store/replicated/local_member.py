@@ -25,7 +25,7 @@ class StoreMember:
     """The transport's view of an open store. It implements `raft.shell.interfaces.LocalMember`.
 
     `begin` runs a coroutine as one of the storage engine's tasks, and `failed` reports a fatal
-    error.
+    error. `lost` gets the revision of a diverged state that a snapshot has replaced.
     """
 
     def __init__(
@@ -35,9 +35,12 @@ class StoreMember:
         membership: RaftMembership,
         begin: Callable[..., object],
         failed: Callable[[BaseException], None],
+        lost: Callable[[int], None] = lambda _revision: None,
     ) -> None:
         self.sender = SnapshotSender(store, begin)
-        self.receiver = SnapshotReceiver(store, driver.deliver_snapshot, failed)
+        self.receiver = SnapshotReceiver(
+            store, driver.deliver_snapshot, failed, driver.needs_snapshot, lost
+        )
         self.cluster_id = store.write_behind.saved_meta.cluster_id
         self.member = store.member
         self._driver = driver

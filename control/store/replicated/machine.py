@@ -14,7 +14,7 @@ from collections.abc import Callable, Sequence
 
 from holdfast.control.raft.messages import ConfState, RaftEntry, decode_conf_change
 from holdfast.control.store import records
-from holdfast.control.store.commands import Change, Commit, CommitResult, Compact, HashCheck
+from holdfast.control.store.commands import Change, Commit, CommitResult, Compact, Epoch, HashCheck
 from holdfast.control.store.engine import CorruptStoreError, UnknownOutcomeError
 from holdfast.control.store.group_commit import PendingCommand
 from holdfast.control.store.replicated.loader import OpenStore
@@ -98,6 +98,10 @@ class StoreMachine:
         revision, checksum = self._checksums.get(index, (position.revision, position.checksum))
         return HashCheck(index, revision, checksum)
 
+    def forget_checksums(self) -> None:
+        """Forget the earlier states, because a snapshot has replaced them."""
+        self._checksums.clear()
+
     def _compare(self, check: HashCheck) -> None:
         """Raise FatalStoreError if this member's state differed from the leader's."""
         own_state = self._checksums.get(check.index)
@@ -154,12 +158,14 @@ class StoreMachine:
         if isinstance(command, HashCheck):
             self._compare(command)
             return CommitResult((), store.state.position.revision)
-        assert isinstance(command, Commit)
-        result, changes, retry_row = store.state.apply(term, command)
+        if isinstance(command, Epoch):
+            result, changes, retry_row = store.state.begin_epoch(command)
+        else:
+            result, changes, retry_row = store.state.apply(term, command)
         store.write_behind.record(changes, retry_row)
         if changes:
             self._notify(changes)
-        if result is not None and len(result.outcomes) != len(command.writes):
+        if isinstance(command, Commit) and result and len(result.outcomes) != len(command.writes):
             return None
         return result
 

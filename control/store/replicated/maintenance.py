@@ -16,7 +16,7 @@ from collections.abc import Awaitable, Callable
 
 import structlog
 
-from holdfast.control.store import formats, image, migrations
+from holdfast.control.store import epochs, formats, image, migrations
 from holdfast.control.store.engine import FatalStoreError, StoreError
 from holdfast.control.store.history import SAMPLE_S, RevisionSamples
 from holdfast.control.store.replicated import snapshot_tables
@@ -36,7 +36,7 @@ TRANSACTION_BYTES = 32 << 10
 It is about eight pages in all, because every table and index that it touches adds a page or more.
 """
 SWEEP_REVISIONS = 256
-"""The number of revisions that one transaction sweeps."""
+"""The number of changes that one transaction sweeps."""
 VACUUM_BYTES = 2 * 4096 * image.VACUUM_PAGES
 """The most that one incremental vacuum adds to the write-ahead log: old and new pages."""
 SHRINK_PAUSE_S = 0.005
@@ -80,6 +80,7 @@ class DatabaseMaintenance:
     def switched(self) -> None:
         """Record that a snapshot has replaced the saved state."""
         self._discarding = True
+        self._samples.discard_above(self._store.state.position.revision)
         self._due.set()
 
     @property
@@ -130,7 +131,8 @@ class DatabaseMaintenance:
         """Sample the revision. On the leader, also raise the floor and compare checksums."""
         position = self._store.state.position
         self._samples.add(now, position.revision)
-        desired_floor = self._samples.desired_floor(now, position.revision, position.floor)
+        gaps = epochs.gaps(self._store.state.row)
+        desired_floor = self._samples.desired_floor(now, position.revision, position.floor, gaps)
         if not self._leads():
             return
         if desired_floor > position.floor:
@@ -150,9 +152,13 @@ class DatabaseMaintenance:
         """Delete old history up to the floor that is durable in the saved state."""
         store = self._store
         while self._needs_sweep:
-            up_to = min(store.swept + SWEEP_REVISIONS, store.write_behind.saved_meta.floor)
+            after, up_to = store.swept, store.write_behind.saved_meta.floor
+            if up_to - after > SWEEP_REVISIONS:  # Rows are counted, because revisions have gaps.
+                end = await store.writer.run(image.revision_after, after, SWEEP_REVISIONS)
+                up_to = min(up_to, end)
             await store.writer.transact(_sweep_slice, store, up_to)
-            store.swept = up_to
+            if store.swept == after:  # Otherwise a snapshot was installed meanwhile.
+                store.swept = up_to
 
     async def _discard(self) -> None:
         """Delete the rows that a snapshot replaced."""

@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from itertools import chain, count
 
 from holdfast.control.raft.shell.interfaces import MemberState
-from holdfast.control.store import image
+from holdfast.control.store import epochs, image
 from holdfast.control.store.commands import Change, CommitResult, Key, StoreRow
 from holdfast.control.store.engine import (
     EngineStatus,
@@ -80,10 +80,12 @@ async def read_history(store: OpenStore, after: int, limit: int) -> list[Change]
 
 
 def check_floor(store: OpenStore, revision: int) -> None:
-    """Raise ExpiredError if `revision` is below the history floor."""
+    """Raise ExpiredError if `revision` is below the history floor, or of a lost history."""
     floor = store.state.position.floor
     if revision < floor:
         raise ExpiredError(f"revision {revision} is too old: history is kept from {floor}")
+    if epochs.gap_with(epochs.gaps(store.state.row), revision):
+        raise ExpiredError(f"revision {revision} is no part of this cluster's history")
 
 
 def find_commit_result(store: OpenStore, commit_id: bytes, writes: int) -> CommitResult | None:

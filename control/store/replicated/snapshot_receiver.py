@@ -5,7 +5,9 @@ reads. Only then does the Raft core get the SNAP message. If the core accepts it
 calls `install`, which runs one small transaction and swaps the in-memory state.
 
 Objects are saved to the SQLite database some time after they change in memory. Changes to the old
-state that were not saved yet are discarded by the swap.
+state that were not saved yet are discarded by the swap. If the old state has changes that the
+snapshot's history lacks, a copy of the database is kept first, because they may have been
+acknowledged (I17).
 """
 
 from __future__ import annotations
@@ -14,6 +16,7 @@ import sqlite3
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from dataclasses import dataclass
 
+import structlog
 from google.protobuf.message import DecodeError
 
 from holdfast.api.raft.v1 import state_pb2
@@ -25,6 +28,7 @@ from holdfast.control.raft.messages import (
     RaftSnapshot,
 )
 from holdfast.control.raft.shell.interfaces import SnapshotLostError
+from holdfast.control.store import epochs
 from holdfast.control.store.commands import StoreRow
 from holdfast.control.store.engine import DiskFullError, FatalStoreError, StoreError
 from holdfast.control.store.replicated import snapshot_tables
@@ -32,6 +36,8 @@ from holdfast.control.store.replicated.loader import OpenStore, load_state
 from holdfast.control.store.replicated.tail import ChainedEntry
 from holdfast.control.store.state import StoreState
 from holdfast.control.store.write_behind import SavedStateMeta, WriteBehind
+
+log = structlog.get_logger()
 
 Prepare = Callable[[Iterable[StoreRow]], Awaitable[Callable[[], None]]]
 """A callback that gets the new state's objects, and returns a function that switches to them."""
@@ -56,15 +62,21 @@ class SnapshotReceiver:
         store: OpenStore,
         deliver: Callable[[RaftMessage], bool],
         failed: Callable[[BaseException], None],
+        is_diverged: Callable[[RaftMessage], bool] = lambda _message: False,
+        lost: Callable[[int], None] = lambda _revision: None,
     ) -> None:
         """Create the receiver.
 
         `deliver` passes the SNAP message to the core and returns whether to install it. `failed` is
-        called on a fatal disk error.
+        called on a fatal disk error. `is_diverged` returns whether the log contradicts that of a
+        message's sender. `lost` gets the revision of a diverged state once it is replaced.
         """
         self._store = store
         self._deliver = deliver
         self._failed = failed
+        self._is_diverged = is_diverged
+        self._lost = lost
+        self._copied_revision: int | None = None  # of the diverged state, once its copy is kept
         self._busy = False
         self._staged: StagedSnapshot | None = None
 
@@ -77,7 +89,7 @@ class SnapshotReceiver:
         SnapshotLostError if the snapshot is not accepted.
         """
         assert message.snapshot
-        if message.snapshot.index <= self._store.log.applied:
+        if message.snapshot.index <= self._store.log.applied and not self._is_diverged(message):
             self._deliver(message)  # already applied: the leader resent it after a lost response
             return
         if self._busy or installing():
@@ -85,6 +97,7 @@ class SnapshotReceiver:
         self._busy, self._staged = True, None
         try:
             self._staged = await self._receive(message.snapshot, pieces)
+            await self._keep_diverged_state(message, self._staged.state)
             if not self._deliver(message):
                 self._staged = None
         except DiskFullError as error:
@@ -98,6 +111,15 @@ class SnapshotReceiver:
             raise SnapshotLostError(str(error)) from error
         finally:
             self._busy = False
+
+    async def _keep_diverged_state(self, message: RaftMessage, new: StoreState) -> None:
+        """Copy the database if it has changes that the new state's history lacks."""
+        revision = self._store.state.position.revision
+        is_lost = self._is_diverged(message) or epochs.gap_with(epochs.gaps(new.row), revision)
+        if is_lost and self._copied_revision != revision:
+            path = await self._store.disk.keep_copy(revision)
+            self._copied_revision = revision
+            log.warning("kept a copy of the diverged store", path=path, revision=revision)
 
     async def _receive(
         self, snapshot: RaftSnapshot, pieces: AsyncIterator[bytes]
@@ -149,6 +171,9 @@ class SnapshotReceiver:
         anchor = RaftEntry(snapshot.index, snapshot.term, EntryType.NORMAL, b"")
         store.log.restart(ChainedEntry(anchor, staged.meta.log_crc), new_hard_state)
         switch()
+        lost_revision, self._copied_revision = self._copied_revision, None
+        if lost_revision is not None:
+            self._lost(lost_revision)
 
 
 def _meta(position: state_pb2.Position, member: int) -> SavedStateMeta:

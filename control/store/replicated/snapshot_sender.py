@@ -81,6 +81,10 @@ class SnapshotSender:
         meta = pinned.meta
         return RaftSnapshot(meta.applied, meta.term, meta.conf_state)
 
+    def withdraw_offer(self) -> None:
+        """Stop offering the prepared snapshot, because this member's state was replaced."""
+        self._newest = 0
+
     async def _prepare(self) -> None:
         try:
             try:

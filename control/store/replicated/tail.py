@@ -90,6 +90,11 @@ class LogTail(MemoryStorage):
         """Return the checksum of a retained entry or of the anchor."""
         return self._crcs[index - self._anchor_index]
 
+    def find_crc(self, index: int, term: int) -> int | None:
+        """Return the checksum of the entry with this index and term, or None if there is none."""
+        is_stored = self._anchor_index <= index <= self.last_index() and self.term(index) == term
+        return self.crc(index) if is_stored else None
+
     def link(self, entries: Sequence[RaftEntry]) -> list[ChainedEntry]:
         """Return consecutive entries with checksums chained to the entry that precedes them."""
         if not entries:

@@ -178,20 +178,12 @@ async def test_watch_resumes_at_any_revision(tmp_path: Path, records_max: int) -
             watch.close()
 
 
-async def test_a_future_revision_is_waited_for_then_refused(
-    store: CachedStore, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(watcher, "REVISION_WAIT_S", 0.2)
+async def test_a_revision_that_no_control_node_has_reached_is_expired(store: CachedStore) -> None:
     await store.commit(put(pod("a")))
-    watch = store.hub.watch("pods", after=3)
-    task = asyncio.create_task(next_batch(watch))
-    await asyncio.sleep(0.01)
-    for name in "bcd":
-        await store.commit(put(pod(name)))
-    assert describe(await task) == ["ADDED d"]
-    with pytest.raises(ApiError, match="100 has not been reached; the latest is 4") as excinfo:
-        await next_batch(store.hub.watch("pods", after=100))
-    assert excinfo.value.reason == Reason.TIMEOUT
+    with pytest.raises(ApiError, match="3 is no part of this cluster's history") as excinfo:
+        await next_batch(store.hub.watch("pods", after=3))
+    assert excinfo.value.reason == Reason.EXPIRED
+    assert excinfo.value.is_history_lost
     with pytest.raises(ApiError) as excinfo:
         store.hub.watch("pods", after=-1)
     assert excinfo.value.reason == Reason.BAD_REQUEST

@@ -48,6 +48,10 @@ class AgreedLog:
             )
         return term == max(self.leaders) and other == member
 
+    def contradicted(self, member: int, description: str) -> None:
+        """Record that a member would repair its log, which only a restored disk can excuse."""
+        self.add_violation(Checker.LIVENESS, f"member {member} found that {description}")
+
     def record_applied(self, member: int, applied: Applied) -> None:
         """Record and check a change that a member applied."""
         revision = applied.change.revision

@@ -39,6 +39,7 @@ class SimDisk:
         self._rng = world.streams["disk"]
         self._store: sqlite3.Connection | None = None
         self._claimed: Host | None = None
+        self.copies: dict[int, bytes] = {}  # by revision
         self.unsynced: list[Callable[[], None]] = []
 
     async def claim(self) -> None:
@@ -83,6 +84,27 @@ class SimDisk:
         copy = sqlite3.connect(":memory:", isolation_level=None)
         copy.deserialize(self._store.serialize())
         return SimConnection(self, copy)
+
+    async def keep_copy(self, revision: int) -> str:
+        """Keep the database's content in `copies`."""
+        if self.condition.full:
+            raise DiskFullError(f"the disk of {self.name} is full: free space and try again")
+        self.copies[revision] = self.image()
+        return f"copy {revision} of {self.name}"
+
+    def image(self) -> bytes:
+        """Return what a provider's snapshot of the disk would hold."""
+        assert self._store
+        return self._store.serialize()
+
+    def restore(self, image: bytes) -> None:
+        """Put back an earlier `image`. No process may be using the disk."""
+        self._store = sqlite3.connect(":memory:", isolation_level=None)
+        self._store.deserialize(image)
+
+    def written_at(self) -> float:
+        """Return 0, because the database has no file."""
+        return 0
 
     def file_bytes(self) -> int:
         """Return 0, because the database has no file."""

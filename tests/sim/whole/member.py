@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 from typing import Any
 
 from holdfast.api.identity import Identity
@@ -60,6 +61,7 @@ class Member:
         self.cache: Cache | None = None
         self.hub: WatchHub | None = None
         self.removed = False  # removed from the group and stopped permanently
+        self.is_off = False  # its machine is off, and only its operator starts it again
         self.ready = False
         self.starts = 0
         self.stage = stage
@@ -87,8 +89,8 @@ class Member:
         return bool(self.ready and self.engine and self.engine.view.leads)
 
     def start(self) -> None:
-        """Start a process from the state on disk, unless the member is running or removed."""
-        if self.host is not None or self.removed:
+        """Start a process from the state on disk, unless the member is running, off or removed."""
+        if self.host is not None or self.removed or self.is_off:
             return
         self.starts += 1
         self._world.note(f"member {self.id} starts")
@@ -112,9 +114,10 @@ class Member:
             self.disk,
             timeouts.randrange,
             cluster_id=CLUSTER,
-            options=RaftEngineOptions(self.id, self._voters, tuning, retention),
+            options=RaftEngineOptions(self.id, self._voters, tuning, retention, self.stage.clock),
             transport=SimTransport(self._network, host, self.id),
         )
+        self.engine.contradiction_listeners.append(partial(self._agreed.contradicted, self.id))
         self._role = (0, False)
         self._main = self._world.spawn(host, self._run(host, self.engine))
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from tests.sim.history import History
@@ -27,6 +28,8 @@ class Stage:
     """The operations and watches of clients, which are checked after the run."""
     terminating: bool = False
     """Whether controllers must stop writing, so that all members can catch up before the end."""
+    clock: Callable[[], float] | None = None
+    """The members' clock for epochs. Without one, the revisions have no gaps."""
 
     @property
     def counts(self) -> Counter[str]:

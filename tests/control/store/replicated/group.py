@@ -113,13 +113,15 @@ class Group:
         self.wires = MemoryNetwork()
         self.engines: dict[int, RaftEngine] = {}
         self.listeners: dict[int, RecordingListener] = {}
+        self.clock: Callable[[], float] | None = None
+        """The clock for the epochs of the members that start from now on."""
         self._path = path
         self._keep = keep or LogRetention()
         self._disk = disk
 
     async def start(self, member: int, voters: tuple[int, ...] | None = None) -> RaftEngine:
         """Start a member. `voters` lists a new group's voters, or is () to join a group."""
-        options = RaftEngineOptions(member, voters, TUNING, self._keep)
+        options = RaftEngineOptions(member, voters, TUNING, self._keep, self.clock)
         engine = RaftEngine(
             self._disk(self._path / str(member)),
             Random(member).randrange,
