@@ -167,6 +167,7 @@ SUITES = (
             "bin/sim --quiet --seeds 1..150",
             "bin/sim --quiet --nodes --seeds 1..100",
             "bin/sim --quiet --federation --seeds 1..100",
+            "bin/sim --quiet --rewinds --seeds 1..60",
             "python -m tests.features.nodepools.simulation 1 1000",
         ),
     ),

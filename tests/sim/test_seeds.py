@@ -1,6 +1,7 @@
 """Rerun the simulation seeds that once failed (seeds.txt), and check that runs are repeatable.
 
-There are four simulations, called tiers: "core" runs only the Raft core and the store's state
+The simulations are called tiers. "rewinds" restores control nodes from old disks,
+ "core" runs only the Raft core and the store's state
 machine, "whole" runs complete control nodes, "nodes" runs workloads on failing nodes, and
 "federation" runs Placements in partitioned clusters. A run's `digest` is the hash of its trace.
 """
@@ -69,6 +70,13 @@ def test_partitions_between_clusters_violate_no_invariant(seed: int) -> None:
 @pytest.mark.timeout(600)
 def test_whole_regression_seed(seed: int) -> None:
     result = _sim("--seeds", f"{seed}..{seed}", "--quiet")
+    assert result.returncode == 0, result.stdout
+
+
+@pytest.mark.integration
+@pytest.mark.timeout(600)
+def test_clients_converge_after_members_are_restored_from_old_disks() -> None:
+    result = _sim("--rewinds", "--seeds", "1..4", "--quiet")
     assert result.returncode == 0, result.stdout
 
 

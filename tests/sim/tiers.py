@@ -2,8 +2,8 @@
 
 "core" simulates only the Raft core and the store's state machine, "whole" simulates complete
 control nodes, "nodes" simulates workloads on failing nodes, and "federation" simulates Placements
-in partitioned clusters. Imports are lazy because "core"
-needs no asyncio.
+in partitioned clusters. "rewinds" restores control nodes from old disks. Imports are lazy because
+"core" needs no asyncio.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from tests.sim.campaign import Tier
 
 
 def tier_named(name: str) -> Tier:
-    """Return the tier "core", "whole", "nodes" or "federation".
+    """Return the tier "core", "whole", "nodes", "federation" or "rewinds".
 
     MUST_HAPPEN lists the events that a campaign of at least `full_from` seeds must produce.
     """
@@ -37,4 +37,8 @@ def tier_named(name: str) -> Tier:
         return Tier(
             name, federation.run, federation.MUST_HAPPEN, process_per_seed=False, full_from=20
         )
+    if name == "rewinds":
+        from tests.sim.rewinds import run as rewinds
+
+        return Tier(name, rewinds.run, rewinds.MUST_HAPPEN, process_per_seed=True, full_from=40)
     raise ValueError(f"unknown tier {name}")
