@@ -79,7 +79,7 @@ class TypeChecker:
                 sorted(variable for variable in scope if not variable.startswith("@"))
             )
             raise self._error(
-                f"undeclared reference to {node.name!r}; available: {available or 'none'}", node
+                f"there is no variable {node.name!r}; available: {available or 'none'}", node
             )
         return scope[node.name]
 
@@ -100,14 +100,14 @@ class TypeChecker:
             return operand.parameters[1]
         if operand != DYN:
             raise self._error(
-                f"{operand} does not support selecting the field {node.field!r}", node
+                f"a value of type {operand} has no fields, such as {node.field!r}", node
             )
         return DYN
 
     def _call(self, node: CallExpr, scope: Types) -> CelType:
         function = self.functions.get(node.function)
         if function is None:
-            raise self._error(f"undeclared reference to function {node.function!r}", node)
+            raise self._error(f"there is no function {node.function!r}", node)
         was_mixed, self.mixed = self.mixed, self.mixed or node.function == "format"
         arguments = [self.check(argument, scope) for argument in node.arguments]
         self.mixed = was_mixed
@@ -184,7 +184,7 @@ class TypeChecker:
     def _object(self, node: MapExpr, scope: Types) -> CelType:
         object_type = self.objects.get(node.type_name)
         if object_type is None:
-            raise self._error(f"undeclared reference to type {node.type_name!r}", node)
+            raise self._error(f"there is no type {node.type_name!r}", node)
         for position, (key, value) in enumerate(node.entries):
             assert isinstance(key, LiteralExpr), "the parser makes names of fields literals"
             wanted = self._field(object_type, SelectExpr(key.at, node, key.value))
@@ -247,4 +247,5 @@ def _no_overload(node: CallExpr, arguments: list[CelType]) -> str:
         inner = ", ".join(map(str, arguments[1:]))
         return f"{arguments[0]} has no function {node.function}({inner})"
     type_names = ", ".join(map(str, arguments))
+    # Kubernetes' end-to-end tests match this sentence, "undefined field" and "Syntax error".
     return f"found no matching overload for '{node.function}' applied to '({type_names})'"

@@ -29,9 +29,7 @@ def _elements(scope: Activation, collection: Value, slots: Slots, cost: int) -> 
     With one loop variable, yield each list element or map key. With two, yield each index or key.
     """
     if type(collection) is not list and type(collection) is not dict:
-        raise EvaluationError(
-            f"no such overload: a macro over a value of type {type_of(collection).name}"
-        )
+        raise EvaluationError(f"a macro needs a list or a map, not {type_of(collection).name}")
     values, spend = scope.slots, scope.budget.spend
     if len(slots) == 1:
         slot = slots[0]
@@ -49,7 +47,7 @@ def _elements(scope: Activation, collection: Value, slots: Slots, cost: int) -> 
 
 def _as_bool(value: Value) -> bool:
     if type(value) is not bool:
-        raise EvaluationError(f"no such overload: a condition of type {type_of(value).name}")
+        raise EvaluationError(f"a condition must be a bool, not {type_of(value).name}")
     return value
 
 
@@ -128,7 +126,7 @@ def _transform_entries(
             raise EvaluationError("transformMapEntry() takes maps")
         for key, value in entries.items():
             if key in result:
-                raise EvaluationError(f"insert failed: key {key!r} already exists")
+                raise EvaluationError(f"two entries of the map have the key {key!r}")
             result[key] = value
     return result
 
@@ -136,7 +134,7 @@ def _transform_entries(
 def check_key(key: Value) -> Value:
     """Return `key`, or raise EvaluationError if its type is not valid for a map key."""
     if not isinstance(key, str | int | float):
-        raise EvaluationError(f"unsupported key type: {type_of(key).name}")
+        raise EvaluationError(f"a map cannot have keys of type {type_of(key).name}")
     return key
 
 

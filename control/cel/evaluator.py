@@ -116,7 +116,7 @@ class StepBuilder:
             try:
                 return scope.bindings[name]
             except KeyError:
-                raise EvaluationError(f"no such variable: {name}") from None
+                raise EvaluationError(f"the variable {name} has no value") from None
 
         return bound
 
@@ -314,7 +314,7 @@ def _optional_or(step: Step, other: Step, *, flat: bool) -> Step:
 
 def _no_overload(name: str, *values: Value) -> EvaluationError:
     type_names = ", ".join(type_of(value).name for value in values)
-    return EvaluationError(f"no such overload: {name.strip('_')} for {type_names}")
+    return EvaluationError(f"{name.strip('_')} does not work on the types ({type_names})")
 
 
 def _select_field(value: Value, field: str) -> Value:
@@ -326,8 +326,8 @@ def _select_field(value: Value, field: str) -> Value:
     if type(value) is dict:
         if field in value:
             return value[field]
-        raise EvaluationError(f"no such key: {field}")
-    raise EvaluationError(f"no such field: {field} of a value of type {type_of(value).name}")
+        raise EvaluationError(f"the key {field!r} is missing")
+    raise EvaluationError(f"a value of type {type_of(value).name} has no field {field!r}")
 
 
 def _has_field(value: Value, field: str) -> bool:
@@ -336,7 +336,7 @@ def _has_field(value: Value, field: str) -> bool:
     if type(value) is CelOptional:
         return value.present and _has_field(value.value, field)
     if type(value) is not dict:
-        raise EvaluationError(f"no such field: {field} of a value of type {type_of(value).name}")
+        raise EvaluationError(f"a value of type {type_of(value).name} has no field {field!r}")
     return field in value
 
 

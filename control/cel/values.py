@@ -130,7 +130,7 @@ def equal(one: Value, other: Value) -> bool:
 def compare(value: Value, other: Value) -> int:
     """Return -1, 0 or 1. Raise EvaluationError if the values cannot be ordered."""
     if value != value or other != other:  # only NaN differs from itself
-        raise EvaluationError("NaN values cannot be ordered")
+        raise EvaluationError("NaN is neither less nor greater than a number")
     try:
         return int(value > other) - int(value < other)
     except TypeError:

@@ -30,13 +30,13 @@ _BOOLEANS = {
 
 def _conversion_error(text: str, kind: str) -> EvaluationError:
     excerpt = text if len(text) <= 40 else text[:40] + "…"
-    return EvaluationError(f'type conversion error from "{excerpt}" to {kind}')
+    return EvaluationError(f'"{excerpt}" cannot be read as a value of type {kind}')
 
 
 @library.function("int", "int -> int", "uint -> int", "double -> int")
 def to_int(one: float) -> int:
     if isinstance(one, float) and not math.isfinite(one):
-        raise EvaluationError("integer overflow")
+        raise EvaluationError(f"{one} is outside the range of an int")
     return checked_int(int(one))
 
 
@@ -60,7 +60,7 @@ def nanos_of(one: CelDuration) -> int:
 @library.function("uint", "int -> uint", "uint -> uint", "double -> uint")
 def to_uint(one: float) -> UInt:
     if isinstance(one, float) and not math.isfinite(one):
-        raise EvaluationError("unsigned integer overflow")
+        raise EvaluationError(f"{one} is outside the range of a uint")
     return checked_uint(int(one))
 
 
@@ -128,7 +128,7 @@ def decode_bytes(one: bytes) -> str:
     try:
         return one.decode()
     except UnicodeDecodeError:
-        raise EvaluationError("invalid UTF-8 in bytes, cannot convert to string") from None
+        raise EvaluationError("these bytes are not text in UTF-8") from None
 
 
 @library.function("string", "double -> string")

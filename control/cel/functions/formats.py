@@ -39,19 +39,6 @@ class NamedFormat:
 _UUID = re.compile(
     r"[0-9a-f]{8}-?[0-9a-f]{4}-?[0-9a-f]{4}-?[0-9a-f]{4}-?[0-9a-f]{12}", re.IGNORECASE
 )
-_LABEL_1035 = re.compile(r"[a-z](?:[-a-z0-9]*[a-z0-9])?")
-
-
-def _label_1035(text: str) -> str:
-    if len(text) > names.LABEL_BYTES_MAX:
-        return f"must be no more than {names.LABEL_BYTES_MAX} bytes"
-    if _LABEL_1035.fullmatch(text):
-        return ""
-    return (
-        "a DNS-1035 label must consist of lower case alphanumeric characters or '-', start with an "
-        "alphabetic character, and end with an alphanumeric character (e.g. 'my-name',  or "
-        "'abc-123')"
-    )
 
 
 def _prefix(rule: Callable[[str], str]) -> Callable[[str], str]:
@@ -67,7 +54,7 @@ def _base64(text: str) -> str:
     try:
         base64.b64decode(text, validate=True)
     except (binascii.Error, ValueError):
-        return "invalid base64"
+        return "must be encoded in base64"
     return ""
 
 
@@ -75,7 +62,7 @@ def _date(text: str) -> str:
     try:
         date.fromisoformat(text if len(text) == 10 else "")
     except ValueError:
-        return "invalid date"
+        return "must be a date such as 2026-01-31"
     return ""
 
 
@@ -101,17 +88,17 @@ FORMATS = {
     for one in (
         NamedFormat("dns1123Label", names.label, 30),
         NamedFormat("dns1123Subdomain", names.subdomain, 60),
-        NamedFormat("dns1035Label", _label_1035, 30),
+        NamedFormat("dns1035Label", names.label_1035, 30),
         NamedFormat("qualifiedName", names.qualified, 60),
         NamedFormat("dns1123LabelPrefix", _prefix(names.label), 30),
         NamedFormat("dns1123SubdomainPrefix", _prefix(names.subdomain), 60),
-        NamedFormat("dns1035LabelPrefix", _prefix(_label_1035), 30),
+        NamedFormat("dns1035LabelPrefix", _prefix(names.label_1035), 30),
         NamedFormat("labelValue", names.label_value, 40),
         NamedFormat("uri", _check_by_parsing(url), 1103),
         NamedFormat("uuid", _uuid, 78),
         NamedFormat("byte", _base64, 84),
         NamedFormat("date", _date, 114),
-        NamedFormat("datetime", _check_by_parsing(timestamp_of, "invalid datetime"), 114),
+        NamedFormat("datetime", _check_by_parsing(timestamp_of, "must be a time in RFC 3339"), 114),
     )
 }
 

@@ -39,11 +39,11 @@ def format_text(text: str, arguments: list[Value]) -> str:
         if percent:
             return "%"
         if invalid is not None or letter not in _CLAUSES:
-            raise EvaluationError(f'unrecognized formatting clause "{letter or invalid}"')
+            raise EvaluationError(_unknown_clause(letter or invalid))
         try:
             value = next(remaining)
         except StopIteration:
-            raise EvaluationError(f"index {len(arguments)} out of range") from None
+            raise EvaluationError("the template has more clauses than values") from None
         if precision and int(precision) > PRECISION_MAX:
             raise EvaluationError(f"a precision is above {PRECISION_MAX}")
         piece = _CLAUSES[letter](value, int(precision) if precision else 6)
@@ -62,7 +62,7 @@ def validate_template(text: str, kinds: list[str]) -> str:
     letters = [match[3] or "" for match in _CLAUSE.finditer(text) if not match[1]]
     unknown = next((letter for letter in letters if letter not in _CLAUSES), None)
     if unknown is not None:
-        return f'unrecognized formatting clause "{unknown}"'
+        return _unknown_clause(unknown)
     if len(letters) != len(kinds):
         return f"the template has {len(letters)} clauses for {len(kinds)} values"
     for letter, kind in zip(letters, kinds, strict=True):
@@ -71,11 +71,12 @@ def validate_template(text: str, kinds: list[str]) -> str:
     return ""
 
 
+def _unknown_clause(letter: str) -> str:
+    return f"%{letter} is not a clause that format() knows"
+
+
 def _clause_error(clause: str, allowed: str, value: Value) -> EvaluationError:
-    return EvaluationError(
-        f"error during formatting: {clause} clause can only be used on {allowed}, "
-        f"was given {type_of(value).name}"
-    )
+    return EvaluationError(f"the {clause} format needs {allowed}, not {type_of(value).name}")
 
 
 def _format_string(value: Value, _: int = 0) -> str:
@@ -104,12 +105,7 @@ def _format_string(value: Value, _: int = 0) -> str:
             pairs = sorted((_literal(key), _literal(element)) for key, element in value.items())
             return f"{{{', '.join(f'{key}:{element}' for key, element in pairs)}}}"
         case _:
-            raise _clause_error(
-                "string",
-                "strings, bools, bytes, ints, doubles, maps, lists, types, durations, "
-                "and timestamps",
-                value,
-            )
+            raise _clause_error("string", "a value of one of the standard types", value)
 
 
 def _literal(value: Value) -> str:
@@ -130,7 +126,7 @@ def _literal(value: Value) -> str:
 
 def _decimal(value: Value, _: int) -> str:
     if type(value) not in (int, UInt):
-        raise _clause_error("decimal", "integers", value)
+        raise _clause_error("decimal", "an integer", value)
     return str(int(value))
 
 
@@ -138,7 +134,7 @@ def _number(value: Value, clause: str) -> float:
     if value in ("NaN", "Infinity", "-Infinity"):
         return float(value)
     if type(value) is not float:
-        raise _clause_error(clause, "doubles", value)
+        raise _clause_error(clause, "a double", value)
     return value
 
 
@@ -171,7 +167,7 @@ def _in_base(letter: str, clause: str) -> Callable[[Value, int], str]:
             raw = value.encode() if isinstance(value, str) else value
             return raw.hex() if letter == "x" else raw.hex().upper()
         if type(value) not in (int, UInt):
-            raise _clause_error(clause, "integers", value)
+            raise _clause_error(clause, "an integer", value)
         return format(int(value), letter)
 
     return format_in_base

@@ -91,14 +91,14 @@ def total(elements: list[Value]) -> Value:
 @library.member("max", *(f"list({one}) -> {one}" for one in _ORDERED_TYPES), cost=_scan_cost)
 def largest(elements: list[Value]) -> Value:
     if not elements:
-        raise EvaluationError("max called on empty list")
+        raise EvaluationError("an empty list has no largest element")
     return max(elements, key=cmp_to_key(compare))
 
 
 @library.member("min", *(f"list({one}) -> {one}" for one in _ORDERED_TYPES), cost=_scan_cost)
 def smallest(elements: list[Value]) -> Value:
     if not elements:
-        raise EvaluationError("min called on empty list")
+        raise EvaluationError("an empty list has no smallest element")
     return min(elements, key=cmp_to_key(compare))
 
 
@@ -118,14 +118,8 @@ def last_index_of(elements: list[Value], wanted: Value) -> int:
 @library.member("slice", "list(A), int, int -> list(A)", cost=_copy_cost)
 def cut(elements: list[Value], start: int, end: int) -> list[Value]:
     """Implement `list.slice(start, end)`."""
-    if start < 0 or end < 0:
-        raise EvaluationError(f"cannot slice({start}, {end}), negative indexes not supported")
-    if start > end:
-        raise EvaluationError(
-            f"cannot slice({start}, {end}), start index must be less than or equal to end index"
-        )
-    if end > len(elements):
-        raise EvaluationError(f"cannot slice({start}, {end}), list is length {len(elements)}")
+    if not 0 <= start <= end <= len(elements):
+        raise EvaluationError(f"a list of size {len(elements)} has no slice from {start} to {end}")
     return elements[start:end]
 
 
@@ -138,7 +132,7 @@ def _flatten_cost(arguments: Sequence[Value]) -> int:
 )
 def flatten(elements: list[Value], depth: int = 1) -> list[Value]:
     if depth < 0:
-        raise EvaluationError("level must be non-negative")
+        raise EvaluationError("flatten() needs a depth of 0 or more")
     for _ in range(min(depth, 100)):
         if not any(type(element) is list for element in elements):
             break
@@ -193,7 +187,7 @@ def in_order(elements: list[Value]) -> list[Value]:
 def sorted_by(elements: list[Value], keys: list[Value]) -> list[Value]:
     """Sort `elements` by their `keys`. The `sortBy` macro expands to this internal function."""
     if any(type(key) is not type(keys[0]) for key in keys):
-        raise EvaluationError("list elements must have the same type")
+        raise EvaluationError("a list with values of several types cannot be sorted")
     order = cmp_to_key(compare)
     indexes = sorted(range(len(elements)), key=lambda index: order(keys[index]))
     return [elements[index] for index in indexes]

@@ -67,7 +67,7 @@ def is_integer(one: CelQuantity) -> bool:
 @library.member("asInteger", "kubernetes.Quantity -> int")
 def as_integer(one: CelQuantity) -> int:
     if not is_integer(one):
-        raise EvaluationError("cannot convert value to integer")
+        raise EvaluationError("the quantity is not a whole number in the range of an int")
     return int(one.value)
 
 

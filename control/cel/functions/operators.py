@@ -38,14 +38,14 @@ library = CelLibrary()
 def checked_int(number: int) -> int:
     """Return `number`, or raise EvaluationError if it overflows a signed 64-bit integer."""
     if not -INT_MAX - 1 <= number <= INT_MAX:
-        raise EvaluationError("integer overflow")
+        raise EvaluationError("the result is outside the range of an int")
     return number
 
 
 def checked_uint(number: int) -> UInt:
     """Return `number` as a uint, or raise EvaluationError if it is out of range."""
     if not 0 <= number <= UINT_MAX:
-        raise EvaluationError("unsigned integer overflow")
+        raise EvaluationError("the result is outside the range of a uint")
     return UInt(number)
 
 
@@ -55,7 +55,7 @@ def checked_timestamp(nanos: int, utc_offset: int = 0) -> CelTimestamp:
     `nanos` is the time since the Unix epoch, and `utc_offset` is in seconds.
     """
     if not TIME_MIN <= nanos <= TIME_MAX:
-        raise EvaluationError("timestamp overflow")
+        raise EvaluationError("the time is outside the years 1 to 9999")
     return CelTimestamp(nanos, utc_offset)
 
 
@@ -157,7 +157,7 @@ def multiply_doubles(one: float, other: float) -> float:
 def _quotient(dividend: int, divisor: int) -> int:
     """Divide, truncating towards zero as Go does."""
     if divisor == 0:
-        raise EvaluationError("division by zero")
+        raise EvaluationError("an integer cannot be divided by zero")
     quotient = abs(dividend) // abs(divisor)
     return quotient if (dividend < 0) == (divisor < 0) else -quotient
 
@@ -184,7 +184,7 @@ def divide_doubles(one: float, other: float) -> float:
 @library.function("_%_", "int, int -> int", "uint, uint -> uint")
 def remainder(one: int, other: int) -> int:
     if other == 0:
-        raise EvaluationError("modulus by zero")
+        raise EvaluationError("a division by zero has no remainder")
     rest = abs(one) % abs(other)
     return type(one)(rest if one >= 0 else -rest)
 
@@ -260,7 +260,7 @@ def in_map(one: Value, other: dict[Value, Value]) -> bool:
 @library.function("_[_]", "list(A), int -> A")
 def item(container: list[Value], index: int) -> Value:
     if not 0 <= index < len(container):
-        raise EvaluationError(f"index out of bounds: {index}")
+        raise EvaluationError(f"the list has no element at index {index}")
     return container[index]
 
 
@@ -269,7 +269,7 @@ def entry(container: dict[Value, Value], key: Value) -> Value:
     try:
         return find(container, key)
     except KeyError:
-        raise EvaluationError(f"no such key: {key}") from None
+        raise EvaluationError(f"the key {key!r} is missing") from None
 
 
 @library.function("_[?_]", "list(A), int -> optional_type(A)", "map(A, B), A -> optional_type(B)")

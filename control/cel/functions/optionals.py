@@ -47,7 +47,7 @@ def has_value(one: CelOptional) -> bool:
 @library.member("value", "optional_type(A) -> A")
 def value_of(one: CelOptional) -> Value:
     if not one.present:
-        raise EvaluationError("optional.none() dereference")
+        raise EvaluationError("value() needs an optional value that is not empty")
     return one.value
 
 

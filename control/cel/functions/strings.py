@@ -66,7 +66,7 @@ def pattern(text: str) -> re2._Regexp[str]:
 
 def _check_index(index: int, length: int) -> None:
     if not 0 <= index <= length:
-        raise EvaluationError(f"index out of range: {index}")
+        raise EvaluationError(f"the string has no position {index}")
 
 
 def _contains_cost(arguments: Sequence[Value]) -> int:
@@ -132,7 +132,7 @@ def index_of(text: str, part: str, start: int = 0) -> int:
     if not part:
         return start
     if start < 0:
-        raise EvaluationError(f"index out of range: {start}")
+        raise EvaluationError(f"the string has no position {start}")
     return text.find(part, start)
 
 
@@ -146,7 +146,7 @@ def last_index_from(text: str, part: str, start: int) -> int:
     if not part:
         return start
     if start < 0:
-        raise EvaluationError(f"index out of range: {start}")
+        raise EvaluationError(f"the string has no position {start}")
     return text.rfind(part, 0, start + len(part)) if start < len(text) else -1
 
 
@@ -205,7 +205,7 @@ def split(text: str, separator: str, most: int = -1) -> list[str]:
 def substring(text: str, start: int, end: int | None = None) -> str:
     end = len(text) if end is None and start <= len(text) else start if end is None else end
     if start > end:
-        raise EvaluationError(f"invalid substring range. start: {start}, end: {end}")
+        raise EvaluationError(f"a substring cannot start at {start} and end at {end}")
     _check_index(start, len(text))
     _check_index(end, len(text))
     return text[start:end]

@@ -129,7 +129,7 @@ def _local_time(timestamp: CelTimestamp, zone: str) -> datetime:
             _zone(zone)
         )
     except (OverflowError, ValueError):
-        raise EvaluationError("timestamp overflow") from None
+        raise EvaluationError("the time is outside the years 1 to 9999") from None
 
 
 _ACCESSORS: dict[str, Callable[[datetime], int]] = {

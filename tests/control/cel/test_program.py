@@ -26,10 +26,10 @@ def _value(expression: str, **bindings: Any) -> Any:
     [
         ("self.spec.nope > 1", "undefined field 'nope' (at character 11)"),
         ("self.spec.name > 1", "no matching overload for '_>_' applied to '(string, int)' (at"),
-        ("selv.spec", "undeclared reference to 'selv'; available: object, self (at character 1)"),
+        ("selv.spec", "there is no variable 'selv'; available: object, self (at character 1)"),
         (
             "self.spec.name.trimmed()",
-            "undeclared reference to function 'trimmed' (at character 16)",
+            "there is no function 'trimmed' (at character 16)",
         ),
         ("self.spec.name.sum()", "string has no function sum() (at character 16)"),
         (

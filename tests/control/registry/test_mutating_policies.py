@@ -120,7 +120,7 @@ async def test_updates_and_batches_are_mutated(env: World) -> None:
 @pytest.mark.parametrize(
     ("mutation", "why"),
     [
-        (apply("Object{data: object.nowhere}"), "resulted in error: no such key: nowhere"),
+        (apply("Object{data: object.nowhere}"), "resulted in error: the key 'nowhere' is missing"),
         (
             apply("Object{spec: Object.spec{template: Object.spec.wrong{}}}"),
             'type mismatch: unexpected type name "Object.spec.wrong", expected "Object.spec.template"',  # noqa: E501

@@ -153,7 +153,7 @@ async def test_evaluation_error_follows_the_failure_policy(
     result = await _try_create(env, "deployments.apps", deployment("web"))
     assert isinstance(result, ApiError) is refused
     if refused:
-        assert result.message.endswith("resulted in error: no such key: nowhere")
+        assert result.message.endswith("resulted in error: the key 'nowhere' is missing")
 
 
 async def test_conditions_and_selectors_narrow_a_policy(env: World) -> None:
