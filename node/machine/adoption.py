@@ -19,7 +19,6 @@ from holdfast.node.machine import pod_resize, restarts, transitions
 from holdfast.node.machine.backoff import CRASH_FIRST_S, CRASH_MAX_S, crash_delay_after
 from holdfast.node.machine.containers import (
     NODE_STOPPED,
-    OUT_OF_MEMORY,
     RESTARTING_ALL,
     STATUS_UNKNOWN,
     UNKNOWN_CODE,
@@ -39,7 +38,7 @@ LOST = (
 )
 """The kubelet's message for a container that the runtime has lost."""
 INTERRUPTED = "The container's start was interrupted. It may have run, so it is not started again."
-_SHUTDOWN_CODES = (0, 137, 143)
+_SHUTDOWN_EXITS = ((0, "Completed"), (137, "Error"), (143, "Error"), (128, "StartError"))
 
 
 def adopt(
@@ -94,6 +93,7 @@ def adopt(
             )
     if machine.sandbox_state is not SandboxState.READY and restarts.cannot_start_over(machine):
         _fail_without_sandbox(machine)
+    _excuse_shutdown(machine, now)
     return machine
 
 
@@ -199,9 +199,6 @@ def _adopt_container(
             record.stage = ContainerStage.STOPPED
         elif _was_interrupted(status, newest):
             record.attempt, record.interrupted = newest.attempt + 1, True
-        elif _ended_with_machine(machine, record, newest):
-            record.mark_stopped_with_node()
-            record.attempt, record.interrupted = newest.attempt + 1, True
         else:
             restarts.after_end(record, machine.pod, now)
     else:
@@ -241,21 +238,20 @@ def _was_interrupted(status: core.ContainerStatus | None, container: RuntimeCont
     )
 
 
-def _ended_with_machine(
-    machine: PodMachine, record: ContainerRecord, container: RuntimeContainer
-) -> bool:
-    """Return whether a container that runs again was stopped by a shutdown, and did not crash.
+def _excuse_shutdown(machine: PodMachine, now: float) -> None:
+    """Keep the exits that a shutdown has caused from counting as crashes.
 
-    The shutdown has taken its sandbox too. The container has then obeyed SIGTERM, or died of it or
-    of SIGKILL.
+    The shutdown has taken the sandbox too. A container has obeyed SIGTERM, or has died of it or of
+    SIGKILL. The previous agent may have seen that, and have failed to start the container again.
     """
-    return (
-        machine.sandbox_state is SandboxState.DEAD
-        and container.exit_code in _SHUTDOWN_CODES
-        and container.reason != OUT_OF_MEMORY
-        and restarts.runs_again(record, machine.pod.spec, container.exit_code)
-        and not restarts.restarts_all(record)
-    )
+    if machine.sandbox_state is SandboxState.READY or machine.restarting_all:
+        return
+    for record in machine.records():
+        ended = record.ended
+        is_waiting = record.stage is ContainerStage.WAITING
+        if is_waiting and ended and (ended.exit_code, ended.reason) in _SHUTDOWN_EXITS:
+            record.mark_stopped_with_node()
+            record.wait("", "", now)
 
 
 def _adopt_interrupted_start(

@@ -33,23 +33,6 @@ def used_at(drill: Drill) -> int:
     return int(volume["metadata"]["annotations"].get(directories.USED_AT, 0))
 
 
-def test_containerd_restarts_without_its_state(single: Drill) -> None:
-    script = "find /run/containerd -xdev ! -type d -delete; systemctl restart containerd"
-    single.is_reusable = False
-    single.cluster.run(FIRST, "sh", "-ec", script)
-    single.wait_until_well()  # The observer counts the containers on each volume.
-    for _ in range(10):
-        single.observer.write_row()
-    single.cluster.machines.power_off(FIRST)
-    single.cluster.machines.power_on(FIRST)
-    single.wait_until_well(WAIT_S)
-
-
-def test_containerd_hangs(single: Drill) -> None:
-    single.cluster.run(FIRST, "systemctl", "kill", "--kill-who=main", "-s", "STOP", "containerd")
-    assert single.recover([f"nodes/{FIRST}"]) is DrillOutcome.CURED
-
-
 def test_the_upstream_dns_server_is_dead(single: Drill) -> None:
     single.upstream.is_answering = False
     assert single.upstream.address in wait_for_report(single, "UpstreamDNSFailing").cause
@@ -61,6 +44,28 @@ def test_resolv_conf_is_emptied(single: Drill) -> None:
     single.cluster.run(FIRST, "sh", "-c", ": >/etc/resolv.conf")
     single.follow(wait_for_report(single, "NoUpstreamDNS").steps[0])
     single.wait_until_well()
+
+
+def test_containerd_hangs(single: Drill) -> None:
+    single.cluster.run(FIRST, "systemctl", "kill", "--kill-who=main", "-s", "STOP", "containerd")
+    assert single.recover([f"nodes/{FIRST}"]) is DrillOutcome.CURED
+
+
+def test_containerd_loses_its_state_and_the_machine_reboots_twice(single: Drill) -> None:
+    script = "find /run/containerd -xdev ! -type d -delete; systemctl restart containerd"
+    single.is_reusable = False
+    single.cluster.run(FIRST, "sh", "-ec", script)
+    single.wait_until_well()  # The observer counts the containers on each volume.
+    for _ in range(10):
+        single.observer.write_row()
+    machines = single.cluster.machines
+    for _ in range(2):
+        machines.run(FIRST, "systemctl", "--no-block", "poweroff")
+        until(lambda: not machines.on(FIRST), "the shutdown", WAIT_S, 0.5)
+        machines.power_on(FIRST)
+        until(lambda: not single.observer.symptoms(), "a working cluster", WAIT_S, 1)
+    assert not single.reports(), "a reboot is no crash"
+    single.observer.check_rows()
 
 
 def test_the_cluster_forgets_a_volume(with_worker: Drill) -> None:

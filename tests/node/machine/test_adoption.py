@@ -210,3 +210,10 @@ def test_a_container_that_a_reboot_has_stopped_has_not_crashed(code, has_reboote
     assert (record.ended.reason != "NodeStopped") is is_blamed
     assert (record.wait_reason == "CrashLoopBackOff") is is_blamed
     assert record.attempt == 3
+
+
+def test_a_restart_that_began_during_the_shutdown_is_no_crash_either():
+    exited = found(attempt=2, state=ContainerState.EXITED)
+    created = found(attempt=3, state=ContainerState.CREATED)
+    machine = adoption.adopt(pod(), [sandbox(ready=False)], [exited, created], 991.0)
+    assert machine.containers[0].ended.reason == "NodeStopped"
