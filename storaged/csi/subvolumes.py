@@ -1,7 +1,7 @@
 """Shared volumes, each of which is a CephFS subvolume with a quota and a RADOS namespace.
 
-Ceph's own clones lose hard links, extended attributes and special files, so `cp` makes the copies
-(I13). Each attempt fills a new subvolume, whose name becomes the volume's ID only once it is
+Ceph's own clones lose hard links, extended attributes and special files, so `_copy_tree` makes the
+copies (I13). Each attempt fills a new subvolume, whose name becomes the volume's ID only once it is
 complete. A node that resumes an old attempt therefore cannot touch the volume (I12).
 """
 
@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 from holdfast.storaged import commands
 from holdfast.storaged.ceph.config import FILE_SYSTEM, FILES_POOL
 from holdfast.storaged.commands import EngineError, ignoring
-from holdfast.storaged.csi import handles
+from holdfast.storaged.csi import _copy_tree, handles
 
 if TYPE_CHECKING:
     from holdfast.storaged.ceph.user import CephUser
@@ -73,11 +73,7 @@ class SharedVolumes:
             # The data is in a directory with a random name, which a deleted source cannot report.
             search = ("-mindepth", "1", "-maxdepth", "1", "-type", "d", "-name", "*-*-*-*-*")
             found = await commands.run("find", root / source / ".snap" / snapshot, *search)
-            flags = ("--archive", "--preserve=xattr", "--sparse=always", "--no-target-directory")
-            await commands.run("cp", *flags, found.strip(), target, timeout_s=None)
-            # FUSE does not pass on a request to flush the whole file system.
-            flush = ("-type", "f,d", "-exec", "sync", "--", "{}", "+")
-            await commands.run("find", target, *flush, timeout_s=None)
+            await commands.run(*_copy_tree.ARGV, found.strip(), target, timeout_s=None)
             await commands.unmount(root)
         finally:
             await self._end_copy(root.parent)
