@@ -62,6 +62,8 @@ SERVER: Settings = {
     "ms_bind_port_min": pools.DAEMON_PORTS[0],
     "ms_bind_port_max": pools.DAEMON_PORTS[1],
     "auth_allow_insecure_global_id_reclaim": "false",
+    # The keys of volumes have the cipher aes. By default, a new leader refuses them for a while.
+    "mon_auth_allow_insecure_key": "true",
     # A process that was cut off for longer than this cannot log in again until it restarts.
     "auth_mon_ticket_ttl": 400 * 86400,
     "osd_pool_default_size": pools.COPIES,

@@ -100,7 +100,8 @@ class ReplicatedController:
         requests.check_use(request.volume_id, request.volume_capability)
         permissions, context = await self._backend(request.volume_id).access(request.volume_id)
         user = request.secrets.get(keys.USER_FIELD, "")
-        entity, key = f"client.{user}", keys.derive(self._member.assignment.root_secret, user)
+        entity = f"client.{user}"
+        key = keys.derive_for_attachment(self._member.assignment.root_secret, user)
         # Unlike `auth import`, this cannot restore the permissions of a user who was shut out.
         caps = [word for pair in permissions.items() for word in pair]
         try:

@@ -51,7 +51,7 @@ class PoolMember:
     def __init__(self, name: str, directory: Path) -> None:
         self.name = name
         self._disks_dir = directory / storage_files.DISKS
-        self._monitors_dir = directory / storage_files.DIRECTORY / "monitors"
+        self._monitors_dir = directory / storage_files.MONITORS
         self._saved = directory / storage_files.DIRECTORY / "assignment"
         self.admin = CephUser(config.ADMIN, directory / storage_files.CEPH_CONFIG)
         """It can be used only while the node has a monitor."""
@@ -68,6 +68,7 @@ class PoolMember:
         self._measurement_id = 0
         self._measurement: PoolMeasurement | None = None
         self._installed_version = self._running_version = ""
+        self._has_aes256k = False
         self._importer = rekeying.KeyImporter(self.admin)
         self._has_newer_keys = False
         self._unknown_monitor: PoolMonitor | None = None
@@ -128,6 +129,7 @@ class PoolMember:
             unknown_monitor=self._unknown_monitor,
             installed_version=self._installed_version,
             running_version=self._running_version,
+            has_aes256k=self._has_aes256k,
             measurement=self._measurement,
         )
 
@@ -223,6 +225,7 @@ class PoolMember:
 
     async def _read_versions(self) -> None:
         servers = [*self._disks_dir.glob("*"), *self._monitors_dir.glob("*/*")]
+        self._has_aes256k = await asyncio.to_thread(versions.has_aes256k)
         self._installed_version = await asyncio.to_thread(versions.installed)
         self._running_version = await asyncio.to_thread(versions.oldest_running, servers)
 

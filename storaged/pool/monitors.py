@@ -7,6 +7,7 @@ empty pool.
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import contextlib
 import json
@@ -17,7 +18,7 @@ from holdfast.api.features.storagepool import keys
 from holdfast.api.storagepools.v1.storagepools_pb2 import PoolMonitor
 from holdfast.storaged.ceph import config
 from holdfast.storaged.commands import EngineError
-from holdfast.storaged.pool import addresses, rekeying
+from holdfast.storaged.pool import addresses, rekeying, versions
 from holdfast.storaged.pool.servers import CephServer
 
 if TYPE_CHECKING:
@@ -160,6 +161,10 @@ async def _create_store(
         flags = ["--create", "--clobber", "--enable-all-features", "--fsid", assignment.cluster_id]
         for monitor in assignment.monitors:
             flags += ["--addv", monitor.name, config.monitor_address(monitor.address)]
+        if await asyncio.to_thread(versions.has_aes256k):
+            cipher = keys.cipher_of(assignment.root_secret)
+            flags += [f"--auth-{use}-cipher={cipher}" for use in ("service", "preferred")]
+            flags.append(f"--auth-allowed-ciphers={keys.AES},{keys.AES256K}")
         await server.run_tool("monmaptool", "--conf", "ceph.conf", *flags, path)
     secret, everything = assignment.root_secret, dict.fromkeys(("mon", "mgr", "osd", "mds"), _ALL)
     server.write(

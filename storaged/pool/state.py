@@ -33,6 +33,11 @@ _EXPRESSED = (
     *("OSD_SLOW_PING_TIME_FRONT", "OSD_UPGRADE_FINISHED"),
 )
 """Prefixes of the health checks that other fields express, or that only echo our own steps."""
+_ACCEPTED = (
+    *("AUTH_INSECURE_CLIENT_KEY_TYPE", "AUTH_INSECURE_KEYS_ALLOWED"),
+    *("AUTH_INSECURE_KEYS_CREATABLE", "AUTH_INSECURE_ROTATING_SERVICE_KEY_TYPE"),
+)
+"""The checks that the volumes' `aes` keys cause, and one that ends as old tickets expire."""
 
 
 @dataclass
@@ -123,7 +128,7 @@ def _data(state: CephState) -> PoolDataStatus | None:
     )
     for code, check in sorted(state.status["health"]["checks"].items()):
         is_over = code == SLOW_PING and not _has_slow_link(state)
-        if not (code.startswith(_EXPRESSED) or check["muted"] or is_over):
+        if not (code.startswith(_EXPRESSED + _ACCEPTED) or check["muted"] or is_over):
             data.warnings.add(code=code, message=check["summary"]["message"])
     del data.warnings[WARNINGS_MAX:]
     return data

@@ -61,7 +61,16 @@ def next_commands(state: CephState, assignment: StorageAssignment) -> Iterator[C
     if are_all_up and "OSD_UPGRADE_FINISHED" in state.status["health"]["checks"]:
         release = state.monitor_map["min_mon_release_name"]
         yield CephCommand("osd require-osd-release", {"release": release})
+    yield from _ciphers(state, assignment)
     yield from _monitors(state, assignment)
+
+
+def _ciphers(state: CephState, assignment: StorageAssignment) -> Iterator[CephCommand]:
+    """Seal tickets with aes256k once a rotation has given all servers such keys."""
+    if keys.cipher_of(assignment.root_secret) == keys.AES256K:
+        for name in ("auth_preferred_cipher", "auth_service_cipher"):
+            if state.monitor_map.get(name, {}).get("name") == keys.AES:
+                yield CephCommand("mon set", {"name": name, "value": keys.AES256K})
 
 
 def _weight(osd: Mapping[str, Any], state: CephState) -> float | None:

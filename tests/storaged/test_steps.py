@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from holdfast.api.features.storagepool import keys
 from holdfast.api.rpc.v1.storage_reports_pb2 import StorageAssignment
 from holdfast.storaged.pool import steps
 from holdfast.storaged.pool.state import CephState, describe
@@ -157,3 +158,13 @@ def test_peering_is_an_outage_only_if_it_lasts(stuck_s, unavailable):
     state = settled({"active+clean": 1, "peering": 1})
     state.status["health"]["checks"]["PG_AVAILABILITY"], state.stuck_s = {}, stuck_s
     assert describe(state, assignment()).data.unavailablePercent == unavailable
+
+
+def test_tickets_get_the_cipher_of_the_rotated_keys():
+    state, wanted = settled(), assignment()
+    state.monitor_map["auth_service_cipher"] = {"name": "aes"}
+    assert not prefixes(state, wanted)
+    wanted.root_secret = keys.with_aes256k(bytes(keys.SECRET_BYTES))
+    assert prefixes(state, wanted) == ["mon set"]
+    state.monitor_map["auth_service_cipher"] = {"name": "aes256k"}
+    assert not prefixes(state, wanted)

@@ -42,7 +42,11 @@ def key_state(view: ClusterView) -> PoolKeyState:
     owners = rotated.message.metadata.ownerReferences if rotated else ()
     if rotated and pool and any(owner.uid == pool.message.metadata.uid for owner in owners):
         return PoolKeyState.FromString(rotated.message.data.get(STATE_FIELD, b""))
-    return PoolKeyState(root=first.message.data.get(SECRET_FIELD, b"") if first else b"")
+    root = first.message.data.get(SECRET_FIELD, b"") if first else b""
+    # The first Secret is written before any node has Ceph, and so before the cipher is known.
+    if root and pool and pool.message.status.keys.cipher == keys.AES256K:
+        root = keys.with_aes256k(root)
+    return PoolKeyState(root=root)
 
 
 def add_key_state(assignment: StorageAssignment, node: str, state: PoolKeyState) -> None:

@@ -70,6 +70,13 @@ _BY_CODE = {
         "update their Ceph packages, and then reboot them",
         "holdfast reboot --all",
     ),
+    "AUTH_INSECURE_SERVICE_(KEY_TYPE|TICKETS)": EngineProblem(
+        "engine",
+        "WeakCipher",
+        "its servers use a cipher with which any key of the pool can become its administrator's",
+        "once all of its nodes run the updated Ceph, rotate the keys",
+        "holdfast storage rotate-keys",
+    ),
     "OSD_(SCRUB_ERRORS|TOO_MANY_REPAIRS)|PG_DAMAGED|BLUESTORE_SPURIOUS_READ_ERRORS": EngineProblem(
         DAMAGE,
         "CopiesDamaged",
@@ -112,4 +119,6 @@ def steps_for(warning: PoolWarning, monitor_nodes: Sequence[str]) -> list[Recove
     problem = translate(warning)
     if warning.code == "MON_CLOCK_SKEW":
         return [RecoveryStep(problem.hint, (problem.command,), node) for node in monitor_nodes]
+    if problem.reason == "WeakCipher":
+        return [RecoveryStep(problem.hint, (problem.command,))]
     return []

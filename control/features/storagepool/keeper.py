@@ -130,7 +130,7 @@ class PoolKeeper:
         if attachment is None or attachment.metadata.HasField("deletionTimestamp"):
             raise ApiError(Reason.FORBIDDEN, f'the volume is not attached to node "{name}"')
         user = keys.attachment_user(volume_id, attachment.metadata.uid)
-        key = VolumeKey(user=user, key=keys.derive(self._secret(pool), user))
+        key = VolumeKey(user=user, key=keys.derive_for_attachment(self._secret(pool), user))
         if claim := mounts.attached_claim(self._cache, attachment):
             key.repair = mounts.due_repair(self._cache, claim.message, volume_id)
             if faults.fault_of(claim.message) in faults.NEED_REPAIR:

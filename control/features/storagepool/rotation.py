@@ -57,11 +57,20 @@ def next_step(
     if not state.next_generation:
         if not (wait := _running_copy(view)):
             state.next_generation, state.next_root = pool.spec.keyGeneration, draw()
+            if pool.status.keys.cipher or _all_run_aes256k(pool, reports):
+                state.next_root = keys.with_aes256k(state.next_root)
     elif not node:
         state = PoolKeyState(generation=state.next_generation, root=state.next_root)
     elif not (wait := disruption.stop_obstacle(pool, node, nodes)):
         state.switched_nodes.append(node)
     return KeyRotationStep(state, wait or _step_text(state))
+
+
+def _all_run_aes256k(pool: StoragePool, reports: StorageReports) -> bool:
+    members = (reports.by_node[name] for name in status.members(pool.status))
+    return all(
+        each.has_aes256k and each.running_version == each.installed_version for each in members
+    )
 
 
 def _newer_state(
@@ -115,6 +124,8 @@ def record(shown: PoolKeyStatus, old: PoolKeyState, step: KeyRotationStep, now: 
         shown.message, shown.messageTime.seconds = step.wait, int(now)
     if not step.wait and shown.generation != step.state.generation:
         shown.generation = step.state.generation
+    if keys.cipher_of(old.root) == keys.AES256K:
+        shown.cipher = keys.AES256K
 
 
 def secret_writes(view: ClusterView, pool: StoragePool, state: PoolKeyState) -> Iterator[Intent]:

@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from holdfast.api.features.storagepool import disks, disruption, releases
+from holdfast.api.features.storagepool import disks, disruption, keys, releases
 from holdfast.api.features.storagepool.pools import PoolDiskState, PoolPhase
 from holdfast.api.messages import copy_of, remove_where
 from holdfast.api.phrases import truncate
@@ -64,6 +64,9 @@ def next_status(
         obstacle = "" if disk.formatted else version_obstacle(disk.disk.node, status, reports)
         _update_disk(disk, reports, now, obstacle, is_initialized=status.initialized)
     monitors.update(status, reports, addresses, now)
+    is_founded = status.monitors and not (pool.status.monitors or status.initialized)
+    if is_founded and all(reports.by_node[each.node].has_aes256k for each in status.monitors):
+        status.keys.cipher = keys.AES256K
     if observation is not None and observation.HasField("data"):
         old, new = pool.status.data, observation.data
         status.data.CopyFrom(new)
@@ -85,6 +88,9 @@ def version_obstacle(node: str, status: StoragePoolStatus, reports: StorageRepor
         if (report := reports.by_node.get(name))
     }
     installed = reports.by_node[node].installed_version if node in versions else ""
+    if installed and status.keys.cipher and not reports.by_node[node].has_aes256k:
+        lack = f"{node} has Ceph {installed}, without the cipher {status.keys.cipher} of this pool"
+        return f"{lack}: update its packages"
     return releases.obstacle(node, installed, releases.pool_release(status, versions))
 
 

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import base64
+
 import pytest
 
-from holdfast.api.features.storagepool import pools
+from holdfast.api.features.storagepool import keys, pools
 from holdfast.api.rpc.v1.storage_reports_pb2 import StorageReport
 from holdfast.control.features.storagepool.diagnosis import diagnose
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
@@ -50,3 +52,26 @@ def test_a_pool_is_founded_only_by_one_release():
     assert "a has Ceph 16.2.15, but the pool needs release 18" in pool.status.disks[0].message
     install("18.2.4", "18.2.7", "18.2.7")
     assert pool.monitors() == "abc"
+
+
+@pytest.mark.parametrize(("fixed", "cipher"), [("abc", "aes256k"), ("ab", "")])
+def test_a_new_pool_has_the_cipher_that_all_its_monitors_know(fixed, cipher):
+    pool = ScriptedPool("abcd")
+    pool.derive()
+    for names in ("abc", "d"):
+        for disk in (each for each in pool.status.disks if each.disk.node in names):
+            report = StorageReport(installed_version="19.2.6", has_aes256k=disk.disk.node in fixed)
+            report.disks.add(uid=disk.uid, state="Preparing")
+            pool.reports.add(disk.disk.node, report, 2, pool.now)
+        pool.derive()
+    assert (pool.monitors(), pool.status.keys.cipher) == ("abc", cipher)
+    assert ("without the cipher aes256k" in pool.status.disks[3].message) == bool(cipher)
+
+
+def test_only_the_keys_of_volumes_keep_the_old_cipher():
+    old = bytes(keys.SECRET_BYTES)
+    new = keys.with_aes256k(old)
+    derived = keys.derive(old, "a"), keys.derive(new, "a"), keys.derive_for_attachment(new, "a")
+    raw = [base64.b64decode(key) for key in derived]
+    assert [(key[0], key[10], len(key)) for key in raw] == [(1, 16, 28), (2, 32, 44), (1, 16, 28)]
+    assert keys.derive_for_attachment(old, "a") == derived[0]

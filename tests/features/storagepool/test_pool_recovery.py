@@ -213,6 +213,17 @@ async def test_a_rotation_switches_one_node_at_a_time():
     assert world.cache.get(*assignments.SECRET_KEY).message.data == {"root": b"new"}
 
 
+@pytest.mark.parametrize(("running", "cipher"), [("19.2.6", "aes256k"), ("19.2.3", "aes")])
+async def test_a_rotation_takes_the_cipher_that_all_servers_run(running, cipher):
+    world, _ = await leader_of("original")
+    await world.change(RESOURCE, NAME, lambda pool: setattr(pool.spec, "keyGeneration", 1))
+    versions = {"installed_version": "19.2.6", "running_version": running, "has_aes256k": True}
+    reports = reporting((*NODES, "n4"), keys={}, keys_applied=True, **versions)
+    next_root = (await rotate_once(world, reports)).state.next_root
+    assert next_root == {"aes": b"new", "aes256k": keys.with_aes256k(b"new")}[cipher]
+    assert assignments.root_secret(world.cache) == b"s"
+
+
 async def test_a_short_pause_after_a_step_of_a_rotation_is_no_problem():
     await attach(world := await world_with(pool := failed("n1", "n2")))
     pool.status.keys.stepTime.seconds = pool.status.phaseTime.seconds = int(world.now)
