@@ -125,7 +125,8 @@ RESTART_DELAY_LIMIT_S = 300
     "--reserved",
     multiple=True,
     metavar="RESOURCE=QUANTITY",
-    help="Amount of a resource that pods cannot use. May be repeated. Defaults to memory=256Mi.",
+    help="Amount of a resource that pods cannot use. May be repeated."
+    " The default for memory depends on the machine's roles.",
 )
 @click.option(
     "--max-pods", default=110, show_default=True, help="Number of pods that can run on this node."

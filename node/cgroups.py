@@ -105,12 +105,14 @@ class CgroupManager:
             return
         if self.version == 2:
             self._enable(self._root)
+        # This comes first, because cgroup v1 refuses a memory limit below the usage.
+        self._limit_pids(self._root, self.pid_limits.all_pods)
+        if self.version == 2:
             _write(self.mount / self._root / "memory.max", str(memory_bytes))
         elif self.has("memory"):
             group = self.mount / "memory" / self._root
             group.mkdir(parents=True, exist_ok=True)
             _write(group / "memory.limit_in_bytes", str(memory_bytes))
-        self._limit_pids(self._root, self.pid_limits.all_pods)
 
     def remove(self, uid: str) -> None:
         """Remove a pod's cgroup and whatever the runtime left in it. Blocks for up to 0.2 s."""

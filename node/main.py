@@ -41,6 +41,7 @@ from holdfast.node.addresses import (
 )
 from holdfast.node.agent import cni
 from holdfast.node.agent.agent import NodeAgent
+from holdfast.node.agent.allocatable import detect_roles
 from holdfast.node.agent.settings import AgentSettings
 from holdfast.node.cgroups import CgroupManager
 from holdfast.node.config import NodeConfig
@@ -52,7 +53,7 @@ from holdfast.node.metrics import relay
 from holdfast.node.metrics.runtime_operations import instrument
 from holdfast.node.object_cache import NodeObjectCache
 from holdfast.node.renewal import CertificateRenewal
-from holdfast.node.specs import node_allocatable
+from holdfast.node.specs import node_allocatable, reservations
 from holdfast.node.specs.builder import NodeContext
 from holdfast.node.stats import pid_limits
 from holdfast.node.timers import SteadyClock, TimerHeap
@@ -65,8 +66,6 @@ from holdfast.runtime.interface import ContainerRuntimeError, Runtime, RuntimeVe
 NODES_PER_CONNECTION = 256
 HOLLOW_CAPACITY = {"cpu": "32", "memory": "128Gi", "ephemeral-storage": "100Gi", "pods": "250"}
 RUNTIME_WAIT_S = 5.0
-RESERVED = {"memory": "256Mi"}
-"""The default reservation for the system and Holdfast's own processes."""
 _TRANSIENT = (Reason.UNAVAILABLE, Reason.NOT_LEADER, Reason.TIMEOUT, Reason.UNKNOWN_OUTCOME)
 
 log = structlog.get_logger()
@@ -272,7 +271,7 @@ def build_dependencies(config: NodeConfig, clock: SteadyClock) -> NodeDependenci
         huge_pages=tuple(host.huge_pages()) if cgroups.has("hugetlb") else (),
         single_process_oom_kill=config.single_process_oom_kill,
     )
-    allocatable = node_allocatable.allocatable(_capacity(config), _reserved_resources(config))
+    allocatable = _allocatable(config, _capacity(config), detect_roles(config.directory))
     runtime = instrument(CriRuntime(config.socket, ip_families.family_of(host_ip)))
     objects = NodeObjectCache(clock)
     return NodeDependencies(
@@ -280,15 +279,23 @@ def build_dependencies(config: NodeConfig, clock: SteadyClock) -> NodeDependenci
     )
 
 
-def _reserved_resources(config: NodeConfig) -> dict[str, str]:
+def _allocatable(
+    config: NodeConfig, capacity: dict[str, str], roles: reservations.MachineRoles
+) -> dict[str, str]:
+    return node_allocatable.allocatable(capacity, _reserved_resources(config, capacity, roles))
+
+
+def _reserved_resources(
+    config: NodeConfig, capacity: dict[str, str], roles: reservations.MachineRoles
+) -> dict[str, str]:
     """Return the resources that are not allocatable to pods.
 
     These are the reservations from the flags, raised to the hard eviction thresholds so that a pod
     that stays within its requests is not evicted. An overridden capacity has no default
     reservation.
     """
-    capacity = _capacity(config)
-    reserved = {**RESERVED, **config.reserved}
+    default_bytes = reservations.reserved_bytes(roles, quantity.to_int(capacity["memory"]))
+    reserved = {"memory": str(default_bytes), **config.reserved}
     for name, signal in (
         ("memory", EvictionSignal.MEMORY),
         ("ephemeral-storage", EvictionSignal.NODE_DISK),
@@ -314,11 +321,11 @@ async def build(config: NodeConfig) -> NodeAgent:
     """
     clock = SteadyClock()
     deps = build_dependencies(config, clock)
-    address = deps.node_context.host_ip
+    address, capacity = deps.node_context.host_ip, _capacity(config)
     node_info = host.node_info(
         config.name,
         address,
-        (_capacity(config), deps.allocatable),
+        (capacity, dict(deps.allocatable)),
         dict(config.labels),
         config.taints,
         await _runtime_version(deps.runtime),
@@ -344,7 +351,12 @@ async def build(config: NodeConfig) -> NodeAgent:
         config.restart_delay_s,
         tuple(directory for directory in plugin_directories if directory is not None),
         usage_history=config.usage_history,
+        pod_max_pids=config.pod_max_pids,
     )
+    if "memory" not in (*config.reserved, *config.capacity):
+        settings = settings._replace(
+            allocatable_for=lambda roles: _allocatable(config, capacity, roles)["memory"]
+        )
     return NodeAgent(deps, node_info, plan, TimerHeap(clock), proxies, images, settings)
 
 

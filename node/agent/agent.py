@@ -168,6 +168,9 @@ class NodeAgent:
             self.pods.machines, timers.now, self.stats.count, self._report_pod_metrics
         )
         self.eviction = self._eviction_manager(deps, timers)
+        self._allocatable = allocatable.AllocatableEnforcer(
+            deps, self._parts.settings, self.pods.machines, self._set_allocatable
+        )
         self._auditor = watch_audit.WatchAuditor()
         self.effects = self._effect_checker(deps)
         self._volume_auditor = VolumeAuditor(
@@ -310,6 +313,9 @@ class NodeAgent:
                 for call in (self._report_images, self._check_proxy, keeper.restore_files):
                     group.create_task(self._run_periodically(HEALTH_EVERY_S, call))
                 await self.milestones.inventory_taken.wait()
+                group.create_task(
+                    self._run_periodically(allocatable.EVERY_S, self._enforce_allocatable)
+                )
                 await self._run_periodically(HEALTH_EVERY_S, keeper.restore_image)
         finally:
             self._timers.stop()
@@ -525,7 +531,7 @@ class NodeAgent:
                 self._deps.apply_runtime_config(self._runtime_config)
                 self._records.exporter.sandbox_image = self._runtime_config.sandbox_image
                 await self._learn_runtime_version()
-                await allocatable.enforce(self._deps, self._parts.settings)
+                await self._enforce_allocatable()
                 self._features = host.detect_features(self._runtime_config)
                 self._network.detect_optional_plugins(self._runtime_config)
                 self._network.set_conf_dir(self._runtime_config.cni_conf_dir)
@@ -606,6 +612,13 @@ class NodeAgent:
         while True:
             await call()
             await asyncio.sleep(seconds)
+
+    async def _enforce_allocatable(self) -> None:
+        await self._allocatable.sync(knows_pods=self._pods_synced())
+
+    def _set_allocatable(self, amounts: Mapping[str, str]) -> None:
+        merged = {**self._node_info.allocatable, **amounts}
+        self._set_node_info(replace(self._node_info, allocatable=merged))
 
     def _set_device_capacity(self, devices: Mapping[str, tuple[int, int]]) -> None:
         self._set_node_info(self._node_info.with_devices(devices))

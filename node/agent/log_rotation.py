@@ -9,8 +9,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import time
-from collections.abc import Collection
+from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 
 import structlog
@@ -29,6 +30,11 @@ FILES_MAX = 4
 """The most files kept for one run of a container, including the current log."""
 EVERY_S = 10.0
 """The interval at which the agent calls `rotate_all`."""
+CHECK_S, FLOOD_CHECK_S = 1.0, 0.1
+"""How often the sizes of the logs are read in between: usually, and after a recent rotation."""
+FLOOD_S = 60.0
+"""A container floods its log if it replaces all of its files within this time."""
+FLOOD_MESSAGE = f"it writes over {FILES_MAX * LOG_BYTES_MAX >> 20} MiB of logs a minute"
 
 log = structlog.get_logger()
 
@@ -71,6 +77,54 @@ async def rotate_all(
     return count
 
 
+class LogSizeMonitor:
+    """Rotates the logs that fill up between two calls of `rotate_all`, and notes the floods."""
+
+    def __init__(self, node_context: NodeContext, machines: Mapping[str, PodMachine]) -> None:
+        self._node_context = node_context
+        self._machines = machines
+        self._paths: dict[str, str] = {}  # by container ID
+        self._rotated_at: dict[str, list[float]] = {}  # the last few times, by container ID
+
+    async def check(self, runtime: Runtime, archive: LogArchive, now: float) -> float:
+        """Rotate the logs that are too large, and return the seconds until the next check."""
+        paths = self._paths = dict(self._running_logs())
+        self._rotated_at = {key: times for key, times in self._rotated_at.items() if key in paths}
+        for container_id in await asyncio.to_thread(_too_large, paths) if paths else ():
+            # `rotate_all` logs a failure, and reopens a log that is missing.
+            with contextlib.suppress(OSError, ContainerRuntimeError):
+                if await asyncio.to_thread(_rename, Path(paths[container_id]), archive):
+                    earlier = self._rotated_at.get(container_id, [])
+                    self._rotated_at[container_id] = [*earlier[-FILES_MAX:], now]
+                    await runtime.reopen_log(container_id)
+        is_hurried = any(now < times[-1] + 2 * CHECK_S for times in self._rotated_at.values())
+        return FLOOD_CHECK_S if is_hurried else CHECK_S
+
+    def is_flooding(self, machine: PodMachine, now: float) -> bool:
+        """Return whether a container of this pod floods its log."""
+        rotations = (self._rotated_at.get(record.id, ()) for record in machine.records())
+        return any(len(times) > FILES_MAX and now < times[0] + FLOOD_S for times in rotations)
+
+    def _running_logs(self) -> Iterator[tuple[str, str]]:
+        for machine in self._machines.values():
+            for record in machine.records():
+                if record.stage is ContainerStage.RUNNING:
+                    path = self._paths.get(record.id) or str(
+                        self._node_context.log_directory(machine.pod)
+                        / builder.log_name(record.name, record.restarts)
+                    )
+                    yield record.id, path
+
+
+def _too_large(paths: Mapping[str, str]) -> list[str]:
+    found = []
+    for container_id, path in paths.items():
+        with contextlib.suppress(OSError):
+            if os.stat(path).st_size >= LOG_BYTES_MAX:  # noqa: PTH116 - a Path costs as much
+                found.append(container_id)
+    return found
+
+
 def create_log_symlink(
     node_context: NodeContext, pod: core.Pod, container: str, attempt: int, container_id: str
 ) -> None:
@@ -100,7 +154,11 @@ def _rename(path: Path, archive: LogArchive) -> bool:
     """
     if not path.exists() or path.stat().st_size < LOG_BYTES_MAX:
         return False
-    archive.keep(path.with_name(f"{path.name}.{FILES_MAX - 1}"))
+    oldest = path.with_name(f"{path.name}.{FILES_MAX - 1}")
+    if archive.is_behind:
+        oldest.unlink(missing_ok=True)
+    else:
+        archive.keep(oldest)
     with archive.lock:
         for number in range(FILES_MAX - 2, 0, -1):
             old = path.with_name(f"{path.name}.{number}")

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 
 from holdfast.api.metrics.histogram import BucketCounts
-from holdfast.api.objects.fault_events import PID_LIMIT
+from holdfast.api.objects.fault_events import LOG_FLOOD, PID_LIMIT
 from holdfast.api.side_work import log_failure
 from holdfast.node.agent import log_rotation
 from holdfast.node.dependencies import NodeDependencies
@@ -22,6 +22,7 @@ from holdfast.node.machine.pod import PodMachine
 from holdfast.node.metrics.exporter import NodeExporter
 from holdfast.node.stats import full_volumes, pid_limits
 from holdfast.node.stats.collector import UsageRecorder
+from holdfast.node.stats.greedy_pods import GreedyPodDetector
 
 
 class AgentObservability:
@@ -47,6 +48,8 @@ class AgentObservability:
         self._machines = machines
         self._record = record
         self._claim_observers = claim_observers
+        self._log_sizes = log_rotation.LogSizeMonitor(deps.node_context, machines)
+        self._greedy_pods = GreedyPodDetector(deps.cgroups)
 
     def on_pod_changed(self, machine: PodMachine) -> None:
         """Handle a change of a pod's status."""
@@ -55,22 +58,33 @@ class AgentObservability:
             self.exporter.terminations.observe(machine)
 
     async def run(self) -> None:
-        """Rotate and archive logs, and report full volumes, until cancelled."""
+        """Rotate and archive logs, and report full volumes and greedy pods, until cancelled."""
         try:
             async with asyncio.TaskGroup() as group:
+                group.create_task(self._rotate_logs())
                 for every_s, work, failure in (
-                    (log_rotation.EVERY_S, self._rotate_logs, "logs not rotated"),
                     (archive.EVERY_S, self._maintain_archive, "log archive not maintained"),
                     (full_volumes.EVERY_S, self._check_volumes, "volumes not checked"),
                     (pid_limits.EVERY_S, self._check_pids, "processes not counted"),
+                    (pid_limits.EVERY_S, self._check_greed, "greedy pods not found"),
                 ):
                     group.create_task(_repeat(every_s, work, failure))
         finally:
             self._deps.log_archive.stop()
 
     async def _rotate_logs(self) -> None:
-        deps, machines = self._deps, list(self._machines.values())
-        await log_rotation.rotate_all(deps.runtime, deps.node_context, machines, deps.log_archive)
+        """Do both kinds of rotation in one task, so that no file is renamed twice."""
+        deps, clock, due_at = self._deps, asyncio.get_running_loop().time, 0.0
+        while True:
+            wait_s = log_rotation.CHECK_S
+            with log_failure("logs not rotated"):
+                wait_s = await self._log_sizes.check(deps.runtime, deps.log_archive, clock())
+                if clock() >= due_at:
+                    due_at, machines = clock() + log_rotation.EVERY_S, [*self._machines.values()]
+                    await log_rotation.rotate_all(
+                        deps.runtime, deps.node_context, machines, deps.log_archive
+                    )
+            await asyncio.sleep(wait_s)
 
     async def _maintain_archive(self) -> None:
         if self._deps.log_archive.is_due(now := time.time()):
@@ -81,7 +95,19 @@ class AgentObservability:
         if not machines or not any(cgroups.pid_limits):
             return
         for uid, message in await asyncio.to_thread(list, pid_limits.shortages(cgroups, machines)):
-            self._record(machines[uid], AnnotatedPodEvent("Warning", PID_LIMIT, message, ()))
+            self._warn(machines[uid], PID_LIMIT, message)
+
+    async def _check_greed(self) -> None:
+        machines, now = dict(self._machines), asyncio.get_running_loop().time()
+        for machine in machines.values():
+            if self._log_sizes.is_flooding(machine, now):
+                self._warn(machine, LOG_FLOOD, log_rotation.FLOOD_MESSAGE)
+        if pods := {uid: machine.pod for uid, machine in machines.items()}:
+            for found in await asyncio.to_thread(list, self._greedy_pods.poll(pods, now)):
+                self._warn(machines[found.uid], found.reason, found.message)
+
+    def _warn(self, machine: PodMachine, reason: str, message: str) -> None:
+        self._record(machine, AnnotatedPodEvent("Warning", reason, message, ()))
 
     async def _check_volumes(self) -> None:
         pod_directory = self._deps.node_context.pod_directory

@@ -17,6 +17,7 @@ from typing import NamedTuple
 import structlog
 
 from holdfast.api.objects.pods import mirrors
+from holdfast.node.cgroups import CgroupManager
 from holdfast.node.dependencies import NodeDependencies
 from holdfast.node.eviction import pressure, ranking
 from holdfast.node.eviction.pressure import DISK, PressureState, SignalObservation
@@ -24,7 +25,7 @@ from holdfast.node.eviction.thresholds import EvictionSettings, EvictionSignal, 
 from holdfast.node.machine.events import Event, PodEvicted
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.machine.state import PodLifecycle
-from holdfast.node.stats import kernel
+from holdfast.node.stats import kernel, pid_limits
 from holdfast.node.stats.cgroup_stats import CgroupReader, read
 from holdfast.node.stats.collector import IMMEDIATE_GRACE_S, StatsCollector
 from holdfast.runtime.interface import ContainerRuntimeError
@@ -110,7 +111,7 @@ class EvictionManager:
         if self._state.met or now >= self._next_disk_and_pid_poll_at:
             self._next_disk_and_pid_poll_at = now + DISK_AND_PID_POLL_S
             self._disk_and_pid_signals = await asyncio.to_thread(
-                disks_and_pids, self._deps.node_context.data, self._image_directory
+                disks_and_pids, self._deps.node_context.data, self._image_directory, cgroups
             )
         return {
             **await asyncio.to_thread(observe_memory, cgroup_reader, cgroups.top),
@@ -212,18 +213,21 @@ def observe_memory(groups: CgroupReader, pods: str) -> dict[EvictionSignal, Sign
     return observations
 
 
-def disks_and_pids(data: Path, images: Path | None) -> dict[EvictionSignal, SignalObservation]:
+def disks_and_pids(
+    data: Path, images: Path | None, cgroups: CgroupManager | None = None
+) -> dict[EvictionSignal, SignalObservation]:
     """Read the disk and PID signals, omitting unreadable ones.
 
     `data` is the agent's directory. `images` is the runtime's image directory, or None if it is not
-    known yet.
+    known yet. Processes are measured against the limit that is nearest, which may be a cgroup's.
     """
     observations: dict[EvictionSignal, SignalObservation] = {}
     with contextlib.suppress(OSError, ValueError):
         pid_limit = min(int(read(path)) for path in _PROCESSES_MAX)
-        observations[EvictionSignal.PROCESSES] = SignalObservation(
-            pid_limit - kernel.parse_task_count(read("/proc/loadavg")), pid_limit
-        )
+        rooms = [(pid_limit - kernel.parse_task_count(read("/proc/loadavg")), pid_limit)]
+        rooms += pid_limits.headrooms(cgroups) if cgroups else ()
+        nearest = min(rooms, key=lambda room: room[0] / room[1])
+        observations[EvictionSignal.PROCESSES] = SignalObservation(*nearest)
     _disk(observations, data, EvictionSignal.NODE_DISK, EvictionSignal.NODE_INODES)
     if images is not None:
         _disk(observations, images, EvictionSignal.IMAGE_DISK, EvictionSignal.IMAGE_INODES)

@@ -38,9 +38,10 @@ HARD = ",".join(
         "nodefs.inodesFree<5%",
         "imagefs.available<15%",
         "imagefs.inodesFree<5%",
+        "pid.available<2%",
     )
 )
-"""The kubelet's default for --eviction-hard."""
+"""The default for --eviction-hard, which is the kubelet's and a threshold for processes."""
 
 
 class ThresholdValue(NamedTuple):

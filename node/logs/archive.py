@@ -38,6 +38,8 @@ EVERY_S = 10.0
 """The interval at which the agent calls `maintain`."""
 EXPIRY_EVERY_S = 600.0
 """How often `maintain` looks for expired files while nothing new is archived."""
+BACKLOG_BYTES_MIN = 64 << 20
+"""How much may wait for compression, unless a quarter of the budget is more."""
 POD_FILE = "pod.json"
 
 log = structlog.get_logger()
@@ -98,6 +100,12 @@ class LogArchive:
         self._is_loaded = False
         self._is_stopped = False
         self._due_at = 0.0
+        self._backlog_bytes = 0
+
+    @property
+    def is_behind(self) -> bool:
+        """Whether logs arrive faster than they are compressed. A rotation then deletes its file."""
+        return self._backlog_bytes >= max(BACKLOG_BYTES_MIN, self._budget.size_bytes // 4)
 
     def register(self, pods: Iterable[LoggedPod]) -> None:
         """Store the descriptions of pods that have a log directory, if they are new or changed."""
@@ -118,6 +126,7 @@ class LogArchive:
             try:
                 if self._budget.enabled and (segment := segments.describe(path)):
                     directory = self._create_directory(*path.parts[-3:-1])
+                    self._backlog_bytes += path.stat().st_size
                     path.rename(directory / f"{segment.key.run}.{segment.key.first_ns}.log")
             except OSError as error:
                 log.warning("log not archived", path=str(path), why=str(error))
@@ -190,10 +199,13 @@ class LogArchive:
     def maintain(self, now: float) -> None:
         """Compress new files, and delete those that exceed the budget. Call it in one thread."""
         self._due_at = now + EXPIRY_EVERY_S
+        backlog_bytes = self._backlog_bytes
         try:
             self._maintain(now)
         except OSError as error:
             log.warning("log archive not maintained", why=str(error))
+        with self.lock:
+            self._backlog_bytes -= backlog_bytes
 
     def _maintain(self, now: float) -> None:
         if not self._budget.enabled:

@@ -41,18 +41,30 @@ def choose(machine_pids: int, pod_pids: int) -> PidLimits:
 def shortages(cgroups: CgroupManager, uids: Iterable[str]) -> Iterator[tuple[str, str]]:
     """Yield the UID of each pod that is near its limit, with a message.
 
-    If all pods together are near theirs, the one with most processes is yielded too.
+    If all pods together are near theirs, the one with most processes is yielded too. The
+    message has no count, so that its Event repeats.
     """
     top = cgroups.mount / ("pids" if cgroups.version == 1 else "")
     usage = {uid: _usage(top / cgroups.path(uid)) for uid in uids}
     near = [uid for uid, (count, limit) in usage.items() if _is_near(count, limit)]
     for uid in near:
-        yield uid, "it has {} processes and threads, and a pod may have {}".format(*usage[uid])
+        yield (
+            uid,
+            f"it has nearly all of the {usage[uid][1]} processes and threads that it may have",
+        )
     total, limit = _usage(top / cgroups.top)
     largest = max(usage, key=usage.__getitem__, default="")
     if largest and largest not in near and _is_near(total, limit):
-        text = f"it has {usage[largest][0]} processes and threads, the most on its node"
-        yield largest, f"{text}, whose pods have {total} of the {limit} that they may have"
+        text = "it has the most processes and threads on its node"
+        yield largest, f"{text}, whose pods have nearly all of the {limit} that they may have"
+
+
+def headrooms(cgroups: CgroupManager) -> Iterator[tuple[int, int]]:
+    """Yield the free processes and the limit, of all pods and of a machine that is a container."""
+    top = cgroups.mount / ("pids" if cgroups.version == 1 else "")
+    for count, limit in map(_usage, (top, top / cgroups.top)):
+        if limit:
+            yield max(0, limit - count), limit
 
 
 def _is_near(count: int, limit: int) -> bool:

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from holdfast.api import ip_families
-from holdfast.api.objects import readiness, requests, taints, unreachable
+from holdfast.api.objects import conditions, readiness, requests, taints, unreachable
 from holdfast.api.objects.node_network import CLONES, DIVERGED, NETPROXY_DOWN
 from holdfast.api.objects.storage import claims
 from holdfast.api.phrases import join_first
@@ -36,9 +36,11 @@ FULL = 0.95
 JOINING_S = 60.0
 """How long a new node may take to become ready."""
 _CLAIMS_SHOWN_MAX = 5
+_PODS_SHOWN_MAX = 3
 _CONDITION_HINTS = {
     "DiskPressure": "free some space on its disk, or make the disk larger",
     "MemoryPressure": "give its pods memory requests and limits, or add memory",
+    "PIDPressure": "find the pod that leaks processes, or lower the setting pod_max_pids",
 }
 
 
@@ -56,8 +58,8 @@ def is_in_maintenance(context: DiagnosisContext, name: str) -> bool:
 
 def has_pressure(node: core.Node) -> bool:
     """Return whether a node is short of memory, disk space or process IDs."""
-    conditions = node.status.conditions
-    return any(item.status == "True" and item.type.endswith("Pressure") for item in conditions)
+    reported = node.status.conditions
+    return any(item.status == "True" and item.type.endswith("Pressure") for item in reported)
 
 
 def absent_nodes(context: DiagnosisContext) -> dict[Key, core.Node]:
@@ -118,7 +120,8 @@ def check_conditions(context: DiagnosisContext, node: core.Node) -> Diagnosis:
             start = repair_step(node.metadata.name, "start netproxy")
             diagnosis.report(
                 reason_code(condition.type, "NodeCondition"),
-                f"it reports {condition.type}{detail_suffix(condition.message)}",
+                f"it reports {condition.type}{detail_suffix(condition.message)}"
+                + _evicted_suffix(context, node, condition),
                 "" if is_over else _CONDITION_HINTS.get(condition.type, ""),
                 state=ProblemState.LASTING if is_known else ProblemState.NOTICE,
                 since=condition.lastTransitionTime.seconds,
@@ -143,6 +146,22 @@ def _check_divergence(node: core.Node, state: core.NodeCondition, diagnosis: Dia
         since=state.lastTransitionTime.seconds,
         blocks=False,
     )
+
+
+def _evicted_suffix(
+    context: DiagnosisContext, node: core.Node, shortage: core.NodeCondition
+) -> str:
+    """Name the pods that were evicted during a shortage, which are those that took most."""
+    if shortage.type not in ("MemoryPressure", "PIDPressure"):
+        return ""
+    began_at = shortage.lastTransitionTime.seconds - 1  # The times are rounded.
+    names = sorted(
+        f"{pod.key.namespace}/{pod.key.name}"
+        for pod in context.by_index("pods", NODE, node.metadata.name)
+        if (target := readiness.condition(pod.message.status.conditions, conditions.DISRUPTION))
+        if target.reason == conditions.BY_NODE and target.lastTransitionTime.seconds >= began_at
+    )
+    return f"; it has evicted {join_first(names, _PODS_SHOWN_MAX)}" if names else ""
 
 
 def _check_readiness(context: DiagnosisContext, node: core.Node, diagnosis: Diagnosis) -> None:

@@ -221,7 +221,7 @@ def _inherit_failure(context: DiagnosisContext, entry: CacheEntry, diagnosis: Di
     if pod and (problem := first_of(context.once(context.rules.examine, pod).lasting())):
         oldest_at = min(item.message.metadata.creationTimestamp.seconds for item in failing)
         # New pods may only be slow to start, which does no harm while others serve.
-        is_quiet = (
+        is_quiet = problem.is_quiet or (
             problem.reason == "ProbeNotPassed"
             and context.now < oldest_at + pod_states.START_S
             and workloads.pod_counts(entry)[1] > 0

@@ -155,10 +155,18 @@ def lasting_since(context: DiagnosisContext, entry: CacheEntry) -> float | None:
 def representative(context: DiagnosisContext, failing: Iterable[CacheEntry]) -> CacheEntry | None:
     """Return the newest of some failing pods, preferring one that no node or claim explains."""
     newest = sorted(failing, key=lambda pod: -pod.created)[:COMPARED_MAX]
+    newest = [pod for pod in newest if not _is_only_greedy(context, pod)] or newest
     # The unscheduled pods of one owner are alike, and comparing each with the nodes is slow.
     distinct = {pod.key if pod.message.spec.nodeName else pod.owner: pod for pod in newest}
     unexplained = (pod for pod in distinct.values() if not _origins(context, pod))
     return next(chain(unexplained, newest), None)
+
+
+def _is_only_greedy(context: DiagnosisContext, entry: CacheEntry) -> bool:
+    """Return whether a pod that needs attention has no fault that would raise an alert."""
+    return pod_states.failing_since(context, entry) is None and all(
+        problem.is_quiet for problem in signals.diagnose(context, entry, as_server=False).problems
+    )
 
 
 def _origins(context: DiagnosisContext, entry: CacheEntry) -> list[Key]:
@@ -262,6 +270,8 @@ def on_node(context: DiagnosisContext, entry: CacheEntry) -> Diagnosis:
 def _add_signals(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
     """Add the faults that only Events report. Those that can make the pod fail come first."""
     causes = signals.diagnose(context, entry, as_server=False).problems
+    if causes and pod_states.failing_since(context, entry) is not None:
+        causes = [cause for cause in causes if not cause.is_quiet]
     reported = signals.diagnose(context, entry)
     diagnosis.problems = [*dict.fromkeys((*causes, *diagnosis.problems, *reported.problems))]
     for hint in reported.hints:

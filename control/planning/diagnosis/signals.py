@@ -1,4 +1,4 @@
-"""Diagnoses the faults of a pod that only Events report: full volumes and denied connections.
+"""Diagnoses the faults of a pod that only Events report, such as a full volume.
 
 These Events repeat while the fault lasts, so one that has not been repeated counts as resolved.
 
@@ -14,6 +14,9 @@ from holdfast.api.objects import readiness
 from holdfast.api.objects.fault_events import (
     DENIED,
     DENIED_CLIENT,
+    EXCESSIVE_CPU,
+    EXCESSIVE_MEMORY,
+    LOG_FLOOD,
     PID_LIMIT,
     VOLUME_FULL,
     VOLUME_REPLACED,
@@ -37,9 +40,20 @@ if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.control.cache import CacheEntry
 
-REASONS = {VOLUME_FULL: 45.0, PID_LIMIT: 45.0, VOLUME_REPLACED: 45.0, DENIED: 150.0}
+GREED_HINTS = {
+    PID_LIMIT: "if it needs so many, raise the node's setting pod_max_pids",
+    EXCESSIVE_MEMORY: "give it a memory limit, and request what it needs",
+    EXCESSIVE_CPU: "give it a CPU limit, or request what it needs",
+    LOG_FLOOD: "make it log less, because its lines are soon deleted",
+}
+"""The reasons for a pod that takes too much of its node, and what ends that for good."""
+REASONS = {
+    VOLUME_FULL: 45.0,
+    VOLUME_REPLACED: 45.0,
+    DENIED: 150.0,
+    **dict.fromkeys(GREED_HINTS, 45.0),
+}
 """For each reason, the seconds for which an Event applies: a little over two repetitions."""
-_OWN_FAULTS = (VOLUME_FULL, PID_LIMIT, VOLUME_REPLACED)
 SHOWN_MAX = 3
 """The most Events that are reported for one pod."""
 
@@ -59,7 +73,9 @@ def diagnose(context: DiagnosisContext, entry: CacheEntry, *, as_server: bool = 
         for event in dict.fromkeys((*outgoing, *own))
         if event_history.seen_at(event.message) >= created_at
     )
-    problems = sorted(filter(None, current), key=lambda problem: problem.reason not in _OWN_FAULTS)
+    problems = sorted(
+        filter(None, current), key=lambda problem: (problem.is_quiet, problem.reason == DENIED)
+    )
     diagnosis.problems = problems[:SHOWN_MAX]
     diagnosis.hints = [*dict.fromkeys(item.step for item in diagnosis.problems if item.step)]
     return diagnosis
@@ -88,16 +104,28 @@ def read_full_volume(_context: DiagnosisContext, entry: CacheEntry) -> HealthPro
     )
 
 
-def read_pid_limit(_context: DiagnosisContext, entry: CacheEntry) -> HealthProblem:
-    """Return the problem that a PIDLimitReached Event reports."""
-    hint = "restart the pod if it leaks them, or else raise the node's setting pod_max_pids"
-    return HealthProblem(
-        PID_LIMIT,
+def read_greed(context: DiagnosisContext, entry: CacheEntry) -> HealthProblem:
+    """Return the problem that an Event with one of the reasons in `GREED_HINTS` reports.
+
+    Other pods keep their share of CPU and their logs, so these two raise no alert.
+    """
+    reason = entry.message.reason
+    subject = Key("pods", entry.key.namespace, entry.message.involvedObject.name)
+    hint, pod = GREED_HINTS[reason], context.cluster.get(*subject)
+    problem = HealthProblem(
+        reason,
         event_history.message_of(entry.message),
         ProblemState.LASTING,
         step=DiagnosisHint(hint),
-        subject=Key("pods", entry.key.namespace, entry.message.involvedObject.name),
+        subject=subject,
+        is_quiet=reason in (EXCESSIVE_CPU, LOG_FLOOD),
     )
+    if pod is None or problem.is_quiet:
+        return problem
+    command = shell_line("holdfast", "delete", "pod", subject.name, "-n", subject.namespace)
+    erases = "" if pod.owner else f"the pod {subject.name}, which nothing replaces"
+    step = RecoveryStep(f"{hint}; if it has a leak, restart it", (command,), erases=erases)
+    return replace(problem, step=hint_of(step), steps=(step,))
 
 
 def read_replaced_volume(_context: DiagnosisContext, entry: CacheEntry) -> HealthProblem:

@@ -86,8 +86,8 @@ def health_rules() -> HealthRules:
 
     rules.cluster_rules += (database.diagnose, controllers.diagnose, admission.diagnose_conversions)
     rules.events[fault_events.VOLUME_FULL] = signals.read_full_volume
-    rules.events[fault_events.PID_LIMIT] = signals.read_pid_limit
     rules.events[fault_events.VOLUME_REPLACED] = signals.read_replaced_volume
+    rules.events.update(dict.fromkeys(signals.GREED_HINTS, signals.read_greed))
     register_features("control", "health", rules)
     rules.scalers.append(autoscalers.scalers_of)
     return rules

@@ -20,12 +20,14 @@ from tests.control.planning.test_diagnosis import (
     why_reply,
 )
 from tests.control.planning.test_overview import (
+    CRASHING,
     DEPLOYMENTS,
     HEALTHY,
     JOB_SPEC,
     VIEWER,
     OverviewLab,
     allow_viewer,
+    set_pods,
     with_web,
 )
 from tests.features.gateway.controllers.gateway_api.cluster import terminating
@@ -172,6 +174,41 @@ async def test_a_forged_denial_discloses_nothing_about_an_unreadable_pod() -> No
 
     assert signals.read(DiagnosisContext(world.cache, START), event) is None
     assert signals.read(DiagnosisContext(world.cache, START, permits), event) is not None
+
+
+@pytest.mark.parametrize("reason", signals.GREED_HINTS)
+async def test_a_pod_that_takes_too_much_is_named_while_that_lasts(reason: str) -> None:
+    world = await with_web(HEALTHY, 1)
+    (greedy,) = world.all("pods")
+    await report(world, greedy, reason, "it takes too much", age_s=0)
+    (row,) = (await OverviewLab(world).first("problems")).problems
+    assert (row.object.name, row.problem.reason) == ("web", reason)
+    assert bool(row.problem.steps) == (reason in ("PIDLimitReached", "ExcessiveMemory"))
+    assert not await OverviewLab(world, 60).causes()
+
+
+async def test_a_busy_pod_hides_no_failure() -> None:
+    world = await with_web(HEALTHY, 2)
+    for busy in world.all("pods"):
+        await report(world, busy, "ExcessiveCPU", "it is busy", age_s=0)
+    for failing in world.all("pods"):
+        await set_pods(world, HEALTHY)
+        await set_status(world, "pods", failing.metadata.name, CRASHING)
+        assert "busy" not in (await OverviewLab(world).causes())["Deployment/web"]
+
+
+async def test_a_shortage_names_the_pods_that_it_has_evicted() -> None:
+    world = await with_web(HEALTHY, 2)
+    pods = world.all("pods")
+    for evicted, age_s in zip(pods, (5, 500), strict=True):
+        target = {"type": "DisruptionTarget", "status": "True", "reason": "TerminationByKubelet"}
+        status = {"conditions": [target | {"lastTransitionTime": ago(age_s)}]}
+        await set_status(world, "pods", evicted.metadata.name, status)
+    ready = {"type": "Ready", "status": "True"}
+    short = {"type": "MemoryPressure", "status": "True", "lastTransitionTime": ago(5)}
+    await set_status(world, "nodes", "n1", {"conditions": [ready, short]})
+    cause = (await OverviewLab(world).causes())["Node/n1"]
+    assert cause.endswith(f"it has evicted default/{pods[0].metadata.name}")
 
 
 async def test_a_failed_job_without_pods_refers_to_their_logs() -> None:

@@ -92,8 +92,8 @@ def test_stuck_runc_init_is_killed_with_its_pod(cgroups: CgroupManager) -> None:
 @pytest.mark.parametrize(
     ("limits", "message"),
     [
-        (PidLimits(1, 9), "it has 1 processes and threads, and a pod may have 1"),
-        (PidLimits(0, 1), "the most on its node, whose pods have 1 of the 1 that they may have"),
+        (PidLimits(1, 9), "it has nearly all of the 1 processes and threads that it may have"),
+        (PidLimits(0, 1), "on its node, whose pods have nearly all of the 1 that they may have"),
     ],
 )
 def test_a_pod_at_a_limit_of_processes_cannot_fork_and_is_named(
