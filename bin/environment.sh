@@ -12,7 +12,7 @@ say() { printf 'holdfast: %s\n' "$*" >&2; }
 # preferred because distributions build it with profile-guided optimization, unlike pyenv and
 # similar tools. A control node serves about 12% more requests on it.
 find_python() {
-    for candidate in /usr/bin/python3.1[123] python3.13 python3.12 python3.11 python3; do
+    for candidate in /usr/bin/python3.1[123] python3.13 python3.12 python3.11 python3.14 python3; do
         if command -v "$candidate" >/dev/null 2>&1 &&
             "$candidate" -c 'import sys, ensurepip; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then
             command -v "$candidate"
@@ -172,6 +172,11 @@ create_environment() {
     fi
     [ -n "$base" ] || { say "Python 3.11 or newer is needed, and none was found"; exit 1; }
     say "creating the virtual environment in .venv"
+    if ! "$base" -c 'import sys; sys.exit(sys.version_info >= (3, 15))'; then
+        say "pip must compile numpy for this Python, which is slow; it need not for 3.11 to 3.14"
+    elif [ "$(uname -sm)" = "Darwin x86_64" ]; then
+        say "pip must compile cryptography for an Intel Mac, which needs Rust and Xcode's tools"
+    fi
     "$base" -m venv "$ROOT/.venv"
 }
 
