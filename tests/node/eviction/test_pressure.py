@@ -19,7 +19,7 @@ from holdfast.node.stats.cgroup_stats import CgroupReader, MemoryHeadroom
 MIB, GIB = 1 << 20, 1 << 30
 
 
-def test_the_kubelets_defaults():
+def test_the_defaults_are_the_kubelets_and_one_for_processes():
     by_signal = {
         threshold.signal: threshold for threshold in thresholds.default_settings().thresholds
     }
@@ -30,7 +30,7 @@ def test_the_kubelets_defaults():
     assert by_signal[EvictionSignal.NODE_DISK].minimum.resolve(1000) == 100
     assert by_signal[EvictionSignal.IMAGE_DISK].minimum.resolve(1000) == 150
     assert by_signal[EvictionSignal.NODE_INODES].minimum.resolve(1000) == 50
-    assert EvictionSignal.PROCESSES not in by_signal
+    assert by_signal[EvictionSignal.PROCESSES].minimum.resolve(1000) == 20
 
 
 def test_soft_thresholds_and_reclaims():
