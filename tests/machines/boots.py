@@ -156,6 +156,12 @@ class Boot:
                     return _joining(folder)
         return []
 
+    def limit_processes(self, count: int) -> None:
+        """Limit the processes of this boot, in the cgroup that the machine sees as its root."""
+        for folder in self._cgroup_dirs():
+            for file in folder.glob("[0-9]*/pids.max"):
+                file.write_text(str(count))
+
     @property
     def on(self) -> bool:
         """Return whether the machine has any process."""

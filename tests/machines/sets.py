@@ -245,6 +245,10 @@ class Machines:
         for name in self._check(names):
             self._processes_of(name).pause(False)
 
+    def limit_processes(self, name: str, count: int) -> None:
+        """Limit a machine's processes until it reboots, as the host of a container would."""
+        self._processes_of(*self._check([name])).limit_processes(count)
+
     def cut(self, speaker: str, hearer: str, one_way: bool = False) -> None:
         """Partition two machines. With `one_way`, drop only traffic from `speaker` to `hearer`."""
         self._check([speaker, hearer])
