@@ -130,6 +130,13 @@ SUITES = (
         packages=(*MACHINE_PACKAGES, "buildah:buildah"),
     ),
     LongSuite(
+        "newest-system",
+        20,
+        "the tutorial on Debian unstable, which stands in for Ubuntu 26.04",
+        tests=("tests/integration/ansible/test_newest_system.py",),
+        packages=(*MACHINE_PACKAGES, "buildah:buildah"),
+    ),
+    LongSuite(
         "guides",
         10,
         "the transcripts of the main guides, whose output must be what the pages show",

@@ -20,7 +20,10 @@ _RECIPE = Path(__file__).with_name("image.sh")
 _EMULATED_RECIPE = Path(__file__).with_name("emulated.sh")
 _PREPARED_RECIPE = Path(__file__).with_name("prepared.sh")
 _INSTALLED_RECIPE = Path(__file__).with_name("installed.sh")
+_STAND_IN_RECIPE = Path(__file__).with_name("stand_in.sh")
 _PACKAGES = Path(__file__).parents[2] / "bin/packages"
+STAND_IN = "sid"
+"""The suite of the machines that stand in for Ubuntu 26.04 (see stand_in.sh)."""
 STORAGE_PACKAGES = (
     *("ceph-mon", "ceph-osd", "ceph-mgr", "ceph-mds", "ceph-fuse"),
     *("qemu-system-common", "qemu-block-extra", "xfsprogs"),
@@ -29,7 +32,24 @@ STORAGE_PACKAGES = (
 
 def image(suite: str = "bookworm") -> Path:
     """Return the root directory of an image, building it if necessary. Do not modify it."""
-    return _cached_image(suite, _RECIPE)
+    base = _cached_image(suite, _RECIPE)
+    return _stand_in_image(base) if suite == STAND_IN else base
+
+
+def _stand_in_image(base: Path) -> Path:
+    """Return unstable with Rust's coreutils and sudo, and with Debian 13's systemd.
+
+    systemd 258 no longer boots with cgroup v1, which the host may have.
+    """
+    from tests.machines import packages
+
+    base.touch()  # It must not be deleted to make room for its copy.
+    query = ["dpkg-query", f"--root={base}", "--show", "-f=${source:Package} ${Package}\n"]
+    rows = map(str.split, subprocess.check_output(query, text=True).splitlines())
+    older = [f"{name}/trixie" for source, name in rows if source == "systemd"]
+    repository = packages.repository_for(base, STAND_IN, [*older, "rust-coreutils", "sudo-rs"])
+    inputs = (base / "var/lib/dpkg/status", repository / "Packages")
+    return _cached_image(STAND_IN, _STAND_IN_RECIPE, *inputs, arguments=(base, repository))
 
 
 def prepared_image(suite: str, storage: bool = False) -> Path:

@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING
 from bundle import debs
 from bundle.package import assembly, deb, haproxy, layers, mirrors
 from holdfast.api import package_files
+from tests.machines import images
 
 if TYPE_CHECKING:
     from tests.machines.sets import Machines
@@ -165,7 +166,15 @@ def repository_for(image: Path, suite: str, wanted: Sequence[str]) -> Path:
             shutil.rmtree(repository, ignore_errors=True)
             with tempfile.TemporaryDirectory() as scratch:
                 Path(scratch, "status").write_text(status)
-                sources = debs.host_sources(suite)
+                sources = _sources(image, suite)
                 apt = debs.Apt(Path(scratch), package_files.own_architecture(), sources)
                 apt.fetch(apt.choose(wanted), repository)
     return repository
+
+
+def _sources(image: Path, suite: str) -> list[str]:
+    if suite != images.STAND_IN:
+        return debs.host_sources(suite)
+    # Unstable has no suites for updates and security, so the host's sources do not fit it.
+    own = (image / "etc/apt/sources.list").read_text()
+    return [own, own.replace(f" {suite} ", " trixie ")]

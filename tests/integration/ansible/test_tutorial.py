@@ -53,10 +53,12 @@ def workstation(clone, machines, actual):
     return shell
 
 
-def test_every_command_of_the_tutorial_works(tmp_path):
+@contextlib.contextmanager
+def after_tutorial(tmp_path, suite):
+    """Follow the page on machines of a Debian release, and yield them and the reader's shell."""
     with contextlib.ExitStack() as stack:
         stack.callback(shutil.rmtree, tmp_path)
-        machines = stack.enter_context(sets.booted(control=3, same=True, storage=True))
+        machines = stack.enter_context(sets.booted(control=3, same=True, suite=suite, storage=True))
         packages.offer_build_inputs(machines)
         addresses = [member.address for member in machines.members]
         own_address = f"{addresses[0].rpartition('.')[0]}.1"
@@ -87,3 +89,9 @@ def test_every_command_of_the_tutorial_works(tmp_path):
                 f"the {status} alert about {lost}",
                 600,
             )
+        yield machines, shell
+
+
+def test_every_command_of_the_tutorial_works(tmp_path):
+    with after_tutorial(tmp_path, "bookworm"):
+        pass
