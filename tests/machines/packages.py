@@ -100,11 +100,11 @@ def offer(machines: Machines, *wanted: str) -> None:
 def offer_build_inputs(machines: Machines) -> None:
     """Give all machines apt sources and a Python index, as if they had internet access.
 
-    These have what a product-only bundle's `build` needs, the package's dependencies and HAProxy.
+    These have what a product-only bundle's `build` needs, the dependencies, HAProxy and restic.
     apt's lists are left as they are, so installing from the sources needs an update first.
     """
     suite, architecture = machines.image.name.partition("-")[0], package_files.own_architecture()
-    inputs, needed = _build_inputs(architecture), dependencies(machines.image)
+    inputs, needed = _build_inputs(architecture), dependencies(machines.image, ["restic"])
     for member in machines.members:
         root = machines.root(member.name)
         mirror = shutil.copytree(inputs, root / "srv/mirror")
