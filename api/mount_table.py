@@ -50,3 +50,9 @@ def locate(mounts: Sequence[MountEntry], path: Path) -> MountEntry | None:
 def unescape(field: str) -> str:
     """Decode the octal escapes in a field of a mount table, such as those of spaces."""
     return _ESCAPED.sub(lambda match: chr(int(match[1], 8)), field)
+
+
+def mount_point_of(path: Path) -> Path:
+    """Return the mount point of the file system that holds a path."""
+    real, points = path.resolve(), set(mount_points())
+    return next((each for each in (real, *real.parents) if str(each) in points), Path("/"))

@@ -62,6 +62,9 @@ class OutsideProgram(NamedTuple):
 
 
 CONTAINERD = OutsideProgram("containerd", "containerd", "pods", "1.6", "CRI v1")
+RUNTIME_MINIMUM = CONTAINERD.minimum
+RUNTIME_ROOT = "/var/lib/containerd"
+"""Where the runtime of an installed machine keeps images and the files of containers."""
 RUNTIME_SOCKETS = ("containerd.sock", "crio.sock")
 """The file names of the supported runtimes' sockets."""
 HAPROXY = OutsideProgram(

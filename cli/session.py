@@ -62,6 +62,8 @@ LOCAL_KUBECONFIG = Path("/var/lib/holdfast/admin.kubeconfig")
 Unless --kubeconfig or $KUBECONFIG is set, it takes precedence over ~/.kube/config, so that another
 tool's context cannot hide the local cluster.
 """
+CONTROL_UNIT = Path("/etc/systemd/system/holdfast-control.service")
+"""It exists on an installed control node."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,6 +90,11 @@ class ClusterTarget:
 
         if "" in (self.server, self.token):  # as from a variable that is not set
             raise ApiError(Reason.BAD_REQUEST, "--server and --token must not be empty")
+        is_default = not (self.kubeconfig or os.environ.get("KUBECONFIG"))
+        if is_default and not any(map(os.path.exists, self.files)) and CONTROL_UNIT.exists():
+            step = "use sudo" if os.geteuid() else "run `holdfast repair`"
+            message = f"there is no kubeconfig at {LOCAL_KUBECONFIG} that you can read: {step}"
+            raise ApiError(Reason.NOT_FOUND, message)
         config = kubeconfig.read(self.files)
         return resolution.resolve(config, self.context, self.server or "", self.token or "")
 

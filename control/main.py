@@ -582,7 +582,11 @@ class ControlNode:
 
     def _kubeconfig_component(self, member_list: MemberList) -> Component:
         file = admin_kubeconfig.AdminKubeconfig(
-            self.config, self._ca, self._cluster_id(), lambda: bool(self._group.members())
+            self.config,
+            self._ca,
+            self._cluster_id(),
+            lambda: bool(self._group.members()),
+            self._revocations,
         )
         subscribe = partial(member_list.subscribe, file.set_endpoints)
         return Component("kubeconfig", start=subscribe, run=lambda _: file.run())

@@ -151,6 +151,8 @@ class ProgramsFact:
     programs: tuple[ProgramFact, ...]
     up_data_dir: str = ""
     """The data directory if `holdfast up` supervises the programs, otherwise ""."""
+    is_installed: bool = False
+    """Whether `holdfast repair` looks after them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -206,6 +208,8 @@ class FilesFact:
     files: tuple[FileFact, ...]
     damaged_kubeconfig: tuple[str, str] | None = None
     """The path of the administrator's kubeconfig on this machine, and why it is unusable."""
+    repairable: tuple[str, ...] = ()
+    """The directories in which `holdfast repair` corrects owners and modes."""
 
 
 class CertificateSubject(StrEnum):
@@ -311,6 +315,12 @@ class ClusterFact:
     """Whether `connection_error` is set because a control node rejected the credentials."""
     health_unknown: str = ""
     """Why the problems of the nodes are not known, or "" if they are."""
+    is_installed: bool = True
+    """False if `holdfast up` runs the cluster on this machine."""
+    has_kubeconfig: bool = True
+    """False if this command has only the credentials of a node."""
+    is_on_control_node: bool = False
+    """Whether this machine is an installed control node."""
 
 
 @dataclass(frozen=True, slots=True)

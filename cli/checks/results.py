@@ -13,6 +13,8 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any, Generic, NamedTuple, TypeVar
 
+from holdfast.api.recovery_steps import RecoveryStep
+
 Fact = TypeVar("Fact")
 SHOWN_MAX = 5
 """How many problems one check reports individually. Further ones are only counted."""
@@ -55,6 +57,16 @@ def warning(message: str, fix: str) -> CheckResult:
 def failure(message: str, fix: str) -> CheckResult:
     """Return a result for something broken, about to break or insecure."""
     return CheckResult(CheckStatus.FAILURE, message, fix)
+
+
+def fix_of(steps: Iterable[RecoveryStep]) -> str:
+    """Return alternative steps as the fix of a result."""
+    return "; or ".join(map(_describe, steps))
+
+
+def _describe(step: RecoveryStep) -> str:
+    commands = ", then ".join(f"`{line}`" for line in step.commands)
+    return f"{step.sentence}: {commands}" if commands else step.sentence
 
 
 def problems_or(ok_message: str, problems: Iterable[CheckResult]) -> list[CheckResult]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import difflib
+import time
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -22,6 +23,9 @@ if TYPE_CHECKING:
 
 REQUESTS = "certificatesigningrequests.certificates.k8s.io"
 APPROVED, DENIED = "Approved", "Denied"
+_ADMIN = "holdfast-admin"
+_RENEWAL_S = 15.0
+"""How long a control node may take to replace its revoked kubeconfig."""
 
 
 @click.group("certificate", cls=ExtensibleGroup)
@@ -111,7 +115,8 @@ _register_decision_command("deny", DENIED, APPROVED, "Deny the named certificate
 def revoke(target: ClusterTarget, identity: str, older_than: float, force: bool) -> None:
     """Revoke all certificates issued so far to IDENTITY, a node name or a common name (CN).
 
-    A node must then join again with a token. The administrator's identity is holdfast-admin.
+    A node must then join again with a token. The administrator's identity is holdfast-admin,
+    and each control node replaces its own kubeconfig when you revoke that.
     """
     from holdfast.api.identity import NODE_PREFIX
     from holdfast.cli import access
@@ -122,11 +127,14 @@ def revoke(target: ClusterTarget, identity: str, older_than: float, force: bool)
         # Use the node's identity if IDENTITY names an existing node or has the prefix "node/".
         existing = await client.list("nodes", fields=f"metadata.name={node}")
         name = NODE_PREFIX + node if existing.objects or node != identity else identity
+        # The revocation may include the caller's own certificate, so it is the last call.
+        known = {name} if force or existing.objects else await _known_names(client)
+        has_token = name not in known and await _has_token(client, name)
         await access.revoke_certificates(client, name, int(older_than))
-        if force or existing.objects or name in (known := await _known_names(client)):
+        if name in known:
             click.echo(f"certificates of {name} revoked")
             return
-        if await _has_token(client, name):
+        if has_token:
             message = f'"{name}" has a token, which still works: run `holdfast user remove {name}`'
             raise ApiError(Reason.BAD_REQUEST, message)
         # A user may have only groups, and a deleted node is named like the remaining ones.
@@ -138,6 +146,29 @@ def revoke(target: ClusterTarget, identity: str, older_than: float, force: bool)
         click.echo(f"any certificates of {name} revoked")
 
     session.run(target, work)
+    if identity == _ADMIN:
+        _await_new_kubeconfig(target)
+
+
+def _await_new_kubeconfig(target: ClusterTarget) -> None:
+    """Wait until a control node has replaced the caller's kubeconfig, or say where to get one."""
+    is_local = target.files[0] == session.LOCAL_KUBECONFIG
+    deadline = time.monotonic() + (_RENEWAL_S if is_local else 0)
+    while _is_rejected(target):
+        if time.monotonic() >= deadline:
+            copy = f"copy the new {session.LOCAL_KUBECONFIG} from a control node"
+            step = "run `holdfast repair`" if is_local else copy
+            session.warn(f"your own certificate is revoked: {step}")
+            return
+        time.sleep(0.5)
+
+
+def _is_rejected(target: ClusterTarget) -> bool:
+    try:
+        session.run(target, lambda client: client.status())
+    except ApiError as error:
+        return error.reason is Reason.UNAUTHORIZED
+    return False
 
 
 async def _has_token(client: Client, name: str) -> bool:
@@ -157,4 +188,4 @@ async def _known_names(client: Client) -> set[str]:
         with tolerating(Reason.FORBIDDEN):
             for binding in (await client.list(resource)).objects:
                 known.update(each.name for each in binding.subjects if each.kind == "User")
-    return {*known, "holdfast-admin"}
+    return {*known, _ADMIN}

@@ -102,7 +102,8 @@ def _scope(target: ClusterTarget, data_dir: Path, before: tuple[str, ...]) -> Ch
             check_scope, roles=frozenset(map(MachineRole, before)), preflight=True, access_error=""
         )
     check_scope = scope.with_cluster(check_scope, target)
-    if check_scope.endpoint is None and not check_scope.programs and not check_scope.access_error:
+    has_programs = check_scope.programs or check_scope.is_installed
+    if check_scope.endpoint is None and not has_programs and not check_scope.access_error:
         click.echo("no cluster found: checking whether `holdfast up` can start one", err=True)
         return replace(check_scope, roles=frozenset(MachineRole), preflight=True, up=True)
     return check_scope

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
@@ -9,6 +11,7 @@ import grpc
 
 from holdfast.api import grpc_status
 from holdfast.api.errors import ApiError, Reason, tolerating
+from holdfast.api.recovery_steps import repair_step
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.api.rpc.v1 import overview_pb2_grpc
 from holdfast.cli.output.diagnosis import sanitize_line
@@ -19,15 +22,57 @@ if TYPE_CHECKING:
 
 SHOWN_MAX = 200
 TIMEOUT_S = 60.0
+CONNECT_S = 3.0
+"""How long each of two attempts to connect to the leader may take."""
 
 
 async def request_problems(client: Client, namespace: str) -> wire.ProblemsReply:
     """Return the problems of a namespace, or of all for "". Raises ApiError."""
-    await client.find_leader()
-    reply = await first_reply(client, wire.OverviewRequest(namespace=namespace, limit=SHOWN_MAX))
+    request = wire.OverviewRequest(namespace=namespace, limit=SHOWN_MAX)
+    if await _reach_leader(client) or await _reach_leader(client):  # It may just have changed.
+        reply = await first_reply(client, request)
+    else:
+        reply = await _ask_follower(client, request)
     if namespace and not reply.total:
         await _require_namespace(client, namespace)
     return reply
+
+
+async def _reach_leader(client: Client) -> bool:
+    await client.find_leader()
+    with contextlib.suppress(TimeoutError, grpc.aio.AioRpcError):
+        async with asyncio.timeout(CONNECT_S):
+            await client.channel.connect()
+            return True
+    return False
+
+
+async def _ask_follower(client: Client, request: wire.OverviewRequest) -> wire.ProblemsReply:
+    """Return what a follower knows, after the problem that the leader cannot be reached."""
+    address, leader = client.address, (await client.status()).leader
+    request.stale = bool(leader) and client.address != address
+    reply = await first_reply(client, request)
+    if request.stale:
+        add_unreachable_leader(reply, leader, address)
+    return reply
+
+
+def add_unreachable_leader(reply: wire.ProblemsReply, leader: str, address: str) -> None:
+    """Add to a follower's list that the leader accepts no connection, and what that hides."""
+    cause = (
+        f"it leads the control nodes, but accepts no connection from here at {address}, "
+        "probably because of a firewall"
+    )
+    subject = wire.ObjectHealth(resource="cluster", kind="Cluster", name=leader)
+    row = wire.ObjectProblem(object=subject, cause=cause)
+    row.problem.reason, row.problem.state, row.problem.cause = "LeaderUnreachable", "Lasting", cause
+    row.problem.object.resource, row.problem.object.name = subject.resource, leader
+    step = repair_step(leader, "open the cluster's ports")
+    row.problem.steps.add(text=step.sentence, lines=step.commands, machine=leader)
+    reply.problems.insert(0, row)
+    reply.total += 1
+    summary = "a follower made this list, without the requests and replication that the leader sees"
+    reply.unknown.add(resource="cluster", kind="Cluster", name="measurements", summary=summary)
 
 
 async def first_reply(client: Client, request: wire.OverviewRequest) -> wire.ProblemsReply:

@@ -261,7 +261,8 @@ class Authenticator:
             name = for_node(node).name
         elif not self._revocations.is_revoked(name, issued_at_ms):
             return None
-        return _unauthorized_error(f'the certificate of "{name}" was revoked: join again')
+        step = "join again" if node or caller.identity.node else "get a new kubeconfig"
+        return _unauthorized_error(f'the certificate of "{name}" was revoked: {step}')
 
     def _verify_and_cache(self, credential: bytes | str, now: float) -> CertifiedUser:
         """Verify a client certificate (bytes) or a header (str), and cache the result.

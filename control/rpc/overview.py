@@ -102,10 +102,17 @@ class OverviewService:
 
         async def summarize(scope: OverviewScope, identity: Identity) -> Message:
             await self._authorize_any(scope, identity, _PROBLEM_RESOURCES)
+            if request.stale:  # On a follower, these would look like faults.
+                scope.caller.live = ()
             return await lister.reply(scope, partial(self._why, scope.caller))
 
         return self._stream(
-            request.namespace, identity, reauthenticate, summarize, lambda: lister.is_complete
+            request.namespace,
+            identity,
+            reauthenticate,
+            summarize,
+            lambda: lister.is_complete,
+            needs_leader=not request.stale,
         )
 
     def _examine(

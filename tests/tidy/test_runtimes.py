@@ -23,7 +23,6 @@ IMAGE_STORE = (
 )
 RELEASED_NAMES = {
     "cli/checks/collectors/cluster.py": r"\bCONTAINERD\b",
-    "cli/checks/evaluators/versions.py": r"\b(CONTAINERD|CONTAINERD_MIN|is_old_containerd)\b",
     "node/__main__.py": r'    "containerd",|options\.containerd',
 }
 """The Python names that earlier releases had, by file."""

@@ -11,8 +11,9 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from holdfast.api import build_info, gateway_files, installed_programs
-from holdfast.api.features.machines import forecast, installed_files
+from holdfast.api.features.machines import file_systems, forecast, installed_files
 from holdfast.api.features.machines.spool import RequestSpool
+from holdfast.api.features.machines.volume_owners import VolumeOwners
 from holdfast.api.machines.v1.machines_pb2 import MachineStatus
 from holdfast.api.phrases import join_first, truncate
 from holdfast.api.rpc.v1.machine_reports_pb2 import MachineReport
@@ -61,7 +62,8 @@ class HostObserver:
         """The directories whose disks are watched."""
         self._root = root
         self._data_dir = data_dir
-        self._lost: list[str] = []
+        self._files = MachineReport()
+        self._volume_owners = VolumeOwners(data_dir)
         self._files_at = -math.inf
         self._trends: dict[int, DiskTrend] = {}  # by device
         self._is_node = is_node
@@ -82,24 +84,38 @@ class HostObserver:
             # The control node's unit may not ask the kernel.
             clock_synchronized=(root / "run/systemd/timesync/synchronized").exists(),
         )
-        report.lost_files.extend(self._lost_files())
+        report.MergeFrom(self._observe_files())
         report.host.outdatedPrograms.extend(self._outdated_programs())
         if self._haproxy and gateway_files.is_in_use(self._data_dir):
             report.stale_haproxy = installed_programs.haproxy_staleness(self._haproxy, time.time())
+        with contextlib.suppress(PermissionError):  # The report must get out to say why.
+            self._add_executor(report)
+        return report
+
+    def _add_executor(self, report: MachineReport) -> None:
         if self.spool.has_executor():
             report.host.managed = True
             # The result is read first, so that the releases are at least as new as it.
             if (journal := self.spool.journal()).HasField("result"):
                 report.host.result.CopyFrom(journal.result)
-            _add_releases(root / "opt/holdfast", report.host)
-        return report
+            _add_releases(self._root / "opt/holdfast", report.host)
 
-    def _lost_files(self) -> list[str]:
-        if self._lost or time.monotonic() >= self._files_at:
-            self._files_at = time.monotonic() + _FILES_INTERVAL_S
-            cgroups = _text(self._root / "proc/self/cgroup")
-            self._lost = installed_files.find_lost(self._data_dir, cgroups, self._root)
-        return self._lost
+    def _observe_files(self) -> MachineReport:
+        """Return the fields about files. While one is set, they are measured for each report."""
+        if not self._files.ByteSize() and time.monotonic() < self._files_at:
+            return self._files
+        self._files_at = time.monotonic() + _FILES_INTERVAL_S
+        found, cgroups = MachineReport(), _text(self._root / "proc/self/cgroup")
+        if installed_files.is_unit(self._data_dir, cgroups):
+            found.file_faults.extend(file_systems.find_faults(self._data_dir))
+            with contextlib.suppress(OSError):  # One of the faults explains it.
+                found.changed_volumes.extend(self._volume_owners.observe() if self._is_node else ())
+        try:
+            found.lost_files.extend(installed_files.find_lost(self._data_dir, cgroups, self._root))
+        except PermissionError as error:
+            found.file_faults.append(f"{error.filename} cannot be read")
+        self._files = found
+        return found
 
     def _library_reason(self) -> str:
         if time.monotonic() >= self._libraries_at:

@@ -17,15 +17,22 @@ _RELEASES = Path("/opt/holdfast")
 _CREDENTIALS = (credentials.CA, credentials.CERTIFICATE, credentials.KEY, credentials.ENDPOINTS)
 
 
+def is_unit(data_dir: Path, cgroups: str) -> bool:
+    """Return whether the program with this directory and this /proc/self/cgroup is installed."""
+    return data_dir in (CONTROL_DIR, _NODE_DIR) and f"/holdfast-{data_dir.name}.service" in cgroups
+
+
 def find_lost(data_dir: Path, cgroups: str, root: Path = Path("/")) -> list[str]:
     """Return what the program with this directory and this /proc/self/cgroup needs and lacks."""
 
     def lacks(path: Path) -> bool:
         return is_lost(root / path.relative_to("/"))
 
-    is_installed = data_dir in (CONTROL_DIR, _NODE_DIR)
-    is_installed &= f"/holdfast-{data_dir.name}.service" in cgroups and not lacks(_RELEASES)
-    if not is_installed or not lacks(FILE.with_name("unfinished")):
+    if (
+        not is_unit(data_dir, cgroups)
+        or lacks(_RELEASES)
+        or not lacks(FILE.with_name("unfinished"))
+    ):
         return []
     needed = [FILE, _RELEASES / "current", REQUESTS, *_unit_files("machine", "path")]
     needed += _unit_files(data_dir.name)

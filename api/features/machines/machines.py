@@ -39,8 +39,11 @@ class MachineCondition(StrEnum):
     CLOCK_SKEWED = "ClockSkewed"
     DISK_FILLING = "DiskFilling"
     FILES_LOST = "FilesLost"
-    HAPROXY_STALE = "HAProxyStale"
     """Its programs run, but would not start again."""
+    FILES_UNUSABLE = "FilesUnusable"
+    """A file system is missing or read-only, or Holdfast's files have a wrong owner or mode."""
+    VOLUME_OWNERS_CHANGED = "VolumeOwnersChanged"
+    HAPROXY_STALE = "HAProxyStale"
 
 
 class MachineRequestPhase(StrEnum):

@@ -48,7 +48,12 @@ async def collect_cluster(
     endpoint = scope.endpoint or _node_endpoint(scope)
     if endpoint is None:
         return None
-    local_version = build_info.version()
+    known = facts.ClusterFact(
+        client_version=build_info.version(),
+        is_installed=not scope.up,
+        has_kubeconfig=scope.endpoint is not None,
+        is_on_control_node=scope.is_installed and bool(scope.instances_of("control")),
+    )
     async with Client.connect(endpoint, others=scope.impersonation) as client:
         try:
             # The other collectors start now, and can keep this process busy past the deadline.
@@ -57,9 +62,7 @@ async def collect_cluster(
             status = await client.status(timeout_s)
         except ApiError as error:
             rejected = error.reason in (Reason.UNAUTHORIZED, Reason.FORBIDDEN)
-            return facts.ClusterFact(
-                connection_error=error.message, client_version=local_version, rejected=rejected
-            )
+            return replace(known, connection_error=error.message, rejected=rejected)
         try:
             nodes, nodes_error = (await client.list("nodes", stale=True)).objects, ""
         except ApiError as error:
@@ -76,8 +79,13 @@ async def collect_cluster(
     replicated = any(member.peer for member in status.members)
     probes = (_member(scope, endpoint, member, timeout_s) for member in status.members)
     members = tuple(sorted(await asyncio.gather(*probes), key=lambda member_fact: member_fact.name))
-    return facts.ClusterFact(
-        members, node_facts, "", replicated, local_version, nodes_error, health_unknown=health_error
+    return replace(
+        known,
+        members=members,
+        nodes=node_facts,
+        replicated=replicated,
+        nodes_unknown=nodes_error,
+        health_unknown=health_error,
     )
 
 

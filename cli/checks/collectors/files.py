@@ -62,13 +62,15 @@ MACHINE = {
 
 The patterns are relative to a control node's directory, a node's directory and /, respectively.
 """
+_REPAIRABLE = ("/var/lib/holdfast", "/etc/holdfast", "/opt/holdfast")
 
 
 async def collect_files(scope: CheckScope) -> facts.FilesFact | None:
     """Collect the modes and owners of the sensitive files that exist."""
     file_facts = await in_daemon_thread(lambda: tuple(_files(scope)))
     damaged = (str(LOCAL_KUBECONFIG), scope.kubeconfig_error) if scope.kubeconfig_error else None
-    return facts.FilesFact(file_facts, damaged) if file_facts or damaged else None
+    repairable = _REPAIRABLE if scope.is_installed else ()
+    return facts.FilesFact(file_facts, damaged, repairable) if file_facts or damaged else None
 
 
 def _files(scope: CheckScope) -> Iterator[facts.FileFact]:
@@ -85,9 +87,8 @@ def _files(scope: CheckScope) -> Iterator[facts.FileFact]:
     for instance in instances:
         if instance.directory not in seen and instance.directory.is_dir():
             seen.add(instance.directory)
-            yield from _modes(
-                instance.directory, CONTROL if instance.program == "control" else NODE
-            )
+            patterns = CONTROL if instance.program == "control" else NODE
+            yield from _modes(instance.directory, patterns, (0,) if scope.is_installed else ())
 
 
 def _modes(

@@ -48,7 +48,8 @@ async def collect_programs(scope: CheckScope) -> facts.ProgramsFact | None:
     program_facts = tuple(
         facts.ProgramFact(instance.name, instance.pid is not None) for instance in scope.programs
     )
-    return facts.ProgramsFact(program_facts, str(scope.settings.data_dir) if scope.up else "")
+    up_data_dir = str(scope.settings.data_dir) if scope.up else ""
+    return facts.ProgramsFact(program_facts, up_data_dir, scope.is_installed)
 
 
 async def collect_etcd(scope: CheckScope) -> facts.EtcdFact | None:

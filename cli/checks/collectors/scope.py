@@ -19,7 +19,7 @@ from holdfast.cli.cluster import plan, processes
 from holdfast.cli.cluster import settings as settings_module
 from holdfast.cli.cluster.settings import LocalClusterSettings
 from holdfast.cli.program_table import PROGRAMS, MachineRole
-from holdfast.cli.session import LOCAL_KUBECONFIG, ClusterTarget
+from holdfast.cli.session import CONTROL_UNIT, LOCAL_KUBECONFIG, ClusterTarget
 
 ROLES = {name: program.role for name, program in PROGRAMS.items()}
 
@@ -61,6 +61,12 @@ class CheckScope:
     """The impersonation metadata of `--as`, sent with the requests that read the cluster."""
     kubeconfig_error: str = ""
     """Why the kubeconfig that this machine's control node writes is unusable, or ""."""
+
+    @property
+    def is_installed(self) -> bool:
+        """Whether this machine has Holdfast's units, even if their data is missing."""
+        is_default = self.settings.data_dir == settings_module.DATA_DIR and not self.up
+        return is_default and any(CONTROL_UNIT.parent.glob("holdfast-*.service"))
 
     def instances_of(self, *programs: str) -> list[LocalProgram]:
         """Return the local instances of these programs."""

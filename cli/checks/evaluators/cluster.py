@@ -9,11 +9,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from holdfast.api.member_rules import VoterCount, member_steps, new_cluster_step
+from holdfast.api.recovery_steps import Precondition, RecoveryStep, applicable
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.results import (
     CheckResult,
     CheckStatus,
     failure,
+    fix_of,
     problems_or,
     skipped,
     warning,
@@ -27,55 +30,61 @@ SKEW_WARNING_S, NODE_SKEW_WARNING_S = 1.0, 3
 A control node's offset is measured to the millisecond, but a worker node's only to the second.
 """
 SKEW_FAILURE_S = 60.0
+_ADD_MEMBER = RecoveryStep("add one more", ("holdfast member add",), needs=(Precondition.QUORUM,))
 
 
 def control_nodes(fact: facts.ClusterFact) -> list[CheckResult]:
     """Check that the control nodes respond and have a leader, and how many more may fail."""
+    repair = "run `holdfast repair` here" if fact.is_on_control_node else ""
     if fact.rejected:
-        fix = "use a kubeconfig with valid credentials for this cluster"
-        return [failure(f"your credentials were not accepted: {fact.connection_error}", fix)]
+        fix = "use valid credentials, such as /var/lib/holdfast/admin.kubeconfig of a control node"
+        message = f"your credentials were not accepted: {fact.connection_error}"
+        return [failure(message, f"{fix}; if that is the one, {repair}" if repair else fix)]
     if fact.connection_error:
-        return [
-            failure(
-                fact.connection_error, "check that `holdfast control` is running, and read its log"
-            )
-        ]
+        fix = "check that `holdfast control` is running, and read its log"
+        return [failure(fact.connection_error, repair or fix)]
     return problems_or(_membership_summary(fact), _control_node_problems(fact))
 
 
-def _control_node_problems(fact: facts.ClusterFact) -> Iterator[CheckResult]:
+def _count(fact: facts.ClusterFact) -> VoterCount:
     voters = [member for member in fact.members if member.voter]
-    healthy = sum(not member.error for member in voters)
-    needed = len(voters) // 2 + 1 if fact.replicated else 1
+    return VoterCount(len(voters), sum(not member.error for member in voters), fact.replicated)
+
+
+def _preconditions(fact: facts.ClusterFact) -> set[Precondition]:
+    # A follower goes on naming a leader for a moment after that has lost its majority.
+    has_leader = any(member.is_leader for member in fact.members) and _count(fact).spare >= 0
+    holds = _count(fact).preconditions(has_leader=has_leader)
+    holds.update([Precondition.CREDENTIALS] if fact.has_kubeconfig else ())
+    holds.update([Precondition.INSTALLED] if fact.is_installed else ())
+    return holds
+
+
+def _control_node_problems(fact: facts.ClusterFact) -> Iterator[CheckResult]:
+    count, holds = _count(fact), _preconditions(fact)
+    survivors = [member.name for member in fact.members if member.voter and not member.error]
+    last_resort = [new_cluster_step(name) for name in survivors[:1]]
     for member in fact.members:
         if member.error:
-            spare = max(0, healthy - needed)
-            consequence = (
-                f"{spare} more may be lost" if healthy >= needed else "nothing can be written"
+            effect = (
+                "nothing can be written" if count.spare < 0 else f"{count.spare} more may be lost"
             )
-            fix = (
-                f"start it again, with `sudo holdfast repair` on {member.name}; if it is gone for "
-                f"good, `holdfast member remove {member.name}` and let a new one join "
-                "(`holdfast member add`)"
-            )
-            yield failure(f"{member.name} does not answer ({member.error}); {consequence}", fix)
+            fix = fix_of(applicable([*member_steps(member.name), *last_resort], holds))
+            yield failure(f"{member.name} does not answer ({member.error}); {effect}", fix)
         elif member.matched is not None and member.matched < CAUGHT_UP_SHARE:
             message = f"{member.name} has {member.matched:.0%} of the log"
             yield warning(message, "if this persists, check its disk and its link to the leader")
     if not any(member.is_leader for member in fact.members):
         yield failure("there is no leader", "start the control nodes that are down")
-    if fact.replicated and len(voters) % 2 == 0:
-        message = f"{len(voters)} control nodes tolerate no more failures than {len(voters) - 1}"
-        yield warning(message, "add one more with `holdfast member add`")
+    if count.weakness and (steps := applicable([_ADD_MEMBER], holds)):
+        yield warning(count.weakness, fix_of(steps))
 
 
 def _membership_summary(fact: facts.ClusterFact) -> str:
     leader = next((member.name for member in fact.members if member.is_leader), "")
-    count = len(fact.members)
-    if count == 1:
+    if len(fact.members) == 1:
         return f"{leader} is the leader and the only control node"
-    spare = (count - 1) // 2 if fact.replicated else count - 1
-    return f"{count} respond, {leader} is the leader, {spare} may be lost"
+    return f"{len(fact.members)} respond, {leader} is the leader, {_count(fact).spare} may be lost"
 
 
 def nodes(fact: facts.ClusterFact) -> list[CheckResult]:

@@ -6,13 +6,23 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from pathlib import PurePath
 
 from holdfast.api import outside_programs
 from holdfast.api.kernel_modules import how_to_get_vxlan
 from holdfast.api.outside_programs import INSTALL_COMMAND, InstalledProgram
+from holdfast.api.recovery_steps import disk_usage_step
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.evaluators.versions import parse_version
-from holdfast.cli.checks.results import CheckResult, CheckStatus, failure, ok, problems_or, warning
+from holdfast.cli.checks.results import (
+    CheckResult,
+    CheckStatus,
+    failure,
+    fix_of,
+    ok,
+    problems_or,
+    warning,
+)
 from holdfast.runtime import traits
 
 MIB, GIB = 1 << 20, 1 << 30
@@ -141,7 +151,8 @@ def check_disks(fact: facts.DisksFact) -> list[CheckResult]:
 
 
 def _disk_problems(disk: facts.DiskFact) -> Iterator[CheckResult]:
-    fix = f"`du -xh {disk.directory} | sort -h | tail` shows what uses the space"
+    directory = PurePath(disk.directory)
+    fix = fix_of([disk_usage_step(directory, of_inodes=False)])
     free = f"{disk.free // MIB} MiB of {disk.total // MIB} are free in {disk.directory}"
     if disk.free < min(DISK_FULL, disk.total * DISK_FULL_SHARE):
         yield failure(free, fix)
@@ -149,9 +160,8 @@ def _disk_problems(disk: facts.DiskFact) -> Iterator[CheckResult]:
         yield warning(free, fix)
     if disk.inodes_free < INODES_SHORT_SHARE:
         message = f"{disk.inodes_free:.0%} of the inodes are free in {disk.directory}"
-        yield warning(
-            message, f"`du -x --inodes {disk.directory} | sort -n | tail` shows what uses them"
-        )
+        make_result = warning if disk.inodes_free else failure
+        yield make_result(message, fix_of([disk_usage_step(directory, of_inodes=True)]))
 
 
 def check_sync_latency(fact: facts.SyncLatencyFact) -> list[CheckResult]:
@@ -220,6 +230,8 @@ def check_programs(fact: facts.ProgramsFact) -> list[CheckResult]:
         if fact.up_data_dir
         else "`systemctl start holdfast-{0}`"
     )
+    if fact.is_installed:  # A program that has stopped for a reason does not start again.
+        fix_template = "run `holdfast repair` here"
     problems = (failure(f"{name} is not running", fix_template.format(name)) for name in stopped)
     return problems_or(f"running: {', '.join(names)}", problems)
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import PurePosixPath
+from shlex import quote
 
 from holdfast.api import times
 from holdfast.api.kinds.cells import duration
@@ -38,7 +39,13 @@ _GROUP_OR_OTHER_WRITE = 0o022
 
 def check_files(fact: facts.FilesFact) -> list[CheckResult]:
     """Check that only a file's owner can read a secret, or modify a file that root executes."""
-    problems = [problem for file in fact.files for problem in _file_problems(file)]
+    problems: list[CheckResult] = []
+    for file in fact.files:
+        is_repairable = any(map(PurePosixPath(file.path).is_relative_to, fact.repairable))
+        problems += (
+            problem._replace(fix="run `holdfast repair` here") if is_repairable else problem
+            for problem in _file_problems(file)
+        )
     if fact.damaged_kubeconfig:
         path, why = fact.damaged_kubeconfig
         fix = f"`mv {path} {path}.damaged`; a running control node then writes a new one"
@@ -50,10 +57,10 @@ def _file_problems(file: facts.FileFact) -> Iterator[CheckResult]:
     if excess_bits := file.mode & ~file.allowed:
         access = "write" if excess_bits & _GROUP_OR_OTHER_WRITE else "read"
         message = f"others may {access} {file.path} (mode {file.mode:04o})"
-        yield failure(message, f"`chmod {file.mode & file.allowed:04o} {file.path}`")
+        yield failure(message, f"`chmod {file.mode & file.allowed:04o} {quote(file.path)}`")
     if file.owner not in file.owners:
         message = f"{file.path} belongs to user {file.owner}"
-        yield failure(message, f"`chown {file.owners[0]} {file.path}`")
+        yield failure(message, f"`chown {file.owners[0]} {quote(file.path)}`")
 
 
 def check_etcd(fact: facts.EtcdFact) -> list[CheckResult]:

@@ -10,12 +10,11 @@ from collections import Counter
 from collections.abc import Iterator
 
 from holdfast.api import release
-from holdfast.api.outside_programs import CONTAINERD
+from holdfast.api.member_rules import version_problems
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.results import CheckResult, failure, problems_or, warning
 from holdfast.runtime import traits
 
-CONTAINERD_MIN = CONTAINERD.minimum_numbers
 _NUMBERS = re.compile(r"\d+(?:\.\d+)*", re.ASCII)
 
 
@@ -26,11 +25,6 @@ def parse_version(version: str) -> tuple[int, ...]:
     """
     match = _NUMBERS.search(version)
     return tuple(map(int, match[0].split("."))) if match else ()
-
-
-def is_old_containerd(version: str) -> bool:
-    """Return whether this version of the default runtime is too old for the node agent."""
-    return () < parse_version(version) < CONTAINERD_MIN
 
 
 def versions(fact: facts.ClusterFact) -> list[CheckResult]:
@@ -58,27 +52,16 @@ def versions(fact: facts.ClusterFact) -> list[CheckResult]:
 
 
 def _version_problems(fact: facts.ClusterFact, newest: str) -> Iterator[CheckResult]:
-    versions = [(machine.name, machine.version) for machine in fact.members if machine.version]
-    versions += [(machine.name, machine.agent) for machine in fact.nodes if machine.agent]
-    for name, version in versions:
-        if _strip_v_prefix(version) == newest:
-            continue
-        message = f"{name} has {_strip_v_prefix(version)}, not {newest} as the newest control nodes"
-        if not release.is_supported(_strip_v_prefix(version), newest):
-            yield failure(f"{message}: too far apart", f"upgrade {name} one release at a time")
-        else:
-            yield warning(message, f"finish the upgrade: bring {name} to {newest}")
+    releases = [(member.name, member.version) for member in fact.members]
+    releases += [(node.name, node.agent) for node in fact.nodes]
+    runtimes = [(node.name, f"{traits.DEFAULT.name}://{node.runtime}") for node in fact.nodes]
+    for problem in version_problems(newest, releases, runtimes):
+        yield (warning if problem.is_supported else failure)(problem.message, problem.fix)
     if release.exceeds_skew(fact.client_version, newest):
         yield warning(
             f"this command is {fact.client_version}, the cluster {newest}",
             "install the cluster's version",
         )
-    for node in fact.nodes:
-        if is_old_containerd(node.runtime):
-            yield failure(
-                f"{node.name} has {traits.DEFAULT.name} {node.runtime}",
-                f"install {CONTAINERD.minimum} or newer",
-            )
 
 
 def _strip_v_prefix(version: str) -> str:

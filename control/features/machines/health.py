@@ -14,7 +14,7 @@ from holdfast.api.features.machines.machines import MachineCondition, RebootPhas
 from holdfast.api.objects import readiness
 from holdfast.api.objects.conditions import condition
 from holdfast.api.outside_programs import HAPROXY_UPDATE_ADVICE
-from holdfast.api.recovery_steps import RecoveryStep, repair_step
+from holdfast.api.recovery_steps import RecoveryStep, repair_step, volume_owners_step
 from holdfast.control.features.machines import member_health
 from holdfast.control.planning.diagnosis import generic
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
@@ -55,6 +55,7 @@ def register(rules: HealthRules) -> None:
     rules.add(machines.WINDOWS, diagnose_window, rank=None, condition=None)
     rules.extend(["nodes"], _list_added_conditions)
     rules.maintenance.append(_is_in_maintenance)
+    rules.preconditions.append(member_health.preconditions)
     rules.cluster_rules += (
         member_health.diagnose_members,
         member_health.diagnose_elections,
@@ -122,19 +123,39 @@ def diagnose_machine(
                 blocks=False,
                 is_muted=_is_duplicate(context, machine, kind),
             )
-    if lost := condition(machine.status.conditions, MachineCondition.FILES_LOST):
-        diagnosis.report(
-            lost.type,
-            f"{lost.message}, and needs a repair before it restarts",
-            steps=[repair_step(entry.key.name, "restore the files")],
-            state=context.lasting_after(lost.lastTransitionTime.seconds, FILES_LOST_S),
-            since=lost.lastTransitionTime.seconds,
-            topic="files",
-            blocks=False,
-        )
+    _check_files(context, machine, diagnosis)
     for text in machine.status.outdatedPrograms:
         diagnosis.note("ProgramOutdated", text, "run `holdfast check` on that machine")
     return diagnosis
+
+
+def _check_files(context: DiagnosisContext, machine: Machine, diagnosis: Diagnosis) -> None:
+    name = machine.metadata.name
+    faults = {
+        MachineCondition.FILES_UNUSABLE: ("", "file-system", repair_step(name)),
+        MachineCondition.FILES_LOST: (
+            ", and needs a repair before it restarts",
+            "files",
+            repair_step(name, "restore the files"),
+        ),
+        MachineCondition.VOLUME_OWNERS_CHANGED: (
+            ", so their programs may fail",
+            "volumes",
+            volume_owners_step(name),
+        ),
+    }
+    for kind, (consequence, topic, step) in faults.items():
+        if found := condition(machine.status.conditions, kind):
+            since = found.lastTransitionTime.seconds
+            diagnosis.report(
+                found.type,
+                found.message + consequence,
+                steps=[step],
+                state=context.lasting_after(since, FILES_LOST_S),
+                since=since,
+                topic=topic,
+                blocks=False,
+            )
 
 
 def _is_duplicate(context: DiagnosisContext, machine: Machine, kind: str) -> bool:

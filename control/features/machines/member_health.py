@@ -9,9 +9,10 @@ from typing import TYPE_CHECKING
 
 from holdfast.api import release
 from holdfast.api.features.machines import machines
+from holdfast.api.member_rules import VoterCount, version_problems
+from holdfast.api.member_rules import member_steps as member_steps
 from holdfast.api.objects import readiness
-from holdfast.api.outside_programs import is_old_runtime
-from holdfast.api.recovery_steps import RecoveryStep, repair_step, shell_line
+from holdfast.api.recovery_steps import Precondition
 from holdfast.control.features.machines.member_history import MemberHistory
 from holdfast.control.planning.diagnosis import nodes
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
@@ -33,14 +34,13 @@ STABLE_S = 180.0
 """How long one leader must last to end that problem."""
 
 
-def member_steps(name: str) -> list[RecoveryStep]:
-    """Return the ways to deal with a control node that is down or does not replicate."""
-    removal = RecoveryStep(
-        "if the machine is gone for good, remove it",
-        (shell_line("holdfast", "member", "remove", name),),
-        erases=f"the membership of {name}",
-    )
-    return [repair_step(name), removal]
+def preconditions(context: DiagnosisContext) -> set[Precondition]:
+    """Return what holds for the members."""
+    history = context.find(MemberHistory)
+    members = history.members.values() if history else ()
+    count = VoterCount(len(members), len(members) - len(history.stalled_since if history else ()))
+    holds = count.preconditions(has_leader=any(member.leads for member in members))
+    return holds | ({Precondition.CREDENTIALS} if context.may("delete", "nodes") else set())
 
 
 def diagnose_members(context: DiagnosisContext) -> dict[str, Diagnosis]:
@@ -102,23 +102,14 @@ def diagnose_versions(context: DiagnosisContext) -> dict[str, Diagnosis]:
     runtimes = []
     for entry in context.list("nodes"):
         info = entry.message.status.nodeInfo
-        releases.append((entry.key.name, info.kubeletVersion.removeprefix("v")))
+        releases.append((entry.key.name, info.kubeletVersion))
         runtimes.append((entry.key.name, info.containerRuntimeVersion))
-    skewed = {name for name, version in releases if context.once(_is_skewed, version)}
-    outdated = {name for name, version in runtimes if context.once(_is_old_runtime, version)}
-    for names, what in (
-        (skewed, f"a release that is too far from the leader's {release.BASE_VERSION}"),
-        (outdated, "a container runtime that is too old"),
-    ):
-        if names:
-            cause = f"these machines have {what}: {format_names(sorted(names))}"
-            diagnosis.report("VersionUnsupported", cause, "see what to install", "holdfast check")
-    return {"versions": diagnosis} if diagnosis.problems else {}
-
-
-def _is_skewed(_context: DiagnosisContext, version: str) -> bool:
-    return not release.is_supported(version, release.BASE_VERSION)
-
-
-def _is_old_runtime(_context: DiagnosisContext, runtime: str) -> bool:
-    return is_old_runtime(runtime)
+    found = version_problems(release.BASE_VERSION, releases, runtimes)
+    unsupported = [problem for problem in found if not problem.is_supported]
+    if not unsupported:
+        return {}
+    first = unsupported[0]
+    others = sorted({problem.machine for problem in unsupported} - {first.machine})
+    more = f"; these machines are not supported either: {format_names(others)}" if others else ""
+    diagnosis.report("VersionUnsupported", first.message + more, first.fix, "holdfast check")
+    return {"versions": diagnosis}

@@ -8,7 +8,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
 from holdfast.api.features.machines.machines import CONTROL, CONTROL_SILENT, NODE, MachineCondition
@@ -73,10 +73,7 @@ def derive_status(old: MachineStatus, evidence: MachineEvidence, now: float) -> 
     if filling or len(reports) == len(roles):
         message = filling and f"the disk of {filling} is full, or will be within a day"
         _set_problem(status, MachineCondition.DISK_FILLING, message, now)
-    lost = sorted({truncate(path, 256) for each in reports.values() for path in each.lost_files})
-    if lost or len(reports) == len(roles):
-        message = f"it has lost {join_first(lost, 3)}" if lost else ""
-        _set_problem(status, MachineCondition.FILES_LOST, message, now)
+    _set_file_problems(status, reports.values(), now, is_complete=len(reports) == len(roles))
     if len(reports) == len(roles):
         outdated = {text for each in reports.values() for text in each.host.outdatedPrograms}
         status.outdatedPrograms[:] = sorted(outdated)
@@ -85,6 +82,24 @@ def derive_status(old: MachineStatus, evidence: MachineEvidence, now: float) -> 
     if evidence.clock_offset_s is not None:
         _set_clock(status, evidence.clock_offset_s, now)
     return status
+
+
+def _set_file_problems(
+    status: MachineStatus, reports: Collection[MachineReport], now: float, *, is_complete: bool
+) -> None:
+    """Set the conditions about files. Only the reports of all programs can end one."""
+    for kind, start, lists in (
+        (MachineCondition.FILES_LOST, "it has lost ", [each.lost_files for each in reports]),
+        (MachineCondition.FILES_UNUSABLE, "", [each.file_faults for each in reports]),
+        (
+            MachineCondition.VOLUME_OWNERS_CHANGED,
+            "a recursive chown or chmod has changed the files of the volumes ",
+            [each.changed_volumes for each in reports],
+        ),
+    ):
+        items = sorted({truncate(item, 256) for listed in lists for item in listed})
+        if items or is_complete:
+            _set_problem(status, kind, start + join_first(items, 3) if items else "", now)
 
 
 def _with_host(old: MachineStatus, host: MachineStatus) -> MachineStatus:

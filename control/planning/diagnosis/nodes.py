@@ -8,14 +8,22 @@ from __future__ import annotations
 import shlex
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from pathlib import PurePath
 from typing import TYPE_CHECKING
 
 from holdfast.api import ip_families
 from holdfast.api.objects import conditions, readiness, requests, taints, unreachable
 from holdfast.api.objects.node_network import CLONES, DIVERGED, NETPROXY_DOWN
 from holdfast.api.objects.storage import claims
+from holdfast.api.outside_programs import RUNTIME_ROOT
 from holdfast.api.phrases import join_first
-from holdfast.api.recovery_steps import RecoveryStep, repair_step, replacement_step, shell_line
+from holdfast.api.recovery_steps import (
+    RecoveryStep,
+    disk_usage_step,
+    repair_step,
+    replacement_step,
+    shell_line,
+)
 from holdfast.control.cache.indexes import NODE
 from holdfast.control.planning.candidates import SYSTEM_TAINT_PREFIXES
 from holdfast.control.planning.diagnosis import generic
@@ -42,6 +50,8 @@ _CONDITION_HINTS = {
     "MemoryPressure": "give its pods memory requests and limits, or add memory",
     "PIDPressure": "find the pod that leaks processes, or lower the setting pod_max_pids",
 }
+_SIGNAL_DIRECTORIES = {"nodefs": "/var/lib/holdfast/node", "imagefs": RUNTIME_ROOT}
+"""A directory on the file system that each kind of eviction signal measures."""
 
 
 def stranded_pods(context: DiagnosisContext, entry: CacheEntry) -> Iterator[CacheEntry]:
@@ -117,7 +127,6 @@ def check_conditions(context: DiagnosisContext, node: core.Node) -> Diagnosis:
         elif condition.type != "Ready" and condition.status == "True":
             is_known = condition.type.endswith(("Pressure", "Unavailable"))
             is_over = condition.message.startswith(taints.SHORTAGE_OVER)
-            start = repair_step(node.metadata.name, "start netproxy")
             diagnosis.report(
                 reason_code(condition.type, "NodeCondition"),
                 f"it reports {condition.type}{detail_suffix(condition.message)}"
@@ -127,7 +136,7 @@ def check_conditions(context: DiagnosisContext, node: core.Node) -> Diagnosis:
                 since=condition.lastTransitionTime.seconds,
                 detail=f"{condition.type}: {condition.message}",
                 blocks=False,
-                steps=[start] if condition.reason == NETPROXY_DOWN else [],
+                steps=_condition_steps(node.metadata.name, condition),
             )
     return diagnosis
 
@@ -162,6 +171,16 @@ def _evicted_suffix(
         if target.reason == conditions.BY_NODE and target.lastTransitionTime.seconds >= began_at
     )
     return f"; it has evicted {join_first(names, _PODS_SHOWN_MAX)}" if names else ""
+
+
+def _condition_steps(name: str, condition: core.NodeCondition) -> list[RecoveryStep]:
+    if condition.reason == NETPROXY_DOWN:
+        return [repair_step(name, "start netproxy")]
+    # The message of DiskPressure begins with the eviction signal.
+    file_system, _, measure = condition.message.partition(" ")[0].partition(".")
+    if directory := _SIGNAL_DIRECTORIES.get(file_system):
+        return [disk_usage_step(PurePath(directory), name, of_inodes=measure == "inodesFree")]
+    return []
 
 
 def _check_readiness(context: DiagnosisContext, node: core.Node, diagnosis: Diagnosis) -> None:

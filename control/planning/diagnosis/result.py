@@ -6,12 +6,12 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import re
-from collections.abc import Hashable, Iterable, Sequence
+from collections.abc import Collection, Hashable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, NamedTuple, Self, TypedDict, Unpack
 
-from holdfast.api.recovery_steps import RecoveryStep, safest_first
+from holdfast.api.recovery_steps import Precondition, RecoveryStep, applicable, safest_first
 from holdfast.api.rpc.v1 import planning_pb2 as wire
 from holdfast.control.store.commands import Key
 
@@ -233,6 +233,16 @@ class Diagnosis:
         self.problems[index] = replace(self.problems[index], step=first, steps=ordered)
         for step in ordered:
             self.suggest(*hint_of(step))
+
+    def keep_applicable(self, holds: Collection[Precondition]) -> None:
+        """Drop the steps, and their hints, whose preconditions are not among those that hold."""
+        for index, problem in enumerate(self.problems):
+            if (kept := applicable(problem.steps, holds)) == problem.steps:
+                continue
+            dropped = [hint_of(step) for step in problem.steps if step not in kept]
+            self.hints = [hint for hint in self.hints if hint not in dropped]
+            first = hint_of(kept[0]) if kept else None
+            self.problems[index] = replace(problem, step=first, steps=kept)
 
     def update(self, *reasons: str, **changes: Unpack[ProblemChanges]) -> None:
         """Change fields of the problems with these reasons, or of all if none is given."""

@@ -12,6 +12,7 @@ from dataclasses import replace
 from enum import IntEnum
 from typing import TYPE_CHECKING, NamedTuple
 
+from holdfast.api.recovery_steps import Precondition
 from holdfast.control.cache.indexes import OWNER
 from holdfast.control.planning.diagnosis import deletions, generic
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
@@ -92,6 +93,8 @@ class HealthRules:
         """Their problems are listed for the callers who may list nodes."""
         self.maintenance: list[Callable[[DiagnosisContext, str], bool]] = []
         """Each returns whether the named machine is drained or down as planned, and not overdue."""
+        self.preconditions: list[Callable[[DiagnosisContext], Iterable[Precondition]]] = []
+        """Each returns some preconditions of steps that hold."""
         self.stand_ins: dict[Key, Callable[[DiagnosisContext], HealthProblem | None]] = {}
         """By origin, its problem as the alert of a team that may not read it says it."""
         self.deletion_limits_s: dict[str, float] = {}
@@ -139,6 +142,12 @@ class HealthRules:
                 return rule
         return None
 
+    def drop_impossible_steps(self, context: DiagnosisContext, diagnosis: Diagnosis) -> None:
+        """Remove the steps whose preconditions do not hold."""
+        if any(step.needs for problem in diagnosis.problems for step in problem.steps):
+            holds = {each for find in self.preconditions for each in context.once(find)}
+            diagnosis.keep_applicable(holds)
+
     def examine(
         self, context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheEntry] = ()
     ) -> Diagnosis:
@@ -159,6 +168,7 @@ class HealthRules:
         for part in (diagnosis, *diagnosis.shared.values()):
             if not part.problems:
                 continue
+            self.drop_impossible_steps(context, part)
             # A hint that belongs to no problem is for all of them.
             taken = [problem.step for problem in part.problems]
             step = next((hint for hint in part.hints if hint not in taken), None)

@@ -219,6 +219,7 @@ def _examine_cluster(scope: OverviewScope) -> Iterator[tuple[Key, Diagnosis]]:
             except Exception as error:
                 parts = {"health": rule_failure(Key(CLUSTER, "", "health"), error)}
             for name, diagnosis in parts.items():
+                scope.caller.rules.drop_impossible_steps(scope.caller, diagnosis)
                 diagnosis.update(subject=(key := Key(CLUSTER, "", name)))
                 yield key, diagnosis
 

@@ -294,7 +294,7 @@ PROBLEMS = [
         _with_member(replace(MEMBERS[1], error=UNREACHABLE)),
         FAILURE,
         "0 more may be lost",
-        "member add",
+        "member remove control-2",
     ),
     Problem(
         "control nodes",
@@ -310,9 +310,7 @@ PROBLEMS = [
         "has 50% of the log",
         "disk",
     ),
-    Problem(
-        "control nodes", replace(CLUSTER, members=MEMBERS[:2]), WARNING, "no more", "member add"
-    ),
+    Problem("control nodes", replace(CLUSTER, members=MEMBERS[:2]), WARNING, "worse", "member add"),
     Problem(
         "storage pool",
         StoragePoolFact(StoragePool(), [ProblemDetail(reason="PoolFull", cause="it is full")]),
@@ -542,6 +540,27 @@ def test_two_of_three_control_nodes_are_down() -> None:
     results = check_results("control nodes", replace(CLUSTER, members=members))
     assert len(results) == 2
     assert all("nothing can be written" in entry.message for entry in results)
+
+
+@pytest.mark.parametrize(
+    ("size", "down", "changes", "expected"),
+    [
+        (3, 1, {}, {"repair", "member remove"}),
+        (3, 1, {"has_kubeconfig": False}, {"repair"}),
+        (3, 2, {}, {"repair", "recover"}),
+        (2, 1, {}, {"repair", "recover"}),
+        (2, 1, {"is_installed": False}, {"repair"}),
+        (2, 1, {"replicated": False}, {"repair", "member remove"}),
+        (1, 1, {}, {"repair"}),
+    ],
+)
+def test_only_possible_steps_are_offered_for_lost_members(size, down, changes, expected) -> None:
+    lost = (replace(member, error=UNREACHABLE) for member in MEMBERS[size - down : size])
+    fact = replace(CLUSTER, members=(*MEMBERS[: size - down], *lost), **changes)
+    fixes = " ".join(result.fix for result in check_results("control nodes", fact))
+    commands = ("repair", "member remove", "member add", "recover")
+    assert {command for command in commands if f"`holdfast {command}" in fixes} == expected
+    assert "recover" not in expected or "on control-1, if the other" in fixes
 
 
 def test_with_external_etcd_one_control_node_is_enough() -> None:

@@ -11,6 +11,7 @@ from holdfast.api.recovery_steps import repair_step
 from holdfast.control.features.machines import member_health
 from holdfast.control.features.machines.member_history import MemberHistory
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
+from holdfast.control.planning.diagnosis.result import Diagnosis
 from holdfast.control.store.replicated.members import MemberRole, MemberStatus, RaftMember
 from tests.control.controllers.world import World
 from tests.control.planning.test_diagnosis import set_status
@@ -81,3 +82,15 @@ async def test_versions(agent: str, runtime: str, is_reported: bool) -> None:
     await set_status(world, "nodes", "n1", {"nodeInfo": info})
     found = member_health.diagnose_versions(context_of(world, MemberHistory(), world.now))
     assert bool(found) is is_reported
+
+
+@pytest.mark.parametrize(("others", "is_offered"), [([], False), ([FOLLOWER], True)])
+async def test_the_only_member_is_never_to_be_removed(others: list, is_offered: bool) -> None:
+    history, diagnosis = MemberHistory(), Diagnosis()
+    leader = MemberStatus(RaftMember(1, "c1", "192.0.2.1:6447"), MemberRole.VOTER, True, 1.0)
+    history.sample([leader, *others], 0)
+    diagnosis.report("ControlNodeDown", "it is silent", steps=member_health.member_steps("c1"))
+    context = context_of(World(), history, 0)
+    context.rules.drop_impossible_steps(context, diagnosis)
+    assert diagnosis.problems[0].steps[0] == repair_step("c1")
+    assert ("member remove" in repr(diagnosis)) is is_offered

@@ -190,6 +190,17 @@ async def test_a_reboot_that_cannot_happen_is_reported_after_a_day(is_managed: b
         assert (fleet.state("c1"), fleet.problems("c1")) == (("", ""), problems)
 
 
+async def test_unusable_files_and_changed_volumes_are_problems_while_they_last() -> None:
+    fleet = await Fleet("c1", "n1").boot()
+    fleet.reports["c1"].file_faults.append("the file system of /var/lib/holdfast is read-only")
+    fleet.reports["n1"].changed_volumes.append("pvc-1")
+    await fleet.tick(3)
+    assert [*map(fleet.problems, fleet.reports)] == [["FilesUnusable"], ["VolumeOwnersChanged"]]
+    fleet.reports["c1"].ClearField("file_faults")
+    await fleet.tick(1)
+    assert not fleet.problems("c1")
+
+
 async def test_a_silent_control_node_and_a_filling_disk_are_problems() -> None:
     fleet = await Fleet("c1", "c2", "n1").boot()
     fleet.back_at |= {"c2": math.inf, "n1": math.inf}

@@ -10,7 +10,14 @@ import pytest
 
 from holdfast.api.objects.host_ports import HOST_PORTS_ANNOTATION
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
-from tests.integration.drills.drill import REPORT_S, Drill, DrillOutcome, ProblemReport, say
+from tests.integration.drills.drill import (
+    REPORT_S,
+    Drill,
+    DrillOutcome,
+    ProblemReport,
+    about_machine,
+    say,
+)
 from tests.integration.lifecycle.clusters import FIRST
 from tests.waiting import until
 
@@ -115,8 +122,8 @@ def test_ufw_is_enabled_on_the_leader(drill: Drill) -> None:
     say("`check` names the firewall")
     why = drill.cluster.attempt(FIRST, "timeout", "60", "holdfast", "why", "-A")
     say(why.stdout + why.stderr)
-    assert "`holdfast check`" in why.stderr
-    assert drill.recover(["nodes/control-2"]) is DrillOutcome.CURED
+    assert "cluster/control-2: it leads" in why.stdout
+    assert drill.recover(about_machine("control-2")) is DrillOutcome.CURED
 
 
 def test_ufw_is_enabled_on_one_of_several_machines(drill: Drill) -> None:

@@ -4,5 +4,6 @@ A finder examines one part of the machine, changes nothing, and yields a `Repair
 `finders` lists them in the order of their repairs. `rounds` repeats finding and repairing until
 nothing is found, so an interrupted run is continued by the next, and success is a measurement.
 
-A repair moves damaged state away with `quarantine`, and deletes nothing. It never touches a volume.
+A repair moves damaged state away with `quarantine`, and deletes nothing. It changes a volume
+only with --restore-volume-owners. Advice is printed only if `preconditions` finds that it can work.
 """

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import socket
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import partial
@@ -16,11 +15,11 @@ from holdfast.api.recovery_steps import RecoveryStep, shell_line
 from holdfast.api.tls import credentials
 from holdfast.cli.features.machines import contact, host, layout, settings, systemd, units
 from holdfast.cli.features.machines.installation import report
+from holdfast.cli.features.machines.repair import preconditions
 from holdfast.cli.features.machines.repair.repairs import Repair, RepairOptions
 from holdfast.cli.features.machines.settings import MachineSettings
 from holdfast.cli.features.machines.switch import PROGRAMS
 
-_CONNECT_S = 1.5
 _HINTS = layout.CONTROL_DIR / PEER_HINTS
 _CREDENTIALS = (layout.CREDENTIALS, layout.NODE_DIR / "gateway/credentials")
 
@@ -113,17 +112,8 @@ def find_servers(machine: MachineSettings, options: RepairOptions) -> Iterator[R
 
 def is_isolated(machine: MachineSettings) -> bool:
     """Return whether there are several other control nodes, and none accepts a connection."""
-    hosts = set(_HINTS.read_text().split() if _HINTS.exists() else ())
-    with contextlib.suppress(ApiError):
-        hosts.update(map(ip_families.host_of, contact.own_credentials().addresses))
-    hosts.discard(machine.address)
-    for other in hosts:
-        with (
-            contextlib.suppress(OSError),
-            socket.create_connection((other, machine.port), _CONNECT_S),
-        ):
-            return False
-    return len(hosts) > 1
+    count = preconditions.count_voters(machine)
+    return count.total > 2 and count.answering == 1
 
 
 def _introduce(machine: MachineSettings, endpoints: Sequence[str]) -> None:

@@ -15,9 +15,9 @@ import click
 from holdfast.api import host_addresses, ip_families
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.recovery_files import PEER_HINTS_MAX
-from holdfast.api.recovery_steps import safest_first
+from holdfast.api.recovery_steps import applicable
 from holdfast.cli.features.machines import host, installation, join, releases
-from holdfast.cli.features.machines.repair import finders, rounds
+from holdfast.cli.features.machines.repair import disks, finders, permissions, preconditions, rounds
 from holdfast.cli.features.machines.repair.repairs import Repair, RepairOptions
 from holdfast.cli.features.machines.switch import ReleaseSwitcher
 
@@ -55,12 +55,24 @@ _POLL_S = 2.0
     is_flag=True,
     help="If this machine was booted from a copy of a node's disk, let it be that node.",
 )
-def command(dry_run: bool, yes: bool, replace_original: bool, **flags: Any) -> None:
+@click.option(
+    "--restore-volume-owners",
+    is_flag=True,
+    help="After a recursive chown or chmod, give the files in built-in volumes the owners and modes"
+    " that they had.",
+)
+def command(
+    dry_run: bool,
+    yes: bool,
+    replace_original: bool,
+    restore_volume_owners: bool = False,
+    **flags: Any,
+) -> None:
     """Find what is wrong on this installed machine, show a plan, and repair it.
 
     The command works without the API. It moves damaged state to /var/lib/holdfast/set-aside instead
-    of deleting it, and never touches volumes. It succeeds only once the machine works again, and
-    you can repeat it after an interruption.
+    of deleting it, and changes no volume unless you ask. It succeeds only once the machine works
+    again, and you can repeat it after an interruption.
     """
     if os.geteuid():
         raise ApiError(Reason.FORBIDDEN, "only root can repair this machine: use sudo")
@@ -73,12 +85,16 @@ def command(dry_run: bool, yes: bool, replace_original: bool, **flags: Any) -> N
         message = f"this machine runs holdfast {releases.current()}, which has no `repair`"
         raise ApiError(Reason.CONFLICT, message)
     installation.defer_to_current_release()
-    options = replace(_parse_options(**flags), is_replacement=replace_original)
+    options = replace(
+        _parse_options(**flags),
+        is_replacement=replace_original,
+        restores_volume_owners=restore_volume_owners,
+    )
     with host.locked():
         if dry_run:
             _show(finders.find_all(options), with_advice=True)
             return
-        if releases.ROOT.exists():
+        if releases.ROOT.exists() and not disks.find(options):
             ReleaseSwitcher().recover()
         _repair(options, is_confirmed=yes)
 
@@ -113,7 +129,7 @@ def _repair(options: RepairOptions, *, is_confirmed: bool) -> None:
             for repair in planned:
                 if repair.perform and repair.action not in tried:
                     tried.add(repair.action)
-                    repair.perform()
+                    _perform(repair)
             installation.report("checking that the machine works")
             repaired_at = time.monotonic()
         elif rounds.is_stuck(found, tried, since_s):
@@ -123,7 +139,21 @@ def _repair(options: RepairOptions, *, is_confirmed: bool) -> None:
             raise ApiError(Reason.UNAVAILABLE, "this machine does not work yet")
         else:
             time.sleep(_POLL_S)
-    click.echo("This machine works again." if tried else "Nothing needs repair.")
+    if volumes := permissions.find_volumes(options):
+        _show([volumes], with_advice=True)
+        click.echo("Holdfast works on this machine, but the programs of these volumes may not.")
+    else:
+        click.echo("This machine works again." if tried else "Nothing needs repair.")
+
+
+def _perform(repair: Repair) -> None:
+    assert repair.perform
+    try:
+        repair.perform()
+    except (ApiError, OSError):
+        if repair.advice:
+            _show([replace(repair, perform=None)], with_advice=True)
+        raise
 
 
 def _confirm() -> None:
@@ -133,12 +163,14 @@ def _confirm() -> None:
 
 
 def _show(repairs: Sequence[Repair], *, with_advice: bool = False) -> None:
+    is_conditional = any(step.needs for repair in repairs for step in repair.advice)
+    holds = preconditions.survey() if with_advice and is_conditional else ()
     for repair in repairs:
         click.echo(f"Problem: {repair.problem}")
         if repair.perform:
             click.echo(f"   Plan: {repair.action}")
         elif with_advice:
-            for step in safest_first(repair.advice):
+            for step in applicable(repair.advice, holds):
                 click.echo("\n           ".join((f"   Next: {step.sentence}", *step.commands)))
     if not repairs:
         click.echo("Nothing needs repair.")

@@ -16,8 +16,9 @@ from holdfast.api import atomic_files, ip_families
 from holdfast.api.atomic_files import Durability, is_lost
 from holdfast.api.client import Client, Endpoint
 from holdfast.api.errors import ApiError, Reason, tolerating
+from holdfast.api.member_rules import new_cluster_step
 from holdfast.api.recovery_files import DAMAGE_NOTE, IMAGES
-from holdfast.api.recovery_steps import RecoveryStep, shell_line
+from holdfast.api.recovery_steps import Precondition, RecoveryStep, shell_line
 from holdfast.api.tls.tokens import JoinTarget
 from holdfast.cli import access, members, quorum
 from holdfast.cli.features.backups import download
@@ -78,8 +79,10 @@ def _choose(machine: MachineSettings, options: RepairOptions, problem: str) -> R
         others = _other_members(machine, options)
     except ApiError:
         remove = shell_line("holdfast", "member", "remove", machine.name)
-        text = "run these on another control node, and then the printed command here"
-        advice = [RecoveryStep(text, (remove, "holdfast member add --print-join-command"))]
+        text = "if there is another control node, run these there, and the printed command here"
+        commands = (remove, "holdfast member add --print-join-command")
+        needs = (Precondition.OTHER_MEMBER, Precondition.QUORUM)
+        advice = [RecoveryStep(text, commands, needs=needs)]
     else:
         if others.addresses and contact.members_at(others.addresses):
             return Repair(problem, refill, partial(_refill, machine, others))
@@ -97,18 +100,10 @@ def _choose(machine: MachineSettings, options: RepairOptions, problem: str) -> R
 
 
 def _without_majority() -> list[RecoveryStep]:
-    recover = (
-        f"systemctl stop {layout.CONTROL_UNIT}",
-        f"holdfast recover --force-new-cluster --data-dir {layout.CONTROL_DIR}",
-        "holdfast repair",
-    )
+    text = "if that is impossible, run these on one whose data is intact"
     return [
         RecoveryStep("the other control nodes have no majority, so repair them first", ()),
-        RecoveryStep(
-            "if that is impossible, run these on one whose data is intact",
-            recover,
-            erases="the latest writes if that one had not received them",
-        ),
+        replace(new_cluster_step(""), text=text, needs=(Precondition.OTHER_MEMBER,)),
     ]
 
 

@@ -5,11 +5,22 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 
 from holdfast.cli.features.machines import layout, purge, settings
-from holdfast.cli.features.machines.repair import addresses, clones, control, files, node, services
+from holdfast.cli.features.machines.repair import (
+    addresses,
+    clones,
+    control,
+    disks,
+    files,
+    node,
+    packages,
+    permissions,
+    services,
+)
 from holdfast.cli.features.machines.repair.repairs import Repair, RepairOptions
 from holdfast.cli.features.machines.settings import MachineSettings
 
 _FINDERS: tuple[Callable[[MachineSettings, RepairOptions], Iterable[Repair]], ...] = (
+    packages.find,
     clones.find,
     addresses.find_own,
     files.find,
@@ -30,7 +41,7 @@ def is_installed() -> bool:
 
 def find_damage(options: RepairOptions) -> list[Repair]:
     """Return the faults whose cause is on this machine. Raises ApiError or OSError."""
-    if fundamental := files.find_fundamental():
+    if fundamental := disks.find(options) or permissions.find() or files.find_fundamental():
         return [fundamental]
     machine, found = settings.load(), []
     for finder in _FINDERS:
@@ -38,6 +49,8 @@ def find_damage(options: RepairOptions) -> list[Repair]:
             found.append(repair)
             if repair.is_exclusive:
                 return found
+    if options.restores_volume_owners and (volumes := permissions.find_volumes(options)):
+        found.append(volumes)
     return found
 
 

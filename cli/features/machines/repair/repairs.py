@@ -22,6 +22,8 @@ class RepairOptions:
     backup: Path | None = None
     is_replacement: bool = False
     """Whether this machine, if it is a clone, takes the place of its original."""
+    restores_volume_owners: bool = False
+    """Whether to undo a recursive chown or chmod inside volumes too."""
 
 
 @dataclass(frozen=True, slots=True)

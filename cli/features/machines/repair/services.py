@@ -11,7 +11,8 @@ from holdfast.api import kinds
 from holdfast.api.client import Client
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.machines.installed_files import REQUESTS
-from holdfast.api.recovery_steps import RecoveryStep, repair_step
+from holdfast.api.member_rules import new_cluster_step
+from holdfast.api.recovery_steps import Precondition, RecoveryStep, repair_step
 from holdfast.cli.features.machines import (
     cluster_calls,
     contact,
@@ -19,11 +20,12 @@ from holdfast.cli.features.machines import (
     host,
     installation,
     layout,
+    purge,
     system_services,
     systemd,
     units,
 )
-from holdfast.cli.features.machines.repair import addresses, node
+from holdfast.cli.features.machines.repair import addresses, node, preconditions
 from holdfast.cli.features.machines.repair.repairs import Repair, RepairOptions
 from holdfast.cli.features.machines.settings import MachineSettings
 from holdfast.cli.features.machines.switch import PROGRAMS
@@ -31,6 +33,11 @@ from holdfast.cli.output.diagnosis import request_diagnosis
 
 _READ_LOGS = RecoveryStep("read the logs", ("journalctl --lines=100 --unit='holdfast-*'",))
 _CHECK_OTHERS = RecoveryStep("check that the control nodes are up, and repair them first", ())
+_CHECK_PEERS = RecoveryStep(
+    "check that the other control nodes are up, and repair them first",
+    (),
+    needs=(Precondition.OTHER_MEMBER,),
+)
 _NAME_SERVER = RecoveryStep("if they have moved, give one of their new addresses with --server", ())
 _EXECUTOR_TRIGGER = "holdfast-machine.path"
 
@@ -58,6 +65,15 @@ def find_stopped(machine: MachineSettings, _options: RepairOptions) -> Iterator[
             yield Repair(f"{unit} is stopped", f"start {unit}", start, (_READ_LOGS,))
 
 
+def restart_programs() -> None:
+    """Restart the programs that run, and the path units, after their files have come back."""
+    services = purge.installed_units()
+    names = [path.name for path in purge.path_units(services)]
+    names += [unit for unit in PROGRAMS if layout.UNITS / unit in services.values()]
+    if names:
+        systemd.systemctl("try-restart", "--no-block", *names)
+
+
 def _is_stopped(unit: str) -> bool:
     """Return whether a unit neither runs nor waits for its turn to start."""
     return not systemd.state(unit, "Job") and systemd.state(unit) in ("inactive", "failed")
@@ -81,10 +97,16 @@ def _symptoms(machine: MachineSettings) -> Iterator[Repair]:
             step = replace(node.NEW_TOKEN, commands=("holdfast member add --print-join-command",))
             yield Repair("this control node was removed from the cluster", advice=(step,))
             return
-        advice = (_CHECK_OTHERS, addresses.announcement(machine), _READ_LOGS)
+        announcement = replace(addresses.announcement(machine), needs=(Precondition.OTHER_MEMBER,))
+        advice = (_CHECK_PEERS, announcement, _READ_LOGS, new_cluster_step(""))
         failure = _start_failure(layout.CONTROL_UNIT)
         if not failure and addresses.is_isolated(machine):  # Neither time nor a restart helps.
             yield Repair("no other control node answers", advice=advice)
+            return
+        if not failure and (count := preconditions.count_voters(machine)).spare < 0:
+            # A restart would end the reads that it still serves. It may only be starting, however.
+            problem = f"only {count.answering} of {count.total} control nodes answer"
+            yield Repair(f"{problem}, which is no majority", advice=advice, is_symptom=True)
             return
         restart = partial(systemd.systemctl, "restart", "--no-block", layout.CONTROL_UNIT)
         problem = failure or "the control node has no leader, or hangs"
