@@ -527,8 +527,8 @@ class UplinkSession:
         with contextlib.suppress(ApiError):
             while True:
                 is_reported = self._applied_revision == self._reported_revision
-                has_news = not is_reported or self._lists_stateful_pods
-                sent_at = self._heartbeat_sent_at if has_news else self._sent_at
+                needs_heartbeat = not is_reported or self._lists_stateful_pods
+                sent_at = self._heartbeat_sent_at if needs_heartbeat else self._sent_at
                 due_at = math.ceil((sent_at + interval_s) / slack_s) * slack_s
                 wait_s = due_at - loop.time()
                 if wait_s > 0:
