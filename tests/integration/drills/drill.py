@@ -96,6 +96,7 @@ class Drill:
         """Wait until everything works and nothing is reported, and check the rows."""
         deadline = time.monotonic() + timeout_s
         while wrong := self.observer.symptoms() or self.reports():
+            say(f"waiting: {wrong}")
             assert time.monotonic() < deadline, wrong
             time.sleep(_POLL_S)
         self.observer.check_rows()

@@ -32,7 +32,7 @@ _FROM_DATABASE = "copy (select where false) to program 'timeout 5 wget -qO/dev/n
 """Has a pod that ran before the accident resolve a Service and connect to it, without the API."""
 _NEW_POD = """
 fail() { echo "$1" >/dev/termination-log; exit 1; }
-get() { wget -T "$1" -qO/dev/null "http://$2.default.svc.cluster.local"; }
+get() { /bin/wget -T "$1" -qO/dev/null "http://$2.default.svc.cluster.local"; }
 echo >/tmp/index.html; httpd -p 8080 -h /tmp
 get 10 web || fail "an old Service does not answer"
 timeout 6 nslookup -type=a "$OUTSIDE" | grep -q "^Name:" || fail "an outside name does not resolve"
