@@ -55,6 +55,17 @@ def restarted_without_fault(pod: core.Pod, status: core.ContainerStatus) -> bool
     return not (status.lastState.HasField("terminated") if is_sidecar else last_run.exitCode)
 
 
+def statuses_to_blame(pod: core.Pod) -> list[core.ContainerStatus]:
+    """Return the statuses of the containers that can be why a pod fails, init containers first.
+
+    The sidecars of a finished pod were stopped after the others, so their exit codes mean nothing.
+    """
+    sidecars = {item.name for item in pod.spec.initContainers if item.restartPolicy == "Always"}
+    excused = sidecars if readiness.pod_finished(pod) else set()
+    statuses = (*pod.status.initContainerStatuses, *pod.status.containerStatuses)
+    return [status for status in statuses if status.name not in excused]
+
+
 def ended_with_node(pod: core.Pod) -> bool:
     """Return whether a pod has failed only because its node stopped."""
     if pod.status.phase != "Failed":

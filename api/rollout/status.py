@@ -134,7 +134,7 @@ def pod_problem(pod: core.Pod) -> str:
     scheduled = readiness.condition(pod.status.conditions, "PodScheduled")
     if scheduled is not None and scheduled.status == "False":
         return str(scheduled.message or scheduled.reason)
-    for status in (*pod.status.initContainerStatuses, *pod.status.containerStatuses):
+    for status in terminations.statuses_to_blame(pod):
         waiting, terminated = status.state.waiting, status.lastState.terminated
         if status.state.HasField("terminated"):
             terminated = status.state.terminated

@@ -138,7 +138,7 @@ def _exit_problems(pod: core.Pod) -> list[HealthProblem]:
     if status.reason:
         text = f"it ended as {status.reason}{status.message and f': {status.message}'}"
         return [HealthProblem(reason_code(status.reason, "PodFailed"), text)]
-    statuses = (*status.initContainerStatuses, *status.containerStatuses)
+    statuses = terminations.statuses_to_blame(pod)
     failed = [container for container in statuses if container.state.terminated.exitCode]
     return [_describe_exit(container.name, container.state.terminated) for container in failed] or [
         HealthProblem("PodFailed", "it failed")

@@ -261,7 +261,7 @@ def on_node(context: DiagnosisContext, entry: CacheEntry) -> Diagnosis:
         return diagnosis
     if reachable and not pod.metadata.HasField("deletionTimestamp"):
         specs = {item.name: item for item in (*pod.spec.initContainers, *pod.spec.containers)}
-        for status in (*pod.status.initContainerStatuses, *pod.status.containerStatuses):
+        for status in terminations.statuses_to_blame(pod):
             if status.name in specs:
                 _add_container_hints(context, entry, specs[status.name], status, diagnosis)
     return diagnosis

@@ -33,3 +33,13 @@ def test_problem_message_is_stable_across_retries(reason: str, message: str, exp
     status = pod.status.containerStatuses.add(name="a")
     status.state.waiting.reason, status.state.waiting.message = reason, message
     assert rollout_status.pod_problem(pod) == expected
+
+
+def test_a_sidecar_that_was_stopped_after_the_failure_is_not_blamed() -> None:
+    pod = core.Pod()
+    pod.spec.initContainers.add(name="side", restartPolicy="Always")
+    pod.status.initContainerStatuses.add(name="side").state.terminated.exitCode = 143
+    pod.status.containerStatuses.add(name="main").state.terminated.exitCode = 1
+    assert rollout_status.pod_problem(pod).startswith('container "side"')
+    pod.status.phase = "Failed"
+    assert rollout_status.pod_problem(pod) == 'container "main" ended: Error, exit code 1'

@@ -173,10 +173,12 @@ def undo(site: DayTwo) -> None:
     site.code = before
 
 
-def _fail(site: DayTwo, cause: str, fault: str = "") -> None:
-    """Deploy a release that must serve nobody, and whose cause the command must print."""
+def _fail(site: DayTwo, cause: str, fault: str = "") -> str:
+    """Deploy a release that must serve nobody, and return the output, which must have the cause."""
     site.never_served.add(site.write_code(fault))
-    assert cause in site.team.holdfast(*DEPLOY, exit_code=1).output
+    output = site.team.holdfast(*DEPLOY, exit_code=1).output
+    assert cause in output
+    return output
 
 
 @_step
@@ -199,7 +201,8 @@ def wrong_variable(site: DayTwo) -> None:
 @_step
 def bad_migration(site: DayTwo) -> None:
     path = site.write_migration("DELETE FROM witness", "ALTER TABLE mistyped ADD price int")
-    _fail(site, 'relation "mistyped" does not exist')
+    output = _fail(site, 'relation "mistyped" does not exist')
+    assert 'the release command failed: container "web" ended' in output
     path.unlink()
 
 
