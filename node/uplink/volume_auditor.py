@@ -51,7 +51,7 @@ class VolumeAuditor:
         self._expect_volumes = expect_volumes
         self._entries: ledger.Ledger = {}
         self._saved: ledger.Ledger | None = None  # None until the file has been read.
-        self._departed: dict[str, LedgerState] = {}
+        self._removed: dict[str, LedgerState] = {}
         self._unknown_since: dict[str, float] = {}
         self._published = ""
         self._is_due = asyncio.Event()
@@ -70,7 +70,7 @@ class VolumeAuditor:
                 # A volume that has moved or was forgotten vanishes without a deletionTimestamp.
                 is_deleted = volume.metadata.HasField("deletionTimestamp")
                 is_kept = is_deleted and volume.spec.persistentVolumeReclaimPolicy != "Delete"
-                self._departed[name] = LedgerState.RETAINED if is_kept else LedgerState.UNTRACKED
+                self._removed[name] = LedgerState.RETAINED if is_kept else LedgerState.UNTRACKED
             else:
                 entry = self._entries.get(name)
             if entry is None or entry.state is not LedgerState.TRACKED:
@@ -94,10 +94,10 @@ class VolumeAuditor:
             self._saved = dict(self._entries)
         disk = await asyncio.to_thread(ledger.scan, self._data)
         if not (disk.present or self._entries or self._published):
-            self._departed.clear()
+            self._removed.clear()
             return
         self._expect_volumes()
-        self._apply_departures()  # The list must be newer than these events.
+        self._apply_removals()  # The list must be newer than these events.
         listed = await client.list(claims.VOLUMES, fields=f"spec.nodeName={self._node}")
         by_directory = {forgotten.directory_of(volume): volume for volume in listed.objects}
         volumes = {
@@ -109,11 +109,11 @@ class VolumeAuditor:
         await self._publish(client, disk, by_directory)
         await self._record_use(client, disk, volumes, RECORD_EVERY_S * pace)
 
-    def _apply_departures(self) -> None:
-        for name, state in self._departed.items():
+    def _apply_removals(self) -> None:
+        for name, state in self._removed.items():
             entry = self._entries.get(name) or LedgerEntry(VolumeOrigin(name))
             self._entries[name] = entry._replace(state=state)
-        self._departed.clear()
+        self._removed.clear()
 
     async def _publish(
         self, client: Client, disk: VolumeDirectories, known: Mapping[str, core.PersistentVolume]
