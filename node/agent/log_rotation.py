@@ -102,7 +102,7 @@ class LogSizeMonitor:
 
     def is_flooding(self, machine: PodMachine, now: float) -> bool:
         """Return whether a container of this pod floods its log."""
-        rotations = (self._rotated_at.get(record.id, ()) for record in machine.records())
+        rotations = (self._rotated_at.get(record.id, []) for record in machine.records())
         return any(len(times) > FILES_MAX and now < times[0] + FLOOD_S for times in rotations)
 
     def _running_logs(self) -> Iterator[tuple[str, str]]:
