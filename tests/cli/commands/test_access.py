@@ -17,7 +17,8 @@ from click.shell_completion import BashComplete
 
 from holdfast.cli.commands.completion import VARIABLE
 from holdfast.cli.main import cli
-from tests.cli.harness import Cluster
+from tests.cli.harness import Cluster, cluster
+from tests.waiting import until
 
 
 def test_tokens_are_created_listed_and_revoked(shared_cluster: Cluster) -> None:
@@ -57,6 +58,16 @@ def test_the_newest_certificates_can_be_kept(shared_cluster: Cluster) -> None:
     """The admin certificate is less than an hour old, like the cluster, so it stays valid."""
     shared_cluster.run("certificate", "revoke", "holdfast-admin", "--older-than=1h")
     shared_cluster.run("get", "nodes")
+
+
+def test_revoking_the_administrator_succeeds_and_renews_the_kubeconfig(tmp_path: Path) -> None:
+    with cluster(tmp_path) as own:
+        kubeconfig, stolen = tmp_path / "admin.kubeconfig", tmp_path / "stolen"
+        shutil.copy(kubeconfig, stolen)
+        assert "revoked" in own.run("certificate", "revoke", "holdfast-admin")
+        until(lambda: kubeconfig.read_text() != stolen.read_text(), "the new kubeconfig")
+        own.run("get", "nodes")
+        assert "get a new kubeconfig" in own.refused("get", "nodes", "--kubeconfig", str(stolen))
 
 
 def test_contexts(shared_cluster: Cluster, files: Path) -> None:
