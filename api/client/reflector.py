@@ -119,8 +119,7 @@ class Reflector:
             if self._initial_objects is not None:
                 events += self._handle_list_event(event)
             elif event.type is not EventType.BOOKMARK:
-                self._remember(event)
-                events.append(event)
+                events += self._remember(event)
         if self._initial_objects is None and batch:
             self._revision = batch[-1].revision
         if events:
@@ -154,12 +153,20 @@ class Reflector:
         self.objects, self._initial_objects = self._initial_objects, None
         return events
 
-    def _remember(self, event: Event) -> None:
+    def _remember(self, event: Event) -> list[Event]:
+        """Apply a change, and return the events to report.
+
+        A store without epochs cannot always tell that it was rewound. An object of the lost history
+        is then never deleted, and its namesake is the first sign of that.
+        """
         key = key_of(event.object)
         if event.type is EventType.DELETED:
             self.objects.pop(key, None)
-        else:
-            self.objects[key] = event.object
+            return [event]
+        old, self.objects[key] = self.objects.get(key), event.object
+        if old is None or old.metadata.uid == event.object.metadata.uid:
+            return [event]
+        return difference({key: old}, {key: event.object}, event.revision)
 
 
 def key_of(message: Any) -> Key:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.api.client import Client, Reflector
+from holdfast.api.client import Client, EventType, Reflector
 from holdfast.api.client.watch_audit import AuditedWatch, StaleWatchError, WatchAuditor
 from holdfast.api.concurrency import in_background
 from holdfast.api.core.v1 import core_pb2 as core
@@ -73,3 +73,16 @@ async def test_a_list_that_fails_is_a_problem(server: Site) -> None:
         watch = AuditedWatch(Reflector(client, "nodes", on_batch=lambda _: None), "nodes")
         async with in_background(auditor.run(client, [watch], lambda: 0.001)):
             await until(lambda: "nobody knows you" in auditor.problem, "the problem")
+
+
+async def test_a_namesake_ends_an_object_whose_deletion_the_watch_never_saw(server: Site) -> None:
+    events = []
+    reflector = Reflector(server.client, "nodes", on_batch=events.extend)
+    async with in_background(reflector.run()):
+        await reflector.synced.wait()
+        reflector.objects["", "n2"] = core.Node(metadata={"name": "n2", "uid": "lost"})
+        events.clear()
+        await add_node(server.client, "n2")
+        await until(lambda: events, "the change")
+    assert [event.type for event in events] == [EventType.DELETED, EventType.ADDED]
+    assert events[0].object.metadata.uid == "lost"
