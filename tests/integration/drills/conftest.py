@@ -6,6 +6,7 @@ The journals of a failed test's machines are saved in its temporary directory.
 from __future__ import annotations
 
 import contextlib
+import os
 from collections.abc import Iterator
 
 import pytest
@@ -20,7 +21,21 @@ from tests.integration.drills.labs import (
     ClusterLayout,
     DrillLabs,
 )
+from tests.integration.drills.results import CaseResults
 from tests.integration.lifecycle.clusters import WAIT_S
+
+_RESULTS = pytest.StashKey[CaseResults]()
+
+
+@pytest.fixture(scope="session")
+def results(pytestconfig: pytest.Config) -> CaseResults:
+    return pytestconfig.stash.setdefault(_RESULTS, CaseResults(os.environ))
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    if results := terminalreporter.config.stash.get(_RESULTS, None):
+        for line in results.table():
+            terminalreporter.write_line(line)
 
 
 @pytest.fixture(scope="session")

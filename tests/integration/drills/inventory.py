@@ -6,53 +6,24 @@ import json
 import random
 import re
 import shlex
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from functools import partial
-from typing import NamedTuple
 
-from tests.integration.drills.drill import Drill, say
+from tests.integration.drills import owned_paths
+from tests.integration.drills.accidents import Accident, NoEffectError, shell, shell_test
+from tests.integration.drills.drill import Drill, about_machine, say
 
 MACHINE = "control-2"
 """It has every role: a control node, a node with pods, and a gateway."""
 OBJECTS_OF_A_KIND_MAX = 6
-_FIND = """
-find /etc/holdfast /etc/cni/net.d /var/lib/holdfast -xdev \\( -name pods -o -name volumes \
-    -o -name set-aside -o -name logs -o -name 'set-*' -o -name '.*' \\) -prune -o ! -type d -print
-find /etc/systemd/system /etc/needrestart /usr/local/bin -name '*holdfast*' ! -type d
-echo /opt/holdfast/current
-"""
-_GENERATED_NAME = re.compile(
-    r"[^/]+(?=\.lua$)|(?<=container-logs/).+|(?<=log-archive/)[^/]+|[0-9a-f-]{8,}|\d+"
-)
 _FIRST = re.compile(r"/(container-logs|log-archive|images)/")
 """Other accidents remove these files: pods move away, and `repair` replaces the member."""
-_READERS = (
-    ("/var/lib/holdfast/control", "holdfast-control"),
-    ("/var/lib/holdfast/node/gateway", "holdfast-gateway"),
-    ("/var/lib/holdfast/node", "holdfast-node holdfast-netproxy"),
-)
-"""The units that are restarted after an accident below each directory, so that it shows."""
 _NOT_BUILT_IN = ("events", "pods", "nodes", "persistentvolumes")
 
 
-class Accident(NamedTuple):
-    name: str
-    cause: Callable[[], object]
-    is_back: Callable[[], bool]
-    """Returns whether the item exists again."""
-
-
 def _in_shell(drill: Drill, name: str, cause: str, test: str) -> Accident:
-    run = partial(drill.cluster.run, MACHINE, "sh", "-ec", cause)
-    return Accident(
-        name, run, lambda: not drill.cluster.attempt(MACHINE, "sh", "-c", test).returncode
-    )
-
-
-def _files_by_pattern(drill: Drill) -> dict[str, str]:
-    """Return one of each group of files whose paths differ only in generated names."""
-    listed = drill.cluster.run(MACHINE, "sh", "-c", _FIND).splitlines()
-    return {_GENERATED_NAME.sub("N", path): path for path in sorted(listed)}
+    run, is_back = shell(drill, MACHINE, cause), shell_test(drill, MACHINE, test)
+    return Accident(name, run, is_back, about_machine(MACHINE), MACHINE)
 
 
 def files(drill: Drill) -> Iterator[Accident]:
@@ -60,20 +31,33 @@ def files(drill: Drill) -> Iterator[Accident]:
 
     A file is chosen only when its turn has come, because earlier accidents replace files.
     """
-    for pattern in sorted(_files_by_pattern(drill), key=lambda path: not _FIRST.search(path)):
-        if not (path := _files_by_pattern(drill).get(pattern)):
-            say(f"{pattern} no longer exists, and is not counted")
-            continue
-        word, is_link_to_code = shlex.quote(path), ".wants/" in path or "/bin/" in path
-        has_contents = not drill.cluster.attempt(
-            MACHINE, "test", "-f", path, "-a", "-s", path
-        ).returncode
-        readers = next((units for folder, units in _READERS if path.startswith(folder)), "")
-        restart = f"timeout 30 systemctl restart {readers} || :" if readers else ":"
-        if has_contents and not is_link_to_code and random.Random(path).random() < 0.5:
-            yield _in_shell(drill, f"truncate {path}", f": >{word}; {restart}", f"test -s {word}")
-        else:
-            yield _in_shell(drill, f"delete {path}", f"rm -f {word}; {restart}", f"test -e {word}")
+    patterns = owned_paths.files(drill, MACHINE)
+    for pattern in sorted(patterns, key=lambda path: not _FIRST.search(path)):
+        test: list[str] = []
+        yield Accident(
+            f"delete or truncate {pattern}",
+            partial(_destroy, drill, pattern, test),
+            lambda test=test: not drill.cluster.attempt(MACHINE, *test).returncode,
+            about_machine(MACHINE),
+            MACHINE,
+        )
+
+
+def _destroy(drill: Drill, pattern: str, test: list[str]) -> None:
+    """Damage a file, and add to `test` the command that succeeds once it is back."""
+    if not (path := owned_paths.files(drill, MACHINE).get(pattern)):
+        raise NoEffectError
+    word, is_link_to_code = shlex.quote(path), ".wants/" in path or "/bin/" in path
+    has_contents = shell_test(drill, MACHINE, f"test -f {word} -a -s {word}")()
+    truncates = has_contents and not is_link_to_code and random.Random(path).random() < 0.5
+    say(damage := f": >{word}" if truncates else f"rm -f {word}")
+    test += ["test", "-s" if truncates else "-e", path]
+    is_data = path.startswith(owned_paths.DATA)
+    shell(
+        drill,
+        MACHINE,
+        f"{damage}; {owned_paths.restart_command(MACHINE, path) if is_data else ':'}",
+    )()
 
 
 def units(drill: Drill) -> Iterator[Accident]:
@@ -101,6 +85,8 @@ def network(drill: Drill) -> Iterator[Accident]:
                 f"{verb} the {table}",
                 partial(nft, verb, table),
                 lambda table=table: '"rule"' in nft("--json", "list", table).stdout,
+                about_machine(MACHINE),
+                MACHINE,
             )
     for table in re.findall(r"(?m)^\*(\w+)$", run("iptables-save")):
         test = f"iptables-save -t {table} | grep -q '^-A'"
@@ -129,9 +115,8 @@ def objects(drill: Drill) -> Iterator[Accident]:
                 scope = f"namespaces/{item['namespace']}/" if "namespace" in item else ""
                 name = f"{scope}{plural}/{item['name']}"
                 delete = partial(_succeeds, drill, "DELETE", f"{prefix}/{name}")
-                yield Accident(
-                    f"delete {name}", delete, partial(_succeeds, drill, "GET", f"{prefix}/{name}")
-                )
+                is_back = partial(_succeeds, drill, "GET", f"{prefix}/{name}")
+                yield Accident(f"delete {name}", delete, is_back, ("cluster/*", "*builtin*"))
 
 
 def _succeeds(drill: Drill, method: str, path: str) -> bool:

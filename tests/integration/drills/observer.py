@@ -27,6 +27,7 @@ POD_S = 25.0
 ROUTE_S = 5.0
 _INGRESSES = "/apis/networking.k8s.io/v1/namespaces/default/ingresses"
 _DEFAULT = "/api/v1/namespaces/default"
+DATABASE_POD = f"{_DEFAULT}/pods/db-0"
 _FAILURES = (OSError, http.client.HTTPException, AssertionError)
 _FROM_DATABASE = "copy (select where false) to program 'timeout 5 wget -qO/dev/null http://web'"
 """Has a pod that ran before the accident resolve a Service and connect to it, without the API."""
@@ -115,6 +116,11 @@ class ClusterObserver:
     def check_rows(self) -> None:
         """Assert that the database has all of `rows`."""
         assert not self.rows - self.users.stored_rows(), "acknowledged rows were lost"
+
+    def check_database_pod(self) -> None:
+        """Assert that the database's pod is not stuck in its deletion, in which it may serve."""
+        metadata = self.request("GET", DATABASE_POD)["metadata"]
+        assert "deletionTimestamp" not in metadata, "it is still terminating"
 
     def add_route(self, machine: str) -> None:
         """Assert that a machine's gateway serves a new Ingress, and so follows the cluster."""
