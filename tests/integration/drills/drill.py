@@ -188,6 +188,8 @@ class Drill:
         if "--server" in printed[1]:
             for other in filter(machine.__ne__, self.cluster.names):
                 self.type(other, printed[1])
+        elif printed[1].startswith("holdfast repair --"):
+            self.type(machine, printed[1])
         else:
             self.type(machine, _NEXT_COMMAND.search(self.type(self.desk, printed[1]))[1])
 

@@ -9,20 +9,26 @@ from __future__ import annotations
 import re
 import secrets
 import shlex
+import time
 from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path
 from string import Template
 
+from holdfast.api.objects.storage import directories
 from tests.integration.drills import owned_paths
 from tests.integration.drills.accidents import Accident, NoEffectError
 from tests.integration.drills.drill import Drill, about_machine
 from tests.integration.drills.owned_paths import DATA, VOLUMES
 from tests.integration.lifecycle.clusters import FIRST
+from tests.waiting import until
 
 WORKER = "node-1"
 """It has the database."""
 _CONTROL_DIR = f"{DATA}/control"
+_HAS_STORE = rf" {DATA}(/control)? "
+_CLAIM = "/api/v1/namespaces/default/persistentvolumeclaims/data-db-0"
+_PERSISTENT = "/api/v1/persistentvolumes"
 _COPY = "/var/tmp/earlier"
 _TAKE = f"""
 mkdir -p {_COPY}
@@ -33,9 +39,9 @@ for pid in $(pidof postgres); do kill -KILL $pid || :; done
 while pidof postgres; do sleep 0.05; done
 """
 _LATER = Template(Path(__file__).with_name("later.yaml").read_text())
-_REWOUND = ("cluster/history", "*later-*", "persistentvolumes/*")
-"""What may be reported once the cluster or a node has forgotten something."""
-_DATABASE = ("*/default/db*", "*/default/data-db-0")
+REWOUND = ("cluster/history", "cluster/pvc-*", "*later-*")
+"""What may be reported once the cluster or a node has forgotten something, also a minute later."""
+DATABASE = ("*/default/db*", "*/default/data-db-0")
 
 
 def _use(drill: Drill, node: str) -> None:
@@ -46,6 +52,20 @@ def _use(drill: Drill, node: str) -> None:
     drill.observer.write_row()
 
 
+def _let_age(drill: Drill, taken_at: float) -> None:
+    """Wait until a copy of the database is no longer too young to be recognized.
+
+    The manual makes that promise from an age of about a minute, when the next time is recorded.
+    """
+
+    def used_at() -> int:
+        claim = drill.observer.request("GET", _CLAIM)
+        volume = drill.observer.request("GET", f"{_PERSISTENT}/{claim['spec']['volumeName']}")
+        return int(volume["metadata"]["annotations"].get(directories.USED_AT, 0))
+
+    until(lambda: used_at() > taken_at, "the volume's next record", poll_s=0.5)
+
+
 class _MachineCopy:
     """A copy of everything that Holdfast has on a machine, from one moment."""
 
@@ -53,6 +73,7 @@ class _MachineCopy:
         self._drill, self._machine = drill, machine
         self._run = partial(drill.cluster.run, machine, "sh", "-ec")
         self._changes = 0
+        self._taken_at = 0.0
         self.rows: set[int] = set()
         """The rows that had been acknowledged at that moment."""
 
@@ -74,10 +95,12 @@ class _MachineCopy:
             self._change()  # An earlier case has put it back.
             if not (path := self._changed_path(pattern)):
                 raise NoEffectError
+        if is_data := has_database(self._machine, pattern):
+            _let_age(self._drill, self._taken_at)
+            self._drill.observer.write_row()
         if units := owned_paths.readers(self._machine, path):
             self._run(f"systemctl stop {units}")
-        if has_database(self._machine, pattern):
-            self._drill.observer.write_row()
+        if is_data:
             self._run(_STOP_DATABASE)
         # The pods' mounts cannot be deleted, which is rsync's exit code 23.
         self._run(f"rsync -ax --checksum --delete {self._arguments(path)} || [ $? = 23 ]")
@@ -92,6 +115,7 @@ class _MachineCopy:
             self._run(_TAKE)
         finally:
             machines.resume(self._machine)
+        self._taken_at = time.time()
         self._change()
 
     def _change(self) -> None:
@@ -109,8 +133,6 @@ class _MachineCopy:
 
     def _changed_path(self, pattern: str) -> str:
         path = owned_paths.everything(self._drill, self._machine).get(pattern)
-        if pattern.startswith(f"{VOLUMES}/pvc"):
-            path = self._run(f"dirname {VOLUMES}/*/PG_VERSION").strip()
         return path if path and self._differing(path) else ""
 
     def _differing(self, path: str) -> list[str]:
@@ -125,8 +147,7 @@ class _MachineCopy:
 
 def has_database(machine: str, pattern: str) -> bool:
     """Return whether the database's files are below a path."""
-    is_above = f"{VOLUMES}/".startswith(f"{pattern}/")
-    return machine == WORKER and (is_above or pattern.startswith(f"{VOLUMES}/pvc"))
+    return machine == WORKER and f"{VOLUMES}/".startswith(f"{pattern}/")
 
 
 def _of_paths(drill: Drill, machine: str, selected: str) -> Iterator[Accident]:
@@ -137,7 +158,7 @@ def _of_paths(drill: Drill, machine: str, selected: str) -> Iterator[Accident]:
             f"put back {pattern} on {machine}",
             partial(copy.put_back, pattern),
             lambda: False,  # Whether a program has rewritten it says nothing about its contents.
-            (*about_machine(machine), *_REWOUND, *(_DATABASE if is_data else ())),
+            (*about_machine(machine), *REWOUND, *(DATABASE if is_data else ())),
             machine,
             (lambda: copy.rows) if is_data else None,
         )
@@ -147,10 +168,15 @@ def of_files(drill: Drill) -> Iterator[Accident]:
     """Put back the files and directories of the only control node, and the worker's volumes.
 
     The parts of the control node's directory are left to `of_member_files`. A store that is mixed
-    from two moments is damaged, and only another member or a backup can replace it.
+    from two moments is damaged, and only another member or a backup can replace it. A single
+    volume is left out, because the manual says that Holdfast does not recognize its earlier copy.
     """
-    yield from _of_paths(drill, WORKER, rf"{DATA}(/node(/volumes.*)?)?")
-    yield from _of_paths(drill, FIRST, rf"(?!{_CONTROL_DIR}/).*")
+    of_worker = list(_of_paths(drill, WORKER, rf"(?!{VOLUMES}/).*"))
+    of_control = list(_of_paths(drill, FIRST, rf"(?!{_CONTROL_DIR}/|{VOLUMES}/).*"))
+    # A rewound cluster has forgotten how far the worker was, so these come last.
+    rewinds = [accident for accident in of_control if re.search(_HAS_STORE, accident.name)]
+    yield from (accident for accident in of_control if accident not in rewinds)
+    yield from (*of_worker, *rewinds)
 
 
 def of_member_files(drill: Drill) -> Iterator[Accident]:
@@ -169,7 +195,7 @@ def of_disks(drill: Drill) -> Iterator[Accident]:
             f"restore {', then '.join(order)} of {len(names)} machines",
             partial(_restore_disks, drill, order, rows),
             lambda: False,
-            (*blames, *_REWOUND, *(_DATABASE if WORKER in order else ())),
+            (*blames, *REWOUND, *(DATABASE if WORKER in order else ())),
             order[0],
             rows.copy if WORKER in order else None,
         )
@@ -182,5 +208,8 @@ def _restore_disks(drill: Drill, order: Sequence[str], rows: set[int]) -> None:
         if name == WORKER:
             rows.update(drill.observer.rows)
         drill.cluster.machines.take_snapshot(name)
+        taken_at = time.time()
         _use(drill, WORKER)
+        if name == WORKER:
+            _let_age(drill, taken_at)
     drill.cluster.machines.restore_snapshot(*order)

@@ -9,13 +9,12 @@ from functools import partial
 from tests.integration.drills import owned_paths
 from tests.integration.drills.accidents import Accident, NoEffectError, shell_test
 from tests.integration.drills.drill import Drill, about_machine
-from tests.integration.drills.earlier_copies import WORKER, has_database
+from tests.integration.drills.earlier_copies import DATABASE, WORKER, has_database
 from tests.integration.drills.owned_paths import DATA, VOLUMES
 from tests.integration.lifecycle.clusters import FIRST
 from tests.machines.data_disks import DataDisk
 from tests.machines.inventories import USER
 
-_DATABASE = ("*/default/db*", "*/default/data-db-0", "persistentvolumes/*")
 _MOUNTS = (
     (FIRST, f"{DATA}/control"),
     (WORKER, VOLUMES),
@@ -38,7 +37,7 @@ def owners(drill: Drill) -> Iterator[Accident]:
             f"chown {pattern} on {machine}",
             partial(_change_owner, drill, machine, pattern, changed),
             partial(_has_lost_owner, drill, machine, changed),
-            (*about_machine(machine), *(_DATABASE if has_database(machine, pattern) else ())),
+            (*about_machine(machine), *(DATABASE if has_database(machine, pattern) else ())),
             machine,
         )
 
@@ -65,7 +64,7 @@ def mounts(drill: Drill) -> Iterator[Accident]:
             f"leave {directory} unmounted on {machine}",
             partial(_boot_without, drill, machine, directory),
             shell_test(drill, machine, f"mountpoint -q {directory}"),
-            (*about_machine(machine), *(_DATABASE if machine == WORKER else ())),
+            (*about_machine(machine), *(DATABASE if machine == WORKER else ())),
             machine,
             clean_up=partial(_check_mount_point, drill, machine, directory),
         )

@@ -25,6 +25,7 @@ from tests.integration.drills.labs import REPLICATED, WITH_WORKER, ClusterLayout
 from tests.integration.drills.results import FAILED, NO_EFFECT, CaseResult, CaseResults
 from tests.integration.lifecycle.clusters import FIRST, WAIT_S
 from tests.sampling import sample
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 
@@ -108,6 +109,9 @@ def test_each_accident_is_harmless_heals_or_is_cured(
             drill.cluster.run(machine, "sync", "--file-system", "/")
         drill.cluster.machines.power_off(*machines)
         drill.cluster.machines.power_on(*machines)
+        if kind.startswith("earlier"):
+            until(lambda: not drill.observer.symptoms(), "a working cluster", WAIT_S, 2)
+            drill.recover(earlier_copies.REWOUND)
         drill.wait_until_well(WAIT_S)
 
 
