@@ -34,6 +34,7 @@ _OWN_PID_FILE = "haproxy.pid"
 _PROGRAM_FILE = "master.program"
 """The master's ID and the path that started it. A script's path is not in the master's argv[0]."""
 _LOAD_TIMEOUT_S = 120
+_CANCELLED_S = 10
 _DESCRIPTORS_MIN = 65536
 _BYTES_PER_DESCRIPTOR = 64 << 10
 """Of the machine's memory. HAProxy's tables grow with its limit, even while it is idle."""
@@ -275,12 +276,25 @@ async def _execute(directory: Path, executable: str, *arguments: str) -> str:
             extra_groups=[] if os.geteuid() == 0 else None,
         )
     try:
-        status = await child.wait()
+        status = await _wait(child, _LOAD_TIMEOUT_S)
     except asyncio.CancelledError:
-        await child.wait()  # It exits as soon as the daemon runs.
+        await _wait(child, _CANCELLED_S)  # It exits as soon as the daemon runs.
         raise
+    if status is None:
+        return f"it gave no answer in {_LOAD_TIMEOUT_S} s"
     if status:
         alerts = output.read_text(errors="replace").split("[ALERT]")[1:]  # Each may span lines.
         reason = alerts[0] if alerts else f"exit status {status}"
         return " ".join(reason.split())[:500]
     return ""
+
+
+async def _wait(child: asyncio.subprocess.Process, timeout_s: float) -> int | None:
+    """Return a command's exit status, or kill it after the timeout and return None."""
+    try:
+        return await asyncio.wait_for(child.wait(), timeout_s)
+    except TimeoutError:
+        with contextlib.suppress(ProcessLookupError):
+            child.kill()
+        await child.wait()
+        return None

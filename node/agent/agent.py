@@ -421,6 +421,8 @@ class NodeAgent:
             yield f"its agent {self._auditor.problem}"
         if self._proxy_monitor.staleness:
             yield f"its netproxy {self._proxy_monitor.staleness}"
+        now = asyncio.get_running_loop().time()
+        yield from self.executor.overdue.problems(self.pods.machines, now)
 
     def _stateful_pods(self) -> list[str] | None:
         if self.uplink is None or not self.uplink.watch.synced.is_set():

@@ -238,11 +238,16 @@ def uplink_mtu(address: str) -> int:
     Pod traffic must fit through that interface. The vxlan tunnel has a smaller MTU, but pods do not
     get that one: it applies only to the traffic that takes the tunnel. Lowering the MTU for new
     pods would leave pods with different MTUs, between which a bridge silently drops large packets.
-    This call blocks.
+    This call blocks, and raises OSError.
     """
     # Importing pyroute2 for this one query would add a tenth to the agent's memory.
     command = ["ip", "-json", "address", "show", "to", address]
-    output = subprocess.run(command, capture_output=True, check=False).stdout
+    try:
+        output = subprocess.run(
+            command, capture_output=True, timeout=_COMMAND_S, check=False
+        ).stdout
+    except subprocess.TimeoutExpired:
+        raise OSError(f"ip gave no answer in {_COMMAND_S:.0f} s") from None
     for link in json.loads(output or "[]"):
         if link.get("addr_info"):
             return MTU if "LOOPBACK" in link["flags"] else int(link["mtu"])

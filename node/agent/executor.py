@@ -26,6 +26,7 @@ from holdfast.api.side_work import log_failure
 from holdfast.node.agent import _orphans, cni, containers, resize, sandboxes
 from holdfast.node.agent.dependency_gate import DependencyGate
 from holdfast.node.agent.encryption_gate import EncryptionGate
+from holdfast.node.agent.overdue_steps import OverdueSteps
 from holdfast.node.agent.policy_gate import PolicyGate
 from holdfast.node.agent.step_reporter import StepReporter
 from holdfast.node.dependencies import NodeDependencies
@@ -98,6 +99,7 @@ class InstructionExecutor:
             deps.stored_images,
         )
         self.steps = StepReporter()
+        self.overdue = OverdueSteps()
         self._dependencies = DependencyGate(policies.send) if policies else None
         self.encryption = EncryptionGate(deps.node_context.data)
         self._starting_once = 0  # The starts in progress of containers that may run only once.
@@ -169,7 +171,9 @@ class InstructionExecutor:
                 )
         started_at = self.steps.begin(machine, instruction)
         async with self._semaphore_of(instruction) or contextlib.nullcontext():
+            self.overdue.begin(machine.uid, instruction, asyncio.get_running_loop().time())
             event = await self._handlers[type(instruction)](machine, instruction)
+            self.overdue.end(machine.uid, instruction, event)
         if event is not None:
             with log_failure("step not reported"):
                 self.steps.end(machine, instruction, event, started_at)
