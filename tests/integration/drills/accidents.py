@@ -53,6 +53,7 @@ def survive(drill: Drill, accident: Accident) -> DrillOutcome:
         outcome = drill.recover(accident.blames)
     if outcome is not DrillOutcome.CURED and not is_refused:
         outcome = _look_closer(drill, accident, outcome)
+    drill.observer.check_volumes()
     accident.clean_up()
     return outcome
 
@@ -61,8 +62,8 @@ def _look_closer(drill: Drill, accident: Accident, outcome: DrillOutcome) -> Dri
     """Everything works, but it might not after a reboot."""
     if accident.is_back():
         return DrillOutcome.HEALED
-    if accident.machine and drill.local_reports(accident.machine):
-        later = drill.recover(ask=partial(drill.local_reports, accident.machine))
+    if accident.machine and (reports := drill.local_reports(accident.machine)):
+        later = drill.recover(ask=partial(drill.local_reports, accident.machine), known=reports)
         return later if later is DrillOutcome.CURED else DrillOutcome.HEALED
     return outcome
 

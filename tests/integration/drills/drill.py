@@ -23,7 +23,7 @@ REPORT_S = 60.0
 EFFECT_S = 180.0
 """How long it may take after a step until everything works, or until the next one is proposed."""
 STEPS_MAX = 12
-_POLL_S = 3.0
+_POLL_S = 2.0
 _NEXT_COMMAND = re.compile(r"^\s*(?:sudo )?(holdfast (?:repair|join) .*?)\s*$", re.MULTILINE)
 
 
@@ -101,6 +101,19 @@ class Drill:
             time.sleep(_POLL_S)
         self.observer.check_rows()
 
+    def replace_restarted_pods(self) -> None:
+        """Replace the pods that earlier accidents have restarted, or the next is a crash loop."""
+        path = "/api/v1/namespaces/default/pods"
+        names = [
+            pod["metadata"]["name"]
+            for pod in self.observer.request("GET", path)["items"]
+            if any(item["restartCount"] for item in pod["status"].get("containerStatuses", ()))
+        ]
+        for name in names:
+            self.observer.request("DELETE", f"{path}/{name}")
+        if names:
+            self.wait_until_well()
+
     def wait_for_report(self, reason: str, timeout_s: float = REPORT_S) -> ProblemReport:
         """Return the first report with this reason code, for a problem that has no symptom."""
         deadline = time.monotonic() + timeout_s
@@ -117,19 +130,21 @@ class Drill:
         *,
         may_erase: bool = False,
         ask: Callable[[], list[ProblemReport]] | None = None,
+        known: Sequence[ProblemReport] = (),
     ) -> DrillOutcome:
         """Follow Holdfast's advice until everything works and nothing is reported.
 
         `blames` are patterns for the subjects that were damaged, such as "nodes/node-1".
         Until the first step, nothing else may be reported. Of a problem's steps, the first is
-        taken whose machine is on. `ask` replaces `reports`.
+        taken whose machine is on. `ask` replaces `reports`. `known` are reports that the caller has
+        just got from a cluster without symptoms.
         """
         self.seen, self.taken = [], []
         outcome, began = DrillOutcome.HARMLESS, time.monotonic()
         deadline, shown = began + EFFECT_S, None
         while True:
-            tried_at, symptoms = time.monotonic(), self.observer.symptoms()
-            reports = (ask or self.reports)()
+            tried_at, symptoms = time.monotonic(), [] if known else self.observer.symptoms()
+            reports, known = [*known] or (ask or self.reports)(), ()
             if not symptoms and not reports:
                 self.observer.check_rows()
                 say(f"{outcome} after {time.monotonic() - began:.0f} s")

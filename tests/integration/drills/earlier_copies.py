@@ -96,6 +96,7 @@ class _MachineCopy:
             if not (path := self._changed_path(pattern)):
                 raise NoEffectError
         if is_data := has_database(self._machine, pattern):
+            self._drill.replace_restarted_pods()
             _let_age(self._drill, self._taken_at)
             self._drill.observer.write_row()
         if units := owned_paths.readers(self._machine, path):

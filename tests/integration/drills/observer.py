@@ -89,12 +89,8 @@ class ClusterObserver:
         return json.loads(data)
 
     def symptoms(self) -> list[str]:
-        """Try everything once, and return what does not work.
-
-        Two containers on one volume fail the test at once, because nothing undoes their writes.
-        """
-        shared = volume_users.shared_volumes(self.cluster.machines)
-        assert not shared, f"several containers have processes on one volume: {shared}"
+        """Try everything once, and return what does not work. `check_volumes` must hold."""
+        self.check_volumes()
         users = self.users
         checks = {
             "the database": self.write_row,
@@ -117,10 +113,16 @@ class ClusterObserver:
         """Assert that the database has all of `rows`."""
         assert not self.rows - self.users.stored_rows(), "acknowledged rows were lost"
 
+    def check_volumes(self) -> None:
+        """Assert that no two containers use one volume, because nothing undoes their writes."""
+        shared = volume_users.shared_volumes(self.cluster.machines)
+        assert not shared, f"several containers have processes on one volume: {shared}"
+
     def check_database_pod(self) -> None:
-        """Assert that the database's pod is not stuck in its deletion, in which it may serve."""
+        """Assert that the database's pod has processes, and is not stuck in its deletion."""
         metadata = self.request("GET", DATABASE_POD)["metadata"]
         assert "deletionTimestamp" not in metadata, "it is still terminating"
+        assert volume_users.count(self.cluster.machines), "no process has its volume"
 
     def add_route(self, machine: str) -> None:
         """Assert that a machine's gateway serves a new Ingress, and so follows the cluster."""

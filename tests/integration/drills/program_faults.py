@@ -131,15 +131,18 @@ def _accident(
     clean_up: Callable[[], object] = lambda: None,
 ) -> Accident:
     served = ("cluster/gateway*",) if fault.machine == FIRST else ("*/default/db*",)
+    served += ("*/default/web*",) if fault.program == "containerd" else ()
     name = f"make {fault.program} {verb} {fault.what}".strip()
     blames = (*about_machine(fault.machine), *served)
     return Accident(name, cause, is_back, blames, fault.machine, clean_up=clean_up)
 
 
 def _cause(drill: Drill, fault: ProgramFault, script: str) -> None:
+    if fault.program == "containerd":
+        drill.replace_restarted_pods()
     shell(drill, fault.machine, script)()
     if fault.replaces_database:
-        drill.observer.request("DELETE", DATABASE_POD)
+        drill.observer.request("DELETE", f"{DATABASE_POD}?gracePeriodSeconds=5")
 
 
 def forgetting(drill: Drill) -> Iterator[Accident]:

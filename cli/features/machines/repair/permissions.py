@@ -20,6 +20,7 @@ from holdfast.cli.checks.collectors import files
 from holdfast.cli.features.machines import layout, purge, releases
 from holdfast.cli.features.machines.repair import services
 from holdfast.cli.features.machines.repair.repairs import Repair, RepairOptions
+from holdfast.cli.features.machines.switch import PROGRAMS
 
 _ALL = 64
 
@@ -109,16 +110,31 @@ def find() -> Repair | None:
     first = wrong[0]
     state = f"belongs to user {first.uid}" if first.uid else f"has the mode {first.mode:04o}"
     more = f", and {len(wrong) - 1} more files have a wrong owner or mode" if wrong[1:] else ""
-    action = "correct the owners and modes, except in volumes, and restart Holdfast's programs"
+    action = "correct the owners and modes, except in volumes, and restart the programs concerned"
     return Repair(f"{first.path} {state}{more}", action, _correct)
 
 
 def _correct() -> None:
     VolumeOwners(layout.NODE_DIR).changed()  # This needs the evidence that is about to go.
+    corrected = []
     for wrong in find_wrong(_trees(), _limits()):
         os.chown(wrong.path, 0, 0 if wrong.uid else -1)
         wrong.path.chmod(wrong.right_mode)
-    services.restart_programs()
+        corrected.append(wrong.path)
+    services.restart_programs(unaffected_programs(corrected))
+
+
+def unaffected_programs(paths: Sequence[Path]) -> list[str]:
+    """Return the units that cannot have failed on these files, and so need no restart."""
+    if layout.DATA in paths or any(path.is_relative_to(layout.DATA / "machine") for path in paths):
+        return []
+
+    def is_affected(unit: str) -> bool:
+        is_control = unit == layout.CONTROL_UNIT
+        folders = (layout.CONTROL_DIR, layout.KUBECONFIG) if is_control else (layout.NODE_DIR,)
+        return any(path.is_relative_to(folder) for path in paths for folder in folders)
+
+    return [unit for unit in PROGRAMS if not is_affected(unit)]
 
 
 def find_volumes(options: RepairOptions) -> Repair | None:

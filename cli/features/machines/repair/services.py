@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import replace
 from functools import partial
 
@@ -65,12 +65,12 @@ def find_stopped(machine: MachineSettings, _options: RepairOptions) -> Iterator[
             yield Repair(f"{unit} is stopped", f"start {unit}", start, (_READ_LOGS,))
 
 
-def restart_programs() -> None:
+def restart_programs(spared: Collection[str] = ()) -> None:
     """Restart the programs that run, and the path units, after their files have come back."""
     services = purge.installed_units()
     names = [path.name for path in purge.path_units(services)]
     names += [unit for unit in PROGRAMS if layout.UNITS / unit in services.values()]
-    if names:
+    if names := [name for name in names if name not in spared]:
         systemd.systemctl("try-restart", "--no-block", *names)
 
 
