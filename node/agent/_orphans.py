@@ -14,7 +14,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 
@@ -40,6 +40,8 @@ _SETTLE_S = 0.5
 """How long the runtime gets to kill the other processes of a container that has just exited."""
 _KILL_S = 5.0
 """How long a process may take to exit after SIGKILL."""
+_OVERDUE_S = 10.0
+"""How long after the grace period the runtime may take to stop a container."""
 _POLL_S = 0.1
 _RETRY_S = 0.5
 _PIDS_SHOWN_MAX = 5
@@ -179,6 +181,33 @@ async def stop(
             await _wait(remaining, grace_s)
         if alive := await _wait(remaining, lambda: kill_s, kill=True):
             raise UnkillableProcessError(f"{_describe(alive)}, and SIGKILL has not ended them")
+
+
+@contextlib.asynccontextmanager
+async def ending_if_overdue(
+    deps: NodeDependencies, uid: str, runtime_id: str = "", grace_s: float = 0
+) -> AsyncIterator[None]:
+    """Stop a container or sandbox, or else a whole pod, directly if the block takes too long.
+
+    The block is the runtime's stop call. It never returns if runc has lost its state, because
+    containerd takes the failed signal for an exit, and waits for that.
+    """
+
+    async def end() -> None:
+        await asyncio.sleep(grace_s + _OVERDUE_S)
+        ids = [runtime_id] if runtime_id else [*deps.cgroups.processes(uid)]
+        remaining = partial(_processes_of, deps, uid, ids)
+        if alive := remaining():
+            log.warning("the runtime has not stopped processes", uid=uid, pids=_format_pids(alive))
+            _signal({pid: alive[pid] for pid in alive if _parent(pid) not in alive}, "SIGTERM")
+            await _wait(remaining, lambda: min(grace_s, _KILL_S))
+            await _wait(remaining, lambda: _KILL_S, kill=True)
+
+    task = asyncio.create_task(end())
+    try:
+        yield
+    finally:
+        await cancel_and_wait(task)
 
 
 async def _find(

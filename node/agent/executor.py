@@ -320,7 +320,10 @@ class InstructionExecutor:
         runtime, record = self._deps.runtime, machine.find(instruction.container)
         stop_signal = record.spec.lifecycle.stopSignal if record is not None else ""
         try:
-            await runtime.stop_container(instruction.id, instruction.grace_s, stop_signal)
+            async with _orphans.ending_if_overdue(
+                self._deps, machine.uid, instruction.id, instruction.grace_s
+            ):
+                await runtime.stop_container(instruction.id, instruction.grace_s, stop_signal)
         except ContainerRuntimeError as failure:
             return events.StopFailed(instruction.container, instruction.id, failure.message)
         return await containers.read_exit_status(runtime, instruction.container, instruction.id)
@@ -393,7 +396,8 @@ class InstructionExecutor:
         stop_failure: Event | None = None
         try:
             if instruction.id:
-                await self._deps.runtime.stop_sandbox(instruction.id)
+                async with _orphans.ending_if_overdue(self._deps, machine.uid, instruction.id):
+                    await self._deps.runtime.stop_sandbox(instruction.id)
         except ContainerRuntimeError as failure:
             log.warning("could not stop a sandbox", id=instruction.id, why=failure.message)
             stop_failure = events.SandboxStopFailed()

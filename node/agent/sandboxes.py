@@ -87,7 +87,8 @@ async def clean(deps: NodeDependencies, uid: str) -> None:
     """
     for sandbox in await deps.runtime.list_sandboxes():
         if sandbox.uid == uid:
-            await remove(deps, sandbox.id)
+            async with _orphans.ending_if_overdue(deps, uid):
+                await remove(deps, sandbox.id)
     await _orphans.stop(deps, uid, lambda: FORCED_GRACE_S)
     deps.owners.forget_pod(uid)
     await deps.drivers.release(uid)

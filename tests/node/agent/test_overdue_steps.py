@@ -7,14 +7,16 @@ from functools import partial
 from pathlib import Path
 
 import pytest
+from structlog.testing import capture_logs
 
-from holdfast.node.agent import cni
+from holdfast.node.agent import _orphans, cni
 from holdfast.node.agent.overdue_steps import EXPECTED_S, OverdueSteps
 from holdfast.node.machine import events, instructions
 from holdfast.runtime.hollow import HollowTimings
 from tests.async_waiting import until
 from tests.node.agent.harness import AgentHarness
 from tests.node.agent.test_agent import pod, running
+from tests.node.agent.test_orphans import ID, PID, occupy
 
 
 async def test_a_sandbox_that_never_comes_is_overdue(tmp_path: Path) -> None:
@@ -51,3 +53,18 @@ def test_a_hanging_ip_command_does_not_hold_up_the_agents_start(
     monkeypatch.setattr(cni, "_COMMAND_S", 0.05)
     with pytest.raises(OSError, match="ip gave no answer"):
         cni.uplink_mtu("192.0.2.1")
+
+
+async def test_a_container_that_the_runtime_does_not_stop_gets_the_signal_directly(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(_orphans, "_OVERDUE_S", 0)
+    async with AgentHarness(tmp_path) as stage:
+        occupy(tmp_path / "cgroup/pids/h/poduid-1" / ID)
+        with capture_logs() as logged:
+            async with _orphans.ending_if_overdue(stage.tools, "uid-1", "another"):
+                await asyncio.sleep(0.01)
+            assert not logged
+            async with _orphans.ending_if_overdue(stage.tools, "uid-1", ID):
+                await until(lambda: logged)
+        assert logged[0]["pids"] == str(PID)

@@ -9,8 +9,9 @@ from pathlib import Path
 import pytest
 
 from holdfast.cli.features.machines import purge
-from holdfast.cli.features.machines.repair import disks
+from holdfast.cli.features.machines.repair import disks, permissions
 from holdfast.cli.features.machines.repair.permissions import OwnedTree, find_wrong
+from holdfast.cli.features.machines.switch import PROGRAMS
 
 
 def device(name: str, fstype: str | None, mountpoint: str | None = None, *children: dict) -> dict:
@@ -54,3 +55,19 @@ def test_a_linked_data_directory_is_emptied_and_unmounted_through_its_link(tmp_p
     (link := tmp_path / "link").symlink_to(real.parent)
     assert purge.contents(link) == [link / "pods"]
     assert purge.mounts_below(link, f"tmpfs {real} tmpfs rw 0 0") == [str(real)]
+
+
+@pytest.mark.parametrize(
+    ("path", "restarted"),
+    [
+        ("/etc/systemd/system/holdfast-node.service", set()),
+        ("/var/lib/holdfast/control/store.db", {"control"}),
+        ("/var/lib/holdfast/node/credentials", {"node", "netproxy", "gateway", "storaged"}),
+        ("/var/lib/holdfast", {"control", "node", "netproxy", "gateway", "storaged"}),
+    ],
+)
+def test_a_wrong_owner_restarts_only_the_programs_that_use_the_file(
+    path: str, restarted: set[str]
+) -> None:
+    spared = permissions.unaffected_programs([Path(path)])
+    assert {*PROGRAMS} - {*spared} == {f"holdfast-{name}.service" for name in restarted}
