@@ -19,6 +19,8 @@ SERVICE = "holdfast.api.rpc.v1.ImageStore"
 IMPORTS_NAMESPACE = "kube-system"
 BY_NAME = "image"
 """The index of StoredImages by "NAMESPACE NAME", for each of `names_of`."""
+STORE_UNUSABLE = "cannot keep images in "
+"""Begins the message of a control node that cannot open its store, whose images may be intact."""
 
 QUOTA = "holdfast.dev/image-quota"
 QUOTA_DEFAULT = "20Gi"

@@ -24,7 +24,7 @@ from holdfast.api.containerd.v1 import content_pb2 as content
 from holdfast.api.containerd.v1.content_pb2_grpc import ContentStub
 from holdfast.api.containerd.v1.namespaces_pb2_grpc import NamespacesStub
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.api.features.images.images import CHUNK_BYTES
+from holdfast.api.features.images.images import CHUNK_BYTES, STORE_UNUSABLE
 from holdfast.api.transport.channel import GrpcChannel
 
 CALL_S = 60.0
@@ -152,7 +152,7 @@ class ContentEngine:
                 try:
                     self._running = await self._start()
                 except OSError as error:
-                    message = f"cannot keep images in {self.directory}: {error.strerror}"
+                    message = f"{STORE_UNUSABLE}{self.directory}: {error.strerror}"
                     raise ApiError(Reason.INTERNAL, message) from None
         try:
             yield self._running[1]

@@ -15,6 +15,7 @@ from tests.integration.lifecycle.clusters import FIRST
 from tests.machines.data_disks import DataDisk
 from tests.machines.inventories import USER
 
+_IMAGES = f"{DATA}/control/images"
 _MOUNTS = (
     (FIRST, f"{DATA}/control"),
     (WORKER, VOLUMES),
@@ -37,9 +38,17 @@ def owners(drill: Drill) -> Iterator[Accident]:
             f"chown {pattern} on {machine}",
             partial(_change_owner, drill, machine, pattern, changed),
             partial(_has_lost_owner, drill, machine, changed),
-            (*about_machine(machine), *(DATABASE if has_database(machine, pattern) else ())),
+            (*about_machine(machine), *_contents(machine, pattern)),
             machine,
         )
+
+
+def _contents(machine: str, pattern: str) -> tuple[str, ...]:
+    """Return the patterns for the objects whose data is below a path."""
+    if has_database(machine, pattern):
+        return DATABASE
+    has_images = _IMAGES.startswith(pattern) or pattern.startswith(_IMAGES)
+    return ("storedimages*",) if has_images else ()
 
 
 def _change_owner(drill: Drill, machine: str, pattern: str, changed: list[str]) -> None:
