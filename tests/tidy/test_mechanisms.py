@@ -29,6 +29,7 @@ EXCEPTIONS = {
         "cli/features/backups/download.py",  # Locks its file against a second writer.
         "control/features/backups/relay/backend.py",  # Follows restic, on shared file systems.
         "control/store/directory.py",  # SQLite writes the file.
+        "storaged/csi/_copy_tree.py",  # A program that imports nothing of Holdfast.
     },
     "api/times.py": {"control/cel/functions/times.py"},  # CEL defines the limits and the errors.
 }
