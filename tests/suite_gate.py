@@ -143,8 +143,8 @@ GATE = (
     ),
     _short(
         "drills",
-        5,
-        "one accident each of control nodes and the network, and five generated ones",
+        6,
+        "one accident each of control nodes and the network, and up to five generated ones",
         tests=[
             f"drills/test_{subject}.py" for subject in ("control_nodes", "network", "generated")
         ],

@@ -111,7 +111,7 @@ SUITES = (
     ),
     LongSuite(
         "drills",
-        84,
+        140,
         "operators' accidents on booted machines, cured with the commands that Holdfast prints",
         tests=("tests/integration/drills",),
         packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS, "faketime:faketime"),

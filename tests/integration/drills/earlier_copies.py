@@ -124,7 +124,7 @@ class _MachineCopy:
         holdfast = partial(self._drill.cluster.holdfast, on=self._machine)
         if self._machine == FIRST:
             settings = (
-                f"{name}={100 + self._changes}" for name in ("max_pods", "change_history_mib")
+                f"{name}={100 + self._changes}" for name in ("max_pods", "change_history_hours")
             )
             holdfast("init", *(f"--set={setting}" for setting in settings))
             holdfast("certificate", "renew")
