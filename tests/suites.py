@@ -171,6 +171,7 @@ SUITES = (
         tests=("tests/sim/test_seeds.py::test_twenty_seeds_are_the_same_runs_in_every_process",),
         commands=(
             "bin/sim --quiet --core --seeds 1..1000",
+            "bin/sim --quiet --mixed --seeds 1..200",
             "bin/sim --quiet --seeds 1..150",
             "bin/sim --quiet --nodes --seeds 1..100",
             "bin/sim --quiet --federation --seeds 1..100",

@@ -2,7 +2,7 @@
 
 `ConfChange` (v1) is a single change. `ConfChangeV2` holds any number of changes, and goes through a
 joint configuration if there are several or if the proposer asks for one (Raft dissertation
-4.1-4.3). This module only describes and encodes changes; `confchange` applies them.
+4.1-4.3). This module only describes and encodes changes; `core.membership` applies them.
 
 A change may carry a `context`: opaque bytes that Raft passes on to the application.
 

@@ -1,13 +1,12 @@
 """Data types of the Raft core: entries, states, snapshots and messages.
 
 Immutable values are NamedTuples, which are cheap and compare by content. `RaftMessage` is a slotted
-dataclass because the core fills in the sender and term when it sends. A message is never modified
-after it leaves the core; forwarding creates a new one. Entries are never copied: the log, messages
-and the state machine share the same tuple.
+dataclass, which is faster to create. A message is never modified after it leaves the core;
+forwarding creates a new one. Entries are never copied: the log, messages and the state machine
+share the same tuple.
 
-Sizes follow etcd-io/raft's protobuf encoding (fields type, term, index, data), so every byte limit
-means the same as in that library, however the transport or disk encodes an entry. The configuration
-change types of the `changes` module are re-exported here.
+An entry's size is that of a protobuf message with its four fields, however the transport or disk
+encodes it. The configuration change types of the `changes` module are re-exported here.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -215,7 +214,9 @@ class RaftMessage:
       guess at where the logs match.
     - STORAGE_APPEND: `term`, `vote` and `commit` are the hard state to write, or all 0 if it is
       unchanged. `responses` are sent once the whole message is durable.
+    - STORAGE_APPEND_RESP: `index` is the number of the write that is durable.
     - STORAGE_APPLY: `responses` are sent once the entries are applied.
+    - STORAGE_APPLY_RESP: `index` is that of the last applied entry.
     """
 
     type: MessageType

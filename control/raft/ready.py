@@ -17,8 +17,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.control.raft.messages import HardState, RaftEntry, RaftMessage, RaftSnapshot
 
 if TYPE_CHECKING:
-    from holdfast.control.raft.progress import Progress
-    from holdfast.control.raft.tracker import TrackerConfig
+    from holdfast.control.raft.progress import Progress, TrackerConfig
 
 
 class RaftRole(StrEnum):
@@ -62,7 +61,7 @@ class Ready(NamedTuple):
     committed_entries: Sequence[RaftEntry]
     """Entries to apply to the state machine."""
     messages: Sequence[RaftMessage]
-    must_sync: bool  # the term, vote or entries changed, so the write must be synced
+    must_sync: bool  # the term, vote or log changed, so the write must be synced
 
 
 class RaftStatus(NamedTuple):

@@ -194,6 +194,11 @@ assert group.tally_votes() == (1, 1, "pending") and group.committed() == 0
     assert done.returncode == 0, done.stderr
 
 
+def test_a_program_can_drive_rafts_core_with_its_old_functions() -> None:
+    done = python(str(Path(__file__).with_name("old_raft.py")))
+    assert done.returncode == 0, done.stderr[-2000:]
+
+
 def test_a_program_for_the_second_release_runs() -> None:
     done = python(str(Path(__file__).with_name("old_internals.py")))
     assert done.returncode == 0, done.stderr[-2000:]

@@ -2,12 +2,13 @@
 
     bin/sim --seeds 1..500            whole control nodes on a virtual clock
     bin/sim --core --seeds 1..5000    only the Raft core and the store's state machine
+    bin/sim --mixed --seeds 1..500    the same, but some members run the core of a release
     bin/sim --nodes --seeds 1..200    workloads on nodes that crash or are partitioned
     bin/sim --federation              Placements in clusters that are partitioned or take over
     bin/sim --rewinds                 control nodes that are restored from old disks
     bin/sim --mutants [NUMBER…]       planted bugs, each of which its checker must find
 
-The first five lines select the tier, which is the part of the system that is simulated.
+The first six lines select the tier, which is the part of the system that is simulated.
 
 A seed replays its run exactly, and `--trace` prints the steps. The exit status is 1 if an invariant
 was violated, a required event never occurred, or a seed was inconclusive (`void`) because its run
@@ -47,7 +48,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="bin/sim", description="Run the seeded simulation.")
     parser.add_argument("--seeds", default="1..100", metavar="A..B", help="which seeds to run")
-    for tier in ("core", "nodes", "federation", "rewinds"):
+    for tier in ("core", "mixed", "nodes", "federation", "rewinds"):
         help_text = f"run the {tier} tier"
         parser.add_argument(
             f"--{tier}", dest="tier", action="store_const", const=tier, help=help_text

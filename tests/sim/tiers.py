@@ -1,18 +1,20 @@
 """Look up a tier, which is one of the kinds of seeded simulation, by name.
 
-"core" simulates only the Raft core and the store's state machine, "whole" simulates complete
-control nodes, "nodes" simulates workloads on failing nodes, and "federation" simulates Placements
-in partitioned clusters. "rewinds" restores control nodes from old disks. Imports are lazy because
-"core" needs no asyncio.
+"core" simulates only the Raft core and the store's state machine, and "mixed" does so with the
+cores of two releases. "whole" simulates complete control nodes, "nodes" simulates workloads on
+failing nodes, and "federation" simulates Placements in partitioned clusters. "rewinds" restores
+control nodes from old disks. Imports are lazy because "core" needs no asyncio.
 """
 
 from __future__ import annotations
+
+from functools import partial
 
 from tests.sim.campaign import Tier
 
 
 def tier_named(name: str) -> Tier:
-    """Return the tier "core", "whole", "nodes", "federation" or "rewinds".
+    """Return the tier "core", "mixed", "whole", "nodes", "federation" or "rewinds".
 
     MUST_HAPPEN lists the events that a campaign of at least `full_from` seeds must produce.
     """
@@ -21,6 +23,12 @@ def tier_named(name: str) -> Tier:
         from tests.sim.core.run import run
 
         return Tier("core", run, MUST_HAPPEN, process_per_seed=False, full_from=1_000)
+    if name == "mixed":
+        from tests.sim.core.events import MUST_HAPPEN_IF_MIXED
+        from tests.sim.core.run import run
+
+        run_mixed = partial(run, is_mixed=True)
+        return Tier(name, run_mixed, MUST_HAPPEN_IF_MIXED, process_per_seed=False, full_from=200)
     if name == "whole":
         from tests.sim.whole.events import MUST_HAPPEN as WHOLE_MUST_HAPPEN
         from tests.sim.whole.run import run as run_whole

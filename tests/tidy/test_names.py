@@ -126,7 +126,7 @@ def test_public_class_names_are_unique() -> None:
             if isinstance(node, ast.ClassDef) and not node.name.startswith("_"):
                 files[node.name].append(str(source.path))
     repeated = {name: paths for name, paths in files.items() if len(paths) > 1}
-    assert not repeated, f"qualify the name, as in SchedulerSnapshot or RaftLogView: {repeated}"
+    assert not repeated, f"qualify the name, as in SchedulerSnapshot or RaftStatus: {repeated}"
 
 
 @pytest.mark.parametrize(

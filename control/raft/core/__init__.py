@@ -1,13 +1,9 @@
-"""The state machine of one Raft node.
+"""The Raft algorithm for one member, after Diego Ongaro's dissertation, whose sections are cited.
 
-`raft.Raft` is the entry point, with `tick()` and `step(message)`. Pending writes and messages
-accumulate in its state until `node.RawNode` hands them out. `state` holds the fields and the role
-transitions. `follower`, `candidate` and `leader` map message types to handlers, and the remaining
-modules are functions over the state that those handlers share.
+`raft` explains the design, and has the table of the changes between roles. `follower`, `candidate`
+and `leader` are the roles, and `role` is what they have in common. They share `state`, and return
+`effects`. A leader has a `replica` for each member, and a queue of `reads`. `membership` and
+`quorums` are functions over a configuration.
 
-Imports point from the handler tables down to `state`, never back. Nothing here uses a clock, disk
-or network.
-
-Citations such as "Raft 5.2" and "dissertation 6.4" name sections of the Raft paper and of the Raft
-dissertation.
+Nothing here uses a clock, a disk or a network.
 """

@@ -1,202 +1,83 @@
-"""The fields of a Raft node and its role transitions.
+"""The state of a Raft member that outlasts its roles (dissertation, figure 3.1).
 
-Every function in `core` operates on a `RaftState`, which only `raft.Raft` instantiates. Outgoing
-messages go into two lists. Vote and append responses wait in `messages_after_append` until all
-earlier state changes are durable; other messages can be sent immediately (dissertation 3.8).
-Rejections wait too: they are rare, and this avoids having to prove that sending them early is safe.
+Everything else belongs to one role, and ends with it.
 
 Pure module: no I/O, clock or randomness.
 """
 
-from collections.abc import Callable
-from typing import Final
-
-from holdfast.control.raft.core.config import RaftConfig, ReadOnlyOption
-from holdfast.control.raft.core.readonly import ReadQueue
+from holdfast.control.raft.core import membership
+from holdfast.control.raft.core.config import RaftConfig
 from holdfast.control.raft.errors import RaftPanic
 from holdfast.control.raft.log.log import RaftLog
-from holdfast.control.raft.messages import NONE, HardState, MessageType, RaftMessage
-from holdfast.control.raft.ready import RaftRole, ReadState, SoftState
-from holdfast.control.raft.tracker import ProgressTracker
-
-_ELECTION_TYPES: Final = frozenset(
-    (
-        MessageType.VOTE,
-        MessageType.VOTE_RESP,
-        MessageType.PRE_VOTE,
-        MessageType.PRE_VOTE_RESP,
-    )
-)
-_AFTER_APPEND_TYPES: Final = frozenset(
-    (MessageType.APP_RESP, MessageType.VOTE_RESP, MessageType.PRE_VOTE_RESP)
-)
-# These are forwarded on behalf of a client, so they carry no term.
-_TERMLESS_TYPES: Final = frozenset((MessageType.PROP, MessageType.READ_INDEX))
+from holdfast.control.raft.messages import NONE, ConfState
 
 
-class RaftState:
-    """The in-memory state of one node. The term, vote and commit index are also persisted."""
+class ElectionTimer:
+    """Counts the ticks since a member last had a reason not to campaign (dissertation 3.4).
 
-    __slots__ = (
-        "check_quorum",
-        "disable_conf_change_validation",
-        "disable_proposal_forwarding",
-        "election_elapsed",
-        "election_timeout",
-        "heartbeat_elapsed",
-        "heartbeat_timeout",
-        "id",
-        "leader",
-        "log",
-        "logger",
-        "max_size_per_msg",
-        "max_uncommitted_bytes",
-        "messages",
-        "messages_after_append",
-        "pending_conf_index",
-        "pending_reads",
-        "pre_vote",
-        "randomized_election_timeout",
-        "randomness",
-        "read_states",
-        "reads",
-        "role",
-        "step_down_on_removal",
-        "term",
-        "tracker",
-        "transferee",
-        "uncommitted_bytes",
-        "vote",
-    )
+    A newer term alone is no such reason, so a candidate that cannot win delays nobody who can.
+    """
+
+    __slots__ = ("_config", "elapsed", "timeout")
 
     def __init__(self, config: RaftConfig) -> None:
+        self._config = config
+        self.restart()
+
+    def restart(self) -> None:
+        """Start from zero, with a new random timeout."""
+        shortest = self._config.election_tick
+        self.elapsed = 0
+        self.timeout = shortest + self._config.randomness(shortest)
+
+
+class ServerState:
+    """A member's term, vote, log and configuration, and its election timer."""
+
+    __slots__ = ("conf", "config", "id", "log", "members", "term", "timer", "vote")
+
+    def __init__(self, config: RaftConfig) -> None:
+        """Load the state from `config.storage`. Raise RaftPanic if it is inconsistent."""
+        stored, conf = config.storage.initial_state()
+        self.config = config
         self.id = config.id
-        self.term = 0
-        self.vote = NONE
-        self.leader = NONE
-        self.role = RaftRole.FOLLOWER
-        self.log = RaftLog(config.storage, config.max_applying_bytes)
-        self.tracker = ProgressTracker(config.max_inflight_msgs, config.max_inflight_bytes)
+        self.term = stored.term
+        self.vote = stored.vote
+        self.timer = ElectionTimer(config)
+        self.log = log = RaftLog(config.storage, config.max_applying_bytes)
+        if any(stored):
+            _require_within("the stored commit index", stored.commit, log.applied, log.last_index())
+            log.commit_to(stored.commit)
+        if config.applied > 0:
+            _require_within("the applied index", config.applied, log.applied, log.committed)
+            log.mark_applied(config.applied)
+        self.restore_conf(conf)
 
-        self.messages: list[RaftMessage] = []  # to peers; can be sent immediately
-        # To peers or to this node; sent only after the pending log write is durable.
-        self.messages_after_append: list[RaftMessage] = []
-        self.read_states: list[ReadState] = []
+    def enter_term(self, term: int, vote: int = NONE) -> None:
+        """Move to a later term."""
+        self.term, self.vote = term, vote
 
-        self.election_timeout = config.election_tick
-        self.heartbeat_timeout = config.heartbeat_tick
-        self.randomness = config.randomness
-        # Ticks since the last message from the leader or, on the leader, since the last quorum
-        # check.
-        self.election_elapsed = 0
-        self.heartbeat_elapsed = 0  # leader only
-        self.randomized_election_timeout = 0  # election_timeout .. 2 * election_timeout - 1
+    def set_conf(self, conf: ConfState) -> None:
+        """Use a valid configuration from now on."""
+        self.conf = conf
+        self.members = membership.members_of(conf)
 
-        self.transferee = NONE  # leader only: the target of a leadership transfer
-        # Leader only: an upper bound on the index of the last configuration change that may be
-        # unapplied. No new change is accepted until this index is applied.
-        self.pending_conf_index = 0
-        self.uncommitted_bytes = 0  # leader only: a lower bound on uncommitted data bytes
-        self.reads = ReadQueue(config.read_only_option)
-        self.pending_reads: list[RaftMessage] = []  # held until an entry of this term commits
+    def restore_conf(self, conf: ConfState) -> None:
+        """Use a stored configuration. Raise RaftPanic if it is impossible."""
+        try:
+            self.set_conf(membership.checked(conf))
+        except membership.ConfChangeError as error:
+            raise RaftPanic(f"the configuration cannot be restored: {error}") from error
 
-        self.max_size_per_msg = config.max_size_per_msg
-        self.max_uncommitted_bytes = config.max_uncommitted_bytes
-        self.check_quorum = config.check_quorum
-        self.pre_vote = config.pre_vote
-        self.disable_proposal_forwarding = config.disable_proposal_forwarding
-        self.disable_conf_change_validation = config.disable_conf_change_validation
-        self.step_down_on_removal = config.step_down_on_removal
-        self.logger: Callable[[str], None] | None = config.logger
-
-    @property
-    def hard_state(self) -> HardState:
-        """The current values of the state that must survive a restart."""
-        return HardState(self.term, self.vote, self.log.committed)
-
-    @property
-    def soft_state(self) -> SoftState:
-        """The current leader and this node's role."""
-        return SoftState(self.leader, self.role)
-
-    @property
-    def reads_by_lease(self) -> bool:
-        """Whether reads rely on the leader's lease instead of a quorum's confirmation."""
-        return self.reads.option is ReadOnlyOption.LEASE_BASED
-
-    def promotable(self) -> bool:
-        """Return whether this node can become leader: it is a voter with no pending snapshot."""
-        progress = self.tracker.progress.get(self.id)
+    def may_campaign(self) -> bool:
+        """Return whether this member is a voter, and knows of no newer configuration."""
         return (
-            progress is not None and not progress.is_learner and self.log.unstable.snapshot is None
+            membership.is_voter(self.conf, self.id)
+            and self.log.unstable.snapshot is None
+            and not self.log.has_unapplied_conf_change()
         )
 
-    def committed_in_term(self) -> bool:
-        """Return whether this term has a committed entry, so the commit index is up to date."""
-        return self.log.term(self.log.committed) == self.term
 
-    def send(self, message: RaftMessage) -> None:
-        """Fill in the sender and term, and queue `message`. The caller must not reuse it."""
-        if message.sender == NONE:
-            message.sender = self.id
-        kind = message.type
-        if kind in _ELECTION_TYPES:
-            # The term may differ from ours, because a pre-vote is for a future term.
-            if message.term == 0:
-                raise RaftPanic(f"an outgoing {kind} lacks the term of its election")
-        elif message.term != 0:
-            raise RaftPanic(f"an outgoing {kind} has a term already")
-        elif kind not in _TERMLESS_TYPES:
-            message.term = self.term
-        if kind in _AFTER_APPEND_TYPES:
-            self.messages_after_append.append(message)
-        elif message.to == self.id:
-            raise RaftPanic(f"{kind} must not be sent to oneself")
-        else:
-            self.messages.append(message)
-
-    def become_follower(self, term: int, leader: int) -> None:
-        """Follow `leader` (NONE if unknown) in `term`, which must not be lower than ours."""
-        self.reset(term)
-        self.leader = leader
-        self.role = RaftRole.FOLLOWER
-        if self.logger:
-            self.logger(f"{self.id:x} is a follower in term {self.term}")
-
-    def become_candidate(self) -> None:
-        """Enter the next term and vote for this node."""
-        if self.role is RaftRole.LEADER:
-            raise RaftPanic("a leader cannot become a candidate")
-        self.reset(self.term + 1)
-        self.vote = self.id
-        self.role = RaftRole.CANDIDATE
-        if self.logger:
-            self.logger(f"{self.id:x} is a candidate in term {self.term}")
-
-    def become_pre_candidate(self) -> None:
-        """Start a pre-vote, without changing the term, the vote or the timers."""
-        if self.role is RaftRole.LEADER:
-            raise RaftPanic("a leader cannot become a pre-candidate")
-        self.tracker.votes.clear()
-        self.leader = NONE
-        self.role = RaftRole.PRE_CANDIDATE
-        if self.logger:
-            self.logger(f"{self.id:x} is a pre-candidate in term {self.term}")
-
-    def reset(self, term: int) -> None:
-        """Reset the per-role and per-term state. Every transition but to pre-candidate calls it."""
-        if self.term != term:
-            self.term = term
-            self.vote = NONE
-        self.leader = NONE
-        self.election_elapsed = 0
-        self.heartbeat_elapsed = 0
-        self.randomized_election_timeout = self.election_timeout + self.randomness(
-            self.election_timeout
-        )
-        self.transferee = NONE
-        self.pending_conf_index = 0
-        self.uncommitted_bytes = 0
-        self.reads = ReadQueue(self.reads.option)
-        self.pending_reads = []
-        self.tracker.start_term(self.id, self.log.last_index())
+def _require_within(name: str, index: int, lowest: int, highest: int) -> None:
+    if not lowest <= index <= highest:
+        raise RaftPanic(f"{name} {index} is out of range [{lowest}, {highest}]")

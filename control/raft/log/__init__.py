@@ -1,5 +1,5 @@
-"""The Raft log of one node.
+"""The Raft log of one member.
 
-`unstable` holds entries that are not yet durable, `view` reads them together with storage, and
-`log` adds the commit and applied indexes.
+`buffer` holds what the disk does not have yet. `log` reads it together with the storage, and knows
+how far the log is committed and applied.
 """

@@ -1,130 +1,176 @@
-"""The Raft log with its committed, applying and applied indexes.
+"""The Raft log as one sequence, whether its entries are on the disk or still in the buffer.
 
-Invariant: applied <= applying <= committed <= last index. Entries up to `committed` are known to be
-on a quorum, those up to `applying` have been handed to the state machine, and those up to `applied`
-have been acknowledged by the state machine as applied. The bytes handed out but not acknowledged
-are limited, but one entry is always allowed.
+Three indexes move through it, and never move back: applied <= dispatched <= committed <= last.
+A committed entry is never replaced, and terms never decrease along the log (dissertation 3.5).
 
 Pure module: no I/O, clock or randomness.
 """
 
-import bisect
-import contextlib
+from bisect import bisect_right
 from collections.abc import Sequence
 
-from holdfast.control.raft.errors import RaftPanic, StorageError
-from holdfast.control.raft.log.view import RaftLogView
+from holdfast.control.raft.errors import CompactedError, RaftPanic, UnavailableError
+from holdfast.control.raft.log.buffer import WriteBuffer
 from holdfast.control.raft.messages import (
     NO_LIMIT,
-    EntryType,
     RaftEntry,
     RaftSnapshot,
     entries_size,
+    limit_size,
 )
 from holdfast.control.raft.storage import LogStorage
+from holdfast.control.raft.window import ByteWindow
 
 
-class RaftLog(RaftLogView):
-    """The Raft log of one node. Only the core modifies it."""
+class RaftLog:
+    """The log of one member. Only the core modifies it."""
 
     __slots__ = (
         "applied",
-        "applying",
-        "applying_bytes",
-        "budget_bytes",
+        "apply_window",
         "committed",
-        "max_applying_bytes",
+        "dispatched",
+        "is_dispatch_blocked",
+        "storage",
+        "unstable",
     )
 
     def __init__(self, storage: LogStorage, max_applying_bytes: int = NO_LIMIT) -> None:
-        """Start all indexes at the last compacted index. The caller advances them.
+        """Open the log. What the storage has compacted counts as committed and applied."""
+        self.storage = storage
+        self.unstable = WriteBuffer(storage.last_index() + 1)
+        self.committed = storage.first_index() - 1
+        self.dispatched = self.committed  # given to the state machine
+        self.applied = self.committed  # reported as done by the state machine
+        self.apply_window = ByteWindow(max_applying_bytes)
+        self.is_dispatch_blocked = False  # the next entry waits for room in `apply_window`
 
-        `max_applying_bytes` limits the encoded size of the entries that are handed out but not
-        acknowledged, and must be at least 1.
+    def first_index(self) -> int:
+        """Return the index of the first entry that is not compacted, or the one it would have."""
+        buffer = self.unstable
+        return buffer.start if buffer.snapshot else self.storage.first_index()
+
+    def last_index(self) -> int:
+        """Return the index of the last entry."""
+        buffer = self.unstable
+        return buffer.start + len(buffer.entries) - 1
+
+    def last_id(self) -> tuple[int, int]:
+        """Return the index and the term of the last entry."""
+        index = self.last_index()
+        return index, self.term(index) or 0
+
+    def term(self, index: int) -> int | None:
+        """Return the term at an index from `first_index() - 1` to `last_index()`, else None."""
+        buffer = self.unstable
+        position = index - buffer.start
+        if position >= 0:
+            return buffer.entries[position].term if position < len(buffer.entries) else None
+        if buffer.snapshot:
+            return buffer.snapshot.term if position == -1 else None
+        try:
+            return self.storage.term(index)
+        except (CompactedError, UnavailableError):
+            return None
+
+    def last_up_to(self, index: int, term: int) -> int:
+        """Return the highest index, at most `index`, that is not known to have a later term.
+
+        Another log that has `term` at `index` cannot agree with this one beyond the result.
         """
-        super().__init__(storage)
-        self.committed = self.applying = self.applied = storage.first_index() - 1
-        self.max_applying_bytes = max_applying_bytes
-        self.applying_bytes = 0
-        self.budget_bytes = max_applying_bytes
-        """How much more may be handed out before the next acknowledgement."""
+        known = range(self.first_index() - 1, min(index, self.last_index()) + 1)
+        count = bisect_right(known, term, key=lambda each: self.term(each) or 0)
+        return min(index, known.start + count - 1)
 
-    def append(self, entries: Sequence[RaftEntry]) -> int:
-        """Append consecutive entries, overwriting existing ones. Return the new last index."""
-        if entries:
-            if entries[0].index <= self.committed:
-                raise RaftPanic(
-                    f"entry {entries[0].index} conflicts with the log, and would replace committed"
-                    f" entries (committed: {self.committed})"
-                )
-            self.unstable.overwrite(entries)
-        return self.last_index()
+    def slice(self, lo: int, hi: int, max_bytes: int) -> Sequence[RaftEntry]:
+        """Return the entries in [lo, hi), as many as fit into `max_bytes` but at least one.
+
+        Raises:
+            CompactedError: `lo` has been compacted.
+        """
+        buffer = self.unstable
+        start = buffer.start
+        if not lo <= hi <= start + len(buffer.entries):
+            raise RaftPanic(f"[{lo}, {hi}) is no part of a log that ends at {self.last_index()}")
+        if lo >= start:
+            return limit_size(buffer.entries[lo - start : hi - start], max_bytes)
+        if buffer.snapshot:
+            raise CompactedError
+        try:
+            stored = self.storage.entries(lo, min(hi, start), max_bytes)
+        except UnavailableError as error:
+            raise RaftPanic(f"the storage has lost entry {lo}") from error
+        if hi <= start or lo + len(stored) < start:
+            return stored
+        return limit_size([*stored, *buffer.entries[: hi - start]], max_bytes)
 
     def merge(self, entries: Sequence[RaftEntry]) -> None:
-        """Append those of a leader's entries that the log lacks. Their predecessor must match.
+        """Add a leader's entries, whose predecessor is in the log (dissertation 3.5).
 
-        The others are left alone, so that a delayed duplicate does not truncate the log. They form
-        a prefix, because logs that share an entry share all before it (Raft 5.3).
+        Entries that the log already has stay untouched, so a late duplicate cuts nothing off.
         """
-        shared = bisect.bisect_left(entries, True, key=lambda new: self.term(new.index) != new.term)
-        self.append(entries[shared:])
-
-    def commit_to(self, index: int) -> None:
-        """Advance the commit index. It never decreases."""
-        if index > self.last_index():
-            raise RaftPanic(
-                f"commit index {index} lies beyond the last entry {self.last_index()}: "
-                "this member has lost entries that it had acknowledged"
-            )
-        self.committed = max(self.committed, index)
+        for position, entry in enumerate(entries):
+            if self.term(entry.index) != entry.term:
+                if entry.index <= self.committed:
+                    raise RaftPanic(f"entry {entry.index} conflicts with a committed entry")
+                self.unstable.put(entries[position:])
+                return
 
     def restore(self, snapshot: RaftSnapshot) -> None:
-        """Replace the log with `snapshot`, which is persisted and applied later."""
+        """Replace the log with a snapshot that lies beyond the commit index."""
+        self.unstable.put_snapshot(snapshot)
         self.committed = snapshot.index
-        self.unstable.restart(snapshot)
 
-    def appliable(self, allow_unstable: bool) -> range:
-        """Return the indexes that wait for the state machine and may be handed to it now.
+    def commit_to(self, index: int) -> None:
+        """Record that the entries up to `index` are committed."""
+        if index > self.committed:
+            if index > self.last_index():
+                raise RaftPanic(
+                    f"commit index {index} lies beyond the last entry {self.last_index()}: "
+                    "this member has lost entries that it had acknowledged"
+                )
+            self.committed = index
 
-        With `allow_unstable`, they need not be in storage. A pending snapshot must go first.
-        """
-        if self.budget_bytes <= 0 or self.unstable.snapshot is not None:
-            return range(0)
-        end = self.committed + 1
-        return range(self.applying + 1, end if allow_unstable else min(end, self.unstable.offset))
+    def dispatch_limit(self, durable_only: bool) -> int:
+        """Return the index up to which the state machine may be given entries now."""
+        buffer = self.unstable
+        if self.is_dispatch_blocked or buffer.snapshot:
+            return self.dispatched
+        return min(self.committed, buffer.start - 1) if durable_only else self.committed
 
-    def take_committed(self, allow_unstable: bool) -> Sequence[RaftEntry]:
-        """Hand out as many `appliable` entries as the budget allows, but at least one."""
-        if not (indexes := self.appliable(allow_unstable)):
+    def dispatch(self, durable_only: bool) -> Sequence[RaftEntry]:
+        """Return the next committed entries for the state machine, as many as its window takes."""
+        if self.dispatched >= self.committed:
             return ()
-        entries = self._read_committed(indexes, self.budget_bytes)
-        size = entries_size(entries)
-        self.applying += len(entries)
-        self.applying_bytes += size
-        # What is left of the budget is of no use if the next entry does not fit into it.
-        self.budget_bytes = self.budget_bytes - size if len(entries) == len(indexes) else 0
+        limit, window = self.dispatch_limit(durable_only), self.apply_window
+        if limit <= self.dispatched:
+            return ()
+        entries = self._read_committed(self.dispatched + 1, limit)
+        self.dispatched = entries[-1].index
+        window.begin(self.dispatched, entries_size(entries))
+        self.is_dispatch_blocked = self.dispatched < limit or not window.has_room
         return entries
 
-    def applied_to(self, index: int, size: int) -> None:
-        """Record that entries up to `index`, with an encoded size of `size` bytes, are applied."""
-        if not self.applied <= index <= self.committed:
-            raise RaftPanic(f"applied {index} is out of range [{self.applied}, {self.committed}]")
-        self.applied, self.applying = index, max(self.applying, index)
-        self.applying_bytes = max(0, self.applying_bytes - size)
-        self.budget_bytes = self.max_applying_bytes - self.applying_bytes
+    def mark_applied(self, index: int) -> None:
+        """Record that the state machine has reached `index`, by entries or by a snapshot."""
+        if index > self.applied:
+            self.applied, self.dispatched = index, max(self.dispatched, index)
+            self.apply_window.finish(index)
+            self.is_dispatch_blocked = not self.apply_window.has_room
 
     def has_unapplied_conf_change(self) -> bool:
-        """Return whether a configuration change is committed but not yet applied."""
-        unread = range(self.applied + 1, self.committed + 1)
-        while unread:
-            page = self._read_committed(unread, self.max_applying_bytes)
-            if any(entry.type != EntryType.NORMAL for entry in page):
+        """Return whether a configuration change is committed but not applied."""
+        index = self.applied
+        while index < self.committed:
+            entries = self._read_committed(index + 1, self.committed)
+            if any(entry.type for entry in entries):
                 return True
-            unread = unread[len(page) :]
+            index = entries[-1].index
         return False
 
-    def _read_committed(self, indexes: range, max_bytes: int) -> Sequence[RaftEntry]:
-        with contextlib.suppress(StorageError):
-            if entries := self.slice(indexes.start, indexes.stop, max_bytes):
-                return entries
-        raise RaftPanic(f"committed entry {indexes.start} cannot be read")
+    def _read_committed(self, first: int, last: int) -> Sequence[RaftEntry]:
+        window = self.apply_window
+        try:
+            return self.slice(first, last + 1, window.bytes_max - window.used_bytes)
+        except CompactedError as error:
+            raise RaftPanic(f"entry {first} was compacted before it was applied") from error

@@ -69,20 +69,18 @@ def test_a_commit_alone_need_not_be_synced() -> None:
 
 
 def test_has_ready_detects_each_kind_of_change() -> None:
-    node = node_with(storage_with(THREE))
+    raft = (node := node_with(storage_with(THREE))).raft
     for arrange in (
-        lambda: node.raft.read_states.append(ReadState(1, b"")),
-        lambda: (
-            node.raft.log.append([]) or node.raft.log.unstable.restart(RaftSnapshot(4, 1, THREE))
-        ),
-        lambda: setattr(node.raft, "leader", 2),
-        lambda: setattr(node.raft, "vote", 2),
+        lambda: raft.read_states.append(ReadState(1, b"")),
+        lambda: raft.log.unstable.put_snapshot(RaftSnapshot(4, 1, THREE)),
+        lambda: setattr(raft.current, "leader", 2),
+        lambda: setattr(raft.state, "vote", 2),
     ):
         assert not node.has_ready()
         arrange()
         assert node.has_ready()
         node.ready()
-        node._on_advance.clear()
+        node.advance()
 
 
 def test_ready_must_be_advanced_before_the_next() -> None:

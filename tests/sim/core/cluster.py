@@ -16,10 +16,13 @@ from collections.abc import Sequence
 from heapq import heappop, heappush
 
 from holdfast.control.raft.messages import ConfState, MessageType, RaftEntry, RaftMessage
+from holdfast.control.raft.node import RaftConfig, RawNode
 from holdfast.control.raft.ready import RaftRole
 from holdfast.control.store import records
 from holdfast.control.store.commands import Commit
 from holdfast.control.store.state import AppliedCommit
+from tests.sim.core import cores
+from tests.sim.core.cores import conf_of
 from tests.sim.core.disk import Disk
 from tests.sim.core.ledger import Ledger
 from tests.sim.core.member import Member
@@ -38,8 +41,10 @@ LATE_STEPS = (50, 200, 800)
 class Cluster:
     """The state of one run, except for its clients and the loop that picks each step."""
 
-    def __init__(self, plan: Plan, streams: Streams) -> None:
+    def __init__(self, plan: Plan, streams: Streams, is_mixed: bool = False) -> None:
+        """With `is_mixed`, a member runs the current or the released core, drawn at each start."""
         self.plan = plan
+        self._is_mixed = is_mixed
         self.streams = streams
         self._rng = streams["network"]
         self.trace = Trace()
@@ -73,6 +78,12 @@ class Cluster:
     def count(self, event: str) -> None:
         """Count an event. A run of many seeds fails if a required event never occurs."""
         self.counts[event] += 1
+
+    def new_node(self, config: RaftConfig) -> RawNode:
+        """Return the core for a member that starts."""
+        if self._is_mixed and self.streams["cores"].random() < 0.5:
+            return cores.released_node(config)
+        return RawNode(config)
 
     def _add(self, ident: int, disk: Disk) -> Member:
         member = self.members[ident] = Member(self, ident, disk)
@@ -142,8 +153,8 @@ class Cluster:
             self.count("single-member group")
         self.trace.note(f"{member.id} leads {term}")
         self.milestones.append(("became leader", member))
-        raft = member.node.raft
-        self.ledger.led(member.id, term, raft.log, raft.tracker.conf_state(), member.applied)
+        log, conf = member.node.raft.log, conf_of(member.node)
+        self.ledger.led(member.id, term, log, conf, member.applied)
 
     def send(self, member: Member, message: RaftMessage) -> None:
         """Put a message into the network, where it may be lost or duplicated."""
@@ -245,6 +256,8 @@ class Cluster:
         acknowledged_index, tries = asked
         self.trace.note(f"{member.id} answers {commit.id.hex()} at {entry.index}")
         self.count("write acknowledged")
+        if self._is_mixed:
+            self._count_mixed_write(entry)
         if tries > 1:
             self.count("retry completed")
             if applied.retry_row is None:
@@ -258,6 +271,13 @@ class Cluster:
         self.ledger.answered(entry, acknowledged_index, applied, holders)
         self.milestones.append(("write acknowledged", member))
         self.answers.append(commit.id)
+
+    def _count_mixed_write(self, entry: RaftEntry) -> None:
+        holders = [each for each in self.running() if each.disk.holds(entry)]
+        if len({cores.is_released(each.node) for each in holders}) == 2:
+            for leader in self.leaders():
+                core = "released" if cores.is_released(leader.node) else "current"
+                self.count(f"write held by both cores under a {core} leader")
 
     def changed(self, member: Member, before: ConfState) -> None:
         """Record that a member applied a change of the Raft configuration, which was `before`."""

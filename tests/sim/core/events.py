@@ -44,3 +44,9 @@ MUST_HAPPEN = (
     "log tail truncated",
     "write acknowledged",
 )
+MUST_HAPPEN_IF_MIXED = (
+    *MUST_HAPPEN,
+    "write held by both cores under a current leader",
+    "write held by both cores under a released leader",
+)
+"""The same for groups that mix the current core with a released one (`bin/sim --mixed`)."""

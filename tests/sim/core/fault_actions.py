@@ -11,7 +11,6 @@ from collections.abc import Collection, Sequence
 
 from holdfast.control.raft.errors import RaftPanic
 from holdfast.control.raft.messages import ConfState
-from holdfast.control.raft.node import RawNode
 from tests.sim.core import partitions
 from tests.sim.core.cluster import Cluster
 from tests.sim.core.member import Member
@@ -70,7 +69,7 @@ class FaultActions:
             self.bounce(member)
         running = cluster.running()
         for member in running:
-            member.ask(RawNode.forget_leader)
+            member.ask(lambda node: node.forget_leader())
         side_members = [member for member in running if member.id in side]
         self.start_campaign(
             [member for member in side_members if member.id == member_id] or side_members
@@ -83,7 +82,7 @@ class FaultActions:
         if promotable:
             longest = max(promotable, key=Member.log_end)
             candidate = longest if self._rng.random() < 0.7 else self._rng.choice(promotable)
-            candidate.ask(RawNode.campaign)
+            candidate.ask(lambda node: node.campaign())
 
     def partition_by_configuration(self, member_id: int = 0) -> None:
         """Partition a bare majority of a recent configuration from the other members.
@@ -143,7 +142,7 @@ class FaultActions:
         (self.cut if rng.random() < 0.3 else self.mute)(ids)
         cluster.count("leader with a stalled disk cut off")
         for member in rest:
-            member.ask(RawNode.forget_leader)
+            member.ask(lambda node: node.forget_leader())
         self.start_campaign([member for member in rest if member.id not in ids])
 
     def lag(self, follower: Member, steps: int) -> None:

@@ -11,7 +11,6 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from holdfast.control.raft.errors import ProposalDroppedError
-from holdfast.control.raft.node import RawNode
 from holdfast.control.raft.ready import RaftRole
 from tests.sim.core import partitions
 from tests.sim.core.changes import Changes
@@ -162,12 +161,12 @@ class Faults:
         """Make one or more members campaign at once."""
         running = self._cluster.running()
         for member in self._rng.sample(running, min(len(running), self._rng.choice((1, 1, 2, 3)))):
-            member.ask(RawNode.campaign)
+            member.ask(lambda node: node.campaign())
 
     def _forget(self) -> None:
         member = self._random_running_member()
         if member:
-            member.ask(RawNode.forget_leader)
+            member.ask(lambda node: node.forget_leader())
             self._cluster.count("leader forgotten")
 
     def _unreachable(self) -> None:

@@ -15,7 +15,7 @@ from bisect import bisect_right
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
-from holdfast.control.raft.log.view import RaftLogView
+from holdfast.control.raft.log.log import RaftLog
 from holdfast.control.raft.messages import ConfState, RaftEntry
 from holdfast.control.store.commands import Commit, WriteRejection
 from holdfast.control.store.records import Command
@@ -78,12 +78,12 @@ class Ledger:
         """Record a violation."""
         self.violations.append(Violation(checker, message))
 
-    def led(self, member: int, term: int, log: RaftLogView, conf: ConfState, applied: int) -> None:
+    def led(self, member: int, term: int, log: RaftLog, conf: ConfState, applied: int) -> None:
         """Check a new leader that was elected by `conf` and has applied up to `applied`."""
         self.elections.led(member, term, conf, self.conf_at(applied))
         self._check_completeness(member, term, log)
 
-    def _check_completeness(self, member: int, term: int, log: RaftLogView) -> None:
+    def _check_completeness(self, member: int, term: int, log: RaftLog) -> None:
         """Check that a later leader has all acknowledged entries (Raft 5.4, completeness)."""
         index = self.acknowledged
         offset = index - self.base - 1

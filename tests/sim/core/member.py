@@ -23,6 +23,7 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
+from holdfast.control.raft.core.membership import is_voter
 from holdfast.control.raft.errors import CompactedError, RaftPanic, StepError
 from holdfast.control.raft.messages import (
     LOCAL_APPEND,
@@ -41,6 +42,7 @@ from holdfast.control.store import records
 from holdfast.control.store.commands import Compact
 from holdfast.control.store.state import AppliedCommit
 from tests.sim.core.configuration import config
+from tests.sim.core.cores import conf_of, is_changing
 from tests.sim.core.disk import Disk, Image, freeze, thaw
 from tests.sim.core.plan import Plan
 
@@ -86,13 +88,15 @@ class Member:
     @property
     def promotable(self) -> bool:
         """Return whether the member may campaign."""
-        return self.node is not None and self.node.raft.promotable()
+        if self.node is None:
+            return False
+        raft = self.node.raft
+        return is_voter(conf_of(self.node), self.id) and raft.log.unstable.snapshot is None
 
     @property
     def changing(self) -> bool:
         """Return whether the member, as leader, may have an unapplied configuration change."""
-        raft = self.node.raft if self.node else None
-        return raft is not None and raft.pending_conf_index > raft.log.applied
+        return self.node is not None and is_changing(self.node)
 
     @property
     def _disk_works(self) -> bool:
@@ -122,7 +126,8 @@ class Member:
         self.reads: list[tuple[int, int]] = []
         self.role = RaftRole.FOLLOWER
         timeouts = self._timeouts
-        self.node = RawNode(config(self._plan, self.id, self.disk, image.applied, timeouts.below))
+        settings = config(self._plan, self.id, self.disk, image.applied, timeouts.below)
+        self.node = self._cluster.new_node(settings)
 
     def _load_image(self, image: Image) -> None:
         self.state = thaw(image)
@@ -220,9 +225,9 @@ class Member:
         except StepError:
             self._cluster.count("message rejected")
 
-    def _step_local(self, message: RaftMessage, node: RawNode) -> None:
-        """Process a local message, such as a storage response."""
-        log, index = node.raft.log, message.index
+    def _step_local(self, message: RaftMessage, index: int, node: RawNode) -> None:
+        """Process a local message. `index` is the last one of the write that it responds to."""
+        log = node.raft.log
         before = log.term(index)
         node.step(message)
         if message.type == MessageType.STORAGE_APPEND_RESP and index:
@@ -266,7 +271,7 @@ class Member:
         assert self.node
         self.node.advance()
 
-    def _send(self, messages: Sequence[RaftMessage]) -> None:
+    def _send(self, messages: Sequence[RaftMessage], written: int = 0) -> None:
         for message in messages:
             target = message.to
             if message.type is MessageType.VOTE_RESP and not message.reject:
@@ -276,7 +281,7 @@ class Member:
             elif target == LOCAL_APPLY:
                 self.applies.append(message)
             elif target == self.id:
-                self.inbox.append(partial(self._step_local, message))
+                self.inbox.append(partial(self._step_local, message, written))
             else:
                 self._cluster.send(self, message)
 
@@ -286,7 +291,7 @@ class Member:
         hard = HardState(message.term, message.vote, message.commit)
         self._persist(hard if any(hard) else None, message.entries, message.snapshot)
         self._check_acknowledgements(message.responses)
-        self._send(message.responses)
+        self._send(message.responses, message.entries[-1].index if message.entries else 0)
 
     def _check_acknowledgements(self, messages: Sequence[RaftMessage]) -> None:
         for message in messages:
@@ -311,6 +316,8 @@ class Member:
         if entries:
             self._check_new_entries(entries)
         disk.write(hard, entries, image)
+        if hard and hard.vote == self.id:  # No message carries a vote for oneself.
+            cluster.ledger.elections.voted(self.id, hard.term, self.id)
         cluster.ledger.logs.ends(self.id, disk.last_index(), disk.commit)
         if self._plan.compact_each and image is not None:
             spare = image.applied - disk.first_index() - self._plan.log_kept

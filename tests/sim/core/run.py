@@ -40,11 +40,11 @@ UNITS_PER_TICK_MAX = 3_000
 """The most units of work and message deliveries after one tick of the liveness phase."""
 
 
-def run(seed: int, steps: int | None = None) -> Report:
-    """Run one seed and return its report."""
+def run(seed: int, steps: int | None = None, is_mixed: bool = False) -> Report:
+    """Run one seed and return its report. With `is_mixed`, some members run a released core."""
     streams = Streams(seed)
     plan = draw(streams["plan"], steps) if steps else draw(streams["plan"])
-    cluster = Cluster(plan, streams)
+    cluster = Cluster(plan, streams, is_mixed)
     Safety(cluster).run()
     if not cluster.ledger.violations:
         Liveness(cluster).run()
@@ -119,7 +119,7 @@ class Safety:
         if running:
             member = self._rng.choice(running)
             self._cluster.trace.note(f"{member.id} ticks")
-            member.ask(RawNode.tick)
+            member.ask(lambda node: node.tick())
 
 
 class Liveness:
@@ -171,7 +171,7 @@ class Liveness:
         for member in cluster.members.values():
             if member.id not in remaining_ids:
                 member.node = None  # an operator stops removed members
-            member.ask(RawNode.tick)
+            member.ask(lambda node: node.tick())
             self._settle()
 
     def _settle(self) -> None:

@@ -39,7 +39,8 @@ class Mutant(NamedTuple):
     edits: tuple[Edit, ...]
 
 
-STATE = "control/raft/core/state.py"
+FOLLOWER = "control/raft/core/follower.py"
+LEADER = "control/raft/core/leader.py"
 LOG = "control/raft/log/log.py"
 ENGINE = "control/store/raft_engine.py"
 NO_CHECKSUM = Edit(
@@ -54,10 +55,9 @@ MUTANTS = (
         1, "a vote is sent before it is durable", "L", "core",
         (
             Edit(
-                STATE,
-                "        if kind in _AFTER_APPEND_TYPES:\n",
-                "        vote = kind is MessageType.VOTE_RESP and message.to != self.id\n"
-                "        if kind in _AFTER_APPEND_TYPES and not vote:\n",
+                "control/raft/core/role.py",
+                "        return (SendAfterWrite(reply),)\n",
+                "        return (reply,)\n",
             ),
         ),
     ),
@@ -65,10 +65,9 @@ MUTANTS = (
         2, "an append is acknowledged before it is synced", "A", "core",
         (
             Edit(
-                STATE,
-                "        if kind in _AFTER_APPEND_TYPES:\n",
-                "        early = kind is MessageType.APP_RESP and message.to != self.id\n"
-                "        if kind in _AFTER_APPEND_TYPES and not early:\n",
+                FOLLOWER,
+                " index=index)\n        return SendAfterWrite(reply)\n",
+                " index=index)\n        return reply\n",
             ),
         ),
     ),
@@ -76,8 +75,8 @@ MUTANTS = (
         3, "an entry from an older term is committed by counting replicas", "AS", "core",
         (
             Edit(
-                "control/raft/core/replication.py",
-                " index > log.committed and log.term(index) == state.term:\n",
+                LEADER,
+                " index > log.committed and index >= self.term_start:\n",
                 " index > log.committed:\n",
             ),
         ),
@@ -86,9 +85,9 @@ MUTANTS = (
         4, "a read index is returned without confirmation from a quorum", "R", "core",
         (
             Edit(
-                "control/raft/core/read_index.py",
-                "    elif state.tracker.is_singleton():\n",
-                "    elif state.tracker:\n",
+                LEADER,
+                "        if state.config.reads_by_lease and self._holds_lease():\n",
+                "        if begins_round:\n",
             ),
         ),
     ),
@@ -96,10 +95,10 @@ MUTANTS = (
         6, "a learner's acknowledgement counts toward the quorum", "LA", "core",
         (
             Edit(
-                "control/raft/tracker.py",
-                "        return self.config.voters.committed_index(",
-                "        counted = (*self.config.voters.incoming, *self.config.learners)\n"
-                "        return MajorityConfig(counted).committed_index(",
+                LEADER,
+                "        index = agreed(self.state.conf, ",
+                "        conf = self.state.conf\n"
+                "        index = agreed(conf._replace(voters=conf.voters + conf.learners), ",
             ),
         ),
     ),
@@ -110,10 +109,10 @@ MUTANTS = (
         "core",
         (
             Edit(
-                "control/raft/core/append_handlers.py",
-                "    restore_configuration(state, snapshot.conf_state)\n",
-                "    if not state.tracker.progress:\n"
-                "        restore_configuration(state, snapshot.conf_state)\n",
+                FOLLOWER,
+                "        state.restore_conf(snapshot.conf_state)\n",
+                "        if not state.members:\n"
+                "            state.restore_conf(snapshot.conf_state)\n",
             ),
         ),
     ),
@@ -132,33 +131,18 @@ MUTANTS = (
         (
             Edit(
                 LOG,
-                "        self.append(entries[shared:])\n",
-                "        self.append(entries)\n",
-            ),
-            Edit(
-                LOG,
-                "            if entries[0].index <= self.committed:\n",
-                "            if entries[0].index < 0:\n",
+                "            if self.term(entry.index) != entry.term:\n",
+                "            if entry.index:\n",
             ),
         ),
     ),
     Mutant(
-        10, "entries are marked stable without checking their term", "S", "core",
+        10, "a write counts for entries that were replaced while it ran", "S", "core",
         (
             Edit(
-                "control/raft/log/unstable.py",
-                " and self.entries[count - 1].term == term:\n",
-                ":\n",
-            ),
-            Edit(
-                "control/raft/core/raft.py",
-                " MessageType.STORAGE_APPEND_RESP and message.snapshot is not None:\n",
-                " MessageType.STORAGE_APPEND_RESP:\n",
-            ),
-            Edit(
-                "control/raft/core/raft.py",
-                "            snapshot_applied(self, message.snapshot)\n",
-                "            _on_appended(self, message)\n",
+                "control/raft/log/buffer.py",
+                "        for write in self.writes:\n",
+                "        for write in () if index else self.writes:\n",
             ),
         ),
     ),

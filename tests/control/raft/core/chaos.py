@@ -137,7 +137,7 @@ class Chaos:
             for member in self.members.values():
                 self._fail_pending_snapshots(member)
                 # Removed members are not ticked: without pre-vote they would depose every leader.
-                if member.id in self._newest().tracker.progress:
+                if member.id in self._newest().state.members:
                     self._tick(member)
             while self.network or any(m.appends or m.applies for m in self.members.values()):
                 waiting, self.network = self.network, []
@@ -294,18 +294,17 @@ class Chaos:
 
         A leader that steps down after its own removal may leave uncommitted entries behind. If the
         remaining voters do not yet know that the removal is committed, they still ask for its vote,
-        and it refuses because their logs are shorter. etcd's Raft library behaves in the same way,
-        so leadership must be transferred before a leader is removed.
+        and it refuses because their logs are shorter. Leadership must therefore be transferred
+        before a leader is removed.
         """
-        voters = self._newest().tracker.config.voters
+        conf = self._newest().state.conf
+        voters = (*conf.voters, *conf.voters_outgoing)
         # `last_id` returns (index, term). Reversed, it compares by term first, as voters do.
-        newest_voter_entry = max(
-            self.members[v].node.raft.log.last_id()[::-1] for v in voters.ids()
-        )
+        newest_voter_entry = max(self.members[v].node.raft.log.last_id()[::-1] for v in voters)
         return any(
             m.node.raft.log.last_id()[::-1] > newest_voter_entry
             for m in self.members.values()
-            if not voters.has(m.id)
+            if m.id not in voters
         )
 
     def check_logs(self) -> None:

@@ -1,6 +1,6 @@
 """An in-memory group of real Raft nodes, with links that a test can cut.
 
-As in etcd-io/raft, a `Ready` is a node's batch of pending work. Storage writes are synchronous:
+A `Ready` is a node's batch of pending work. Storage writes are synchronous:
 each `Ready` is written, sent and applied before the next one. `run()` continues until the group is
 idle. `round_of(id)` processes one `Ready` of one node and returns the messages that it sent.
 """
@@ -85,7 +85,7 @@ def process_ready(
     storage.append(ready.entries)
     for entry in ready.committed_entries:
         change = decode_conf_change(entry)
-        conf = node.raft.tracker.conf_state()
+        conf = node.raft.state.conf
         if change is not None:
             conf = node.apply_conf_change(change)
         if isinstance(storage, LatestStorage):
@@ -160,7 +160,8 @@ class Group:
     def round_of(self, member: int) -> list[RaftMessage]:
         """Process one `Ready` of one node and return its messages without delivering them."""
         node = self.nodes[member]
-        self.reads[member] += node.raft.read_states
+        if node.has_ready():
+            self.reads[member] += node.raft.read_states
         messages, applied = process_ready(node, self.storages[member])
         self.applied[member] += applied
         self.sent += messages

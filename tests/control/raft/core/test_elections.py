@@ -11,6 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from holdfast.control.raft.core.effects import RoleEvent
 from holdfast.control.raft.errors import RaftPanic
 from holdfast.control.raft.messages import (
     ConfState,
@@ -32,7 +33,7 @@ def test_election_timeout_starts_a_campaign_in_the_next_term(role: RaftRole) -> 
     if role is RaftRole.CANDIDATE:
         group.elect(1)
     term = node.raft.term
-    for _ in range(node.raft.randomized_election_timeout - 1):
+    for _ in range(node.raft.state.timer.timeout - 1):
         node.tick()
         assert node.raft.term == term
     node.tick()
@@ -76,7 +77,7 @@ def test_only_the_first_answer_of_each_voter_counts() -> None:
     node.campaign()
     for sender, reject in (2, True), (2, False), (4, False), (7, False), (3, False), (1, False):
         assert node.raft.role is RaftRole.CANDIDATE
-        node.raft.step(RaftMessage(MessageType.VOTE_RESP, sender=sender, term=1, reject=reject))
+        node.raft.receive(RaftMessage(MessageType.VOTE_RESP, sender=sender, term=1, reject=reject))
     assert node.raft.role is RaftRole.LEADER
 
 
@@ -118,7 +119,7 @@ def test_granting_a_vote_resets_the_election_timer_but_pre_vote_does_not(
     for _ in range(7):
         node.tick()
     node.step(RaftMessage(kind, to=1, sender=2, term=1))
-    assert node.raft.election_elapsed == elapsed_ticks
+    assert node.raft.state.timer.elapsed == elapsed_ticks
 
 
 def test_a_follower_of_a_leader_votes_for_nobody_else_in_that_term() -> None:
@@ -194,8 +195,8 @@ def test_timeouts_are_drawn_between_one_and_two_election_ticks(ticks: int, rando
         randomness=random.randrange,  # type: ignore[attr-defined]
     )
     for _ in range(5):
-        assert ticks <= node.raft.randomized_election_timeout < 2 * ticks
-        for _ in range(node.raft.randomized_election_timeout):
+        assert ticks <= node.raft.state.timer.timeout < 2 * ticks
+        for _ in range(node.raft.state.timer.timeout):
             node.tick()
         assert node.raft.role is RaftRole.CANDIDATE
 
@@ -230,7 +231,7 @@ def test_a_split_vote_is_settled_by_a_later_timeout() -> None:
     group.deliver([m for m in (*first, *second) if m.to in (1, 2)])
     group.run()
     assert RaftRole.LEADER not in [group.role(member) for member in group.nodes]
-    for _ in range(group.nodes[1].raft.randomized_election_timeout):
+    for _ in range(group.nodes[1].raft.state.timer.timeout):
         group.nodes[1].tick()
     group.run()
     assert group.role(1) is RaftRole.LEADER
@@ -264,12 +265,32 @@ def test_node_with_a_pending_snapshot_does_not_campaign() -> None:
     assert node.raft.role is RaftRole.FOLLOWER
 
 
-def test_invalid_role_transitions_panic() -> None:
-    group = Group(3).elect(1)
-    with pytest.raises(RaftPanic, match="leader cannot become a candidate"):
-        group.nodes[1].raft.become_candidate()
-    with pytest.raises(RaftPanic, match="leader cannot become a pre-candidate"):
-        group.nodes[1].raft.become_pre_candidate()
+@pytest.mark.parametrize("event", list(RoleEvent))
+def test_a_leader_can_only_become_a_follower(event: RoleEvent) -> None:
+    raft = Group(3).elect(1).nodes[1].raft
+    if event in (RoleEvent.QUORUM_LOST, RoleEvent.REMOVED_AS_VOTER, RoleEvent.TERM_ENDED):
+        raft.perform([event])
+        assert raft.soft_state == (0, RaftRole.FOLLOWER)
+    else:
+        with pytest.raises(RaftPanic, match="cannot happen to a leader"):
+            raft.perform([event])
+
+
+def test_a_candidate_that_cannot_win_does_not_delay_the_next_election() -> None:
+    node = node_with(storage_with(ConfState((1, 2, 3)), (1,), HardState(1, 0, 0)))
+    for term in range(2, 2 + node.raft.state.timer.timeout):
+        node.step(RaftMessage(MessageType.VOTE, to=1, sender=2, term=term))
+        node.tick()
+    assert node.raft.role is RaftRole.CANDIDATE
+
+
+def test_a_pre_vote_for_an_earlier_term_is_not_counted() -> None:
+    node = node_with(storage_with(ConfState((1, 2, 3)), (), HardState(4, 0, 0)), pre_vote=True)
+    node.campaign()
+    node.step(RaftMessage(MessageType.PRE_VOTE_RESP, to=1, sender=2, term=4))
+    assert node.raft.role is RaftRole.PRE_CANDIDATE
+    node.step(RaftMessage(MessageType.PRE_VOTE_RESP, to=1, sender=2, term=5))
+    assert node.raft.role is RaftRole.CANDIDATE
 
 
 def test_the_first_entry_of_a_term_is_empty() -> None:

@@ -160,9 +160,9 @@ class TestTransfer:
         group.tick(1, 5)
         group.nodes[1].transfer_leader(3)  # The full timeout starts here.
         group.tick(1, 9)
-        assert group.nodes[1].raft.transferee == 3
+        assert group.nodes[1].status().transferee == 3
         group.tick(1)
-        assert group.nodes[1].raft.transferee == 0
+        assert group.nodes[1].status().transferee == 0
         group.propose(1, b"b")
         assert group.data(2) == [b"b"]
 
@@ -172,7 +172,7 @@ class TestTransfer:
         group.nodes[1].transfer_leader(target)
         group.run()
         assert group.role(1) is RaftRole.LEADER
-        assert group.nodes[1].raft.transferee == 0
+        assert group.nodes[1].status().transferee == 0
 
     def test_a_second_target_replaces_the_first(self) -> None:
         group = Group(3).elect(1)
@@ -188,7 +188,7 @@ class TestTransfer:
         group.isolate(3)
         group.nodes[1].transfer_leader(3)
         group.nodes[1].transfer_leader(1)
-        assert group.nodes[1].raft.transferee == 0
+        assert group.nodes[1].status().transferee == 0
 
     def test_follower_forwards_the_request(self) -> None:
         group = Group(3).elect(1)
@@ -207,11 +207,11 @@ class TestTransfer:
         group.nodes[1].propose_conf_change(ConfChange(ConfChangeType.REMOVE_NODE, 3))
         group.nodes[1].transfer_leader(3)
         group.run()
-        assert group.nodes[1].raft.transferee == 3
+        assert group.nodes[1].status().transferee == 3
         group.heal()
         group.isolate(3)
         group.tick(1)
-        assert group.nodes[1].raft.transferee == 0
+        assert group.nodes[1].status().transferee == 0
         assert group.role(1) is RaftRole.LEADER
 
     def test_learner_ignores_timeout_now(self) -> None:

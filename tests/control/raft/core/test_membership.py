@@ -43,7 +43,7 @@ def joint(
 
 
 def conf(group: Group, member: int = 1) -> ConfState:
-    return group.nodes[member].raft.tracker.conf_state()
+    return group.nodes[member].raft.state.conf
 
 
 def change(group: Group, conf_change: ConfChange | ConfChangeV2) -> Group:
@@ -80,16 +80,16 @@ def test_a_learner_gets_the_log_and_no_vote_until_it_is_promoted() -> None:
     change(group, ConfChange(ADD, 2))
     assert conf(group, 2) == ConfState((1, 2))
     assert group.data(2) == [b"a"]
-    assert group.nodes[2].raft.promotable()
+    assert group.nodes[2].raft.state.may_campaign()
 
 
 def test_removing_a_member_can_commit_pending_entries() -> None:
     group = Group(2).elect(1)
     group.nodes[1].propose_conf_change(ConfChange(REMOVE, 2))
+    removal = group.round_of(1)
     group.nodes[1].propose(b"a")
-    group.should_drop = lambda m: (
-        m.type is MessageType.APP and m.index >= 2
-    )  # Member 2 receives only the removal.
+    group.deliver(removal)
+    group.should_drop = lambda m: m.type is MessageType.APP  # Member 2 receives only the removal.
     group.run()
     assert conf(group) == ConfState((1,))
     assert group.data(1) == [b"a"]
@@ -183,7 +183,6 @@ def test_blocked_automatic_leave_is_retried() -> None:
     group.tick(1)
     assert conf(group).voters_outgoing
     group.tick(1, 20)
-    group.propose(1, b"next")
     assert conf(group) == conf(group, 3) == ConfState((1, 2), (3,))
 
 
@@ -258,8 +257,13 @@ class TestRejectedChanges:
             group.nodes[1].step(RaftMessage(MessageType.PROP, to=1, sender=2, entries=[entry]))
         assert group.run().log(1) == [(1, 1)]
 
-    def test_removing_the_last_voter_panics_when_applied(self) -> None:
-        group = Group(1).elect(1)
+    def test_removal_of_the_last_voter(self) -> None:
+        group = change(Group(1).elect(1), ConfChange(REMOVE, 1))
+        assert conf(group) == ConfState((1,))
+        assert self._last_entry_is_empty(group)
+
+    def test_removing_the_last_voter_without_validation_panics_when_applied(self) -> None:
+        group = Group(1, disable_conf_change_validation=True).elect(1)
         with pytest.raises(RaftPanic, match="cannot be applied"):
             change(group, ConfChange(REMOVE, 1))
 
@@ -287,8 +291,8 @@ def test_votes_of_non_members_are_not_counted() -> None:
     group = Group(3)
     group.isolate(1)
     node = group.elect(1).nodes[1]
-    node.raft.step(RaftMessage(MessageType.VOTE_RESP, to=1, sender=9, term=1))
-    node.raft.step(RaftMessage(MessageType.VOTE_RESP, to=1, sender=8, term=1))
+    node.raft.receive(RaftMessage(MessageType.VOTE_RESP, to=1, sender=9, term=1))
+    node.raft.receive(RaftMessage(MessageType.VOTE_RESP, to=1, sender=8, term=1))
     assert node.raft.role is RaftRole.CANDIDATE
 
 
@@ -297,5 +301,5 @@ def test_responses_from_removed_members_are_ignored() -> None:
     change(group, ConfChange(REMOVE, 3))
     before = comparable_status(group.nodes[1])
     for kind in (MessageType.APP_RESP, MessageType.HEARTBEAT_RESP):
-        group.nodes[1].raft.step(RaftMessage(kind, to=1, sender=3, term=1, index=1))
+        group.nodes[1].raft.receive(RaftMessage(kind, to=1, sender=3, term=1, index=1))
     assert comparable_status(group.nodes[1]) == before

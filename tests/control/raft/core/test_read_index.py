@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import pytest
 
-from holdfast.control.raft.core.readonly import READS_MAX, ReadQueue
+from holdfast.control.raft.core.reads import READS_MAX
 from holdfast.control.raft.messages import (
     ConfChange,
     ConfChangeType,
@@ -20,7 +20,6 @@ from holdfast.control.raft.messages import (
     RaftMessage,
 )
 from holdfast.control.raft.node import ReadOnlyOption, ReadState
-from holdfast.control.raft.quorum import JointConfig, MajorityConfig
 from tests.control.raft.core.groups import Group
 
 LEASE = {"read_only_option": ReadOnlyOption.LEASE_BASED, "check_quorum": True}
@@ -93,6 +92,7 @@ def test_a_single_member_serves_reads_only_after_a_commit_in_its_term() -> None:
     node.campaign()
     group.round_of(1)  # Elected, but its first entry is not durable yet.
     node.read_index(b"r")
+    assert node.has_ready()
     assert not node.raft.read_states
     group.run()
     assert group.reads[1] == [ReadState(3, b"r")]
@@ -120,9 +120,7 @@ def test_pending_reads_are_dropped_when_the_term_ends() -> None:
     group.should_drop = lambda m: m.type is MessageType.APP
     group.elect(1)
     group.nodes[1].read_index(b"r")
-    assert group.nodes[1].raft.pending_reads
     group.elect(2)
-    assert not group.nodes[1].raft.pending_reads
     group.heal()
     group.tick(2).elect(1).tick(1)
     assert not group.reads[1]
@@ -154,30 +152,30 @@ def test_malformed_reads_are_ignored() -> None:
     assert not group.nodes[2].has_ready()
 
 
-class TestQueue:
-    VOTERS = JointConfig(MajorityConfig((1, 2, 3)), MajorityConfig((4,)))
+@pytest.mark.parametrize("context", [b"", b"?", (2).to_bytes(8, "little")])
+def test_a_response_that_names_no_known_round_confirms_nothing(context: bytes) -> None:
+    group = Group(3).elect(1)
+    group.isolate(1)
+    group.nodes[1].read_index(b"r")
+    group.run()
+    kind = MessageType.HEARTBEAT_RESP
+    group.nodes[1].step(RaftMessage(kind, to=1, sender=2, term=1, context=context))
+    assert not group.run().reads[1]
 
-    def test_both_joint_majorities_must_confirm(self) -> None:
-        queue = ReadQueue(ReadOnlyOption.SAFE)
-        assert queue.context() == b""
-        queue.add(5, RaftMessage(MessageType.READ_INDEX))
-        context = queue.context()
-        queue.acknowledge(1, context)
-        queue.acknowledge(2, context)
-        assert not queue.confirm(self.VOTERS)
-        queue.acknowledge(4, context)
-        assert [read.commit for read in queue.confirm(self.VOTERS)] == [5]
-        assert not queue.confirm(self.VOTERS)
 
-    def test_unknown_contexts_are_ignored(self) -> None:
-        queue = ReadQueue(ReadOnlyOption.SAFE)
-        queue.add(5, RaftMessage(MessageType.READ_INDEX))
-        for member in (1, 2, 4):
-            queue.acknowledge(member, b"?")
-        assert not queue.confirm(self.VOTERS)
+def test_the_waiting_reads_are_bounded() -> None:
+    group = Group(3).elect(1)
+    for _ in range(READS_MAX + 1):
+        group.nodes[1].read_index(b"r")
+    assert len(group.run().reads[1]) == READS_MAX
+    group.nodes[1].read_index(b"later")
+    assert group.run().reads[1][-1].context == b"later"
 
-    def test_queue_is_bounded(self) -> None:
-        queue = ReadQueue(ReadOnlyOption.SAFE)
-        read = RaftMessage(MessageType.READ_INDEX)
-        assert all(queue.add(1, read) for _ in range(READS_MAX))
-        assert not queue.add(1, read)
+
+def test_a_lease_needs_no_messages_and_ends_without_a_quorum() -> None:
+    group = Group(3, **LEASE).elect(1)
+    group.isolate(1)
+    group.nodes[1].read_index(b"early")
+    group.tick(1, 10)
+    group.nodes[1].read_index(b"late")
+    assert group.run().reads[1] == [ReadState(1, b"early")]

@@ -175,6 +175,12 @@ def test_a_commit_index_beyond_the_log_panics() -> None:
         node.step(RaftMessage(MessageType.HEARTBEAT, to=1, sender=2, term=1, commit=9))
 
 
+def test_an_acknowledgement_beyond_the_log_is_ignored() -> None:
+    group = Group(3).elect(1)
+    group.nodes[1].step(RaftMessage(MessageType.APP_RESP, to=1, sender=2, term=1, index=9))
+    assert group.nodes[1].status().progress[2].match == 1
+
+
 def test_a_conflict_with_a_committed_entry_panics() -> None:
     node = node_with(storage_with(THREE, (1, 1), HardState(1, 0, 2)))
     with pytest.raises(RaftPanic, match="committed"):
@@ -198,8 +204,8 @@ PAPER_FOLLOWER_LOGS = {
 def test_leader_repairs_any_follower_log(name: str, max_size: int) -> None:
     logs = {1: LEADER, 2: PAPER_FOLLOWER_LOGS[name], 3: ()}
     group = Group(3, logs=logs, max_size_per_msg=max_size)
-    leader = group.nodes[1].raft
-    leader.become_follower(7, 0)
+    group.storages[1].set_hard_state(HardState(term=7))
+    leader = group.join(1, group.storages[1]).raft
     group.elect(1)  # Member 3 has an empty log and votes for it.
     assert leader.term == 8
     assert group.log(1) == group.log(2) == group.log(3)
@@ -243,12 +249,19 @@ class TestProposals:
 class TestFlow:
     """Tests for flow control: in-flight data is bounded, and lost messages are detected."""
 
+    def test_proposals_between_two_batches_share_an_append(self) -> None:
+        group = Group(2).elect(1)
+        for _ in range(10):
+            group.nodes[1].propose(b"x")
+        assert [len(m.entries) for m in group.round_of(1)] == [10]
+
     def test_a_window_of_messages_bounds_the_flow(self) -> None:
         group = Group(2, max_inflight_msgs=3).elect(1)
         leader = group.nodes[1]
+        appends = []
         for _ in range(10):
             leader.propose(b"x")
-        appends = [m for m in group.round_of(1) if m.type is MessageType.APP]
+            appends += group.round_of(1)
         assert [len(m.entries) for m in appends] == [1, 1, 1]
         group.deliver(appends[:1])
         group.deliver(group.round_of(2))
@@ -283,8 +296,8 @@ class TestFlow:
     def test_a_full_window_of_lost_messages_recovers_by_heartbeats(self) -> None:
         group = Group(2, max_inflight_msgs=2).elect(1)
         group.should_drop = lambda m: m.type is MessageType.APP
-        group.propose(1, b"a", b"b", b"c")
-        assert group.nodes[1].raft.tracker.progress[2].is_paused()
+        group.propose(1, b"a").propose(1, b"b").propose(1, b"c")
+        assert group.nodes[1].status().progress[2].is_paused()
         group.heal()
         group.tick(1)
         assert group.data(2) == [b"a", b"b", b"c"]
@@ -294,13 +307,12 @@ class TestFlow:
         group.isolate(2)
         leader = group.nodes[1]
         leader.report_unreachable(2)
-        group.propose(1, b"a", b"b", b"c")
-        progress = leader.raft.tracker.progress[2]
-        assert progress.state is ProgressState.PROBE
+        group.propose(1, b"a").propose(1, b"b").propose(1, b"c")
+        assert leader.status().progress[2].state is ProgressState.PROBE
         assert len([m for m in group.of_type(MessageType.APP) if m.entries and m.to == 2]) == 2
         group.heal()
         group.tick(1)
-        assert progress.state is ProgressState.REPLICATE
+        assert leader.status().progress[2].state is ProgressState.REPLICATE
         assert group.data(2) == [b"a", b"b", b"c"]
 
     def test_reports_about_non_members_are_ignored(self) -> None:
@@ -335,9 +347,6 @@ class TestUncommittedLimit:
         leader.propose(b"x" * 50)
         group.heal()
         group.tick(1)
-        assert leader.raft.uncommitted_bytes == 0
-        # A follower does not count uncommitted bytes, so applying entries cannot make it negative.
-        assert group.nodes[2].raft.uncommitted_bytes == 0
         group.propose(1, b"y" * 240)
         assert group.data(2)[-1] == b"y" * 240
 
@@ -347,8 +356,7 @@ class TestUncommittedLimit:
 
     def test_size_is_reset_in_a_new_term(self) -> None:
         group = Group(3, max_uncommitted_entries_size=100).elect(1)
-        group.isolate(1)
-        group.nodes[1].propose(b"x" * 100)
-        assert group.nodes[1].raft.uncommitted_bytes == 100
-        group.nodes[1].raft.become_follower(2, 0)
-        assert group.nodes[1].raft.uncommitted_bytes == 0
+        group.should_drop = lambda m: m.type is MessageType.APP
+        group.propose(1, b"x" * 100).elect(2).elect(1)
+        group.propose(1, b"y" * 100).heal()
+        assert group.tick(1).data(3) == [b"x" * 100, b"y" * 100]

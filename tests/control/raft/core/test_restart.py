@@ -62,7 +62,7 @@ def test_restart_from_a_snapshot() -> None:
 
 
 def test_unsorted_configuration_is_accepted() -> None:
-    assert node_with(storage_with(ConfState((3, 1, 2)))).raft.tracker.conf_state() == THREE
+    assert node_with(storage_with(ConfState((3, 1, 2)))).raft.state.conf == THREE
 
 
 @pytest.mark.parametrize("commit", [1, 4])

@@ -50,7 +50,7 @@ def test_a_follower_that_is_too_far_behind_gets_a_snapshot_and_then_the_log() ->
     (sent,) = group.of_type(MessageType.SNAP)
     assert (sent.to, sent.snapshot) == (3, RaftSnapshot(9, 1, group.conf, b"state"))
     assert group.storages[3].snapshot() == sent.snapshot
-    assert group.nodes[1].raft.tracker.progress[3].state is ProgressState.REPLICATE
+    assert group.nodes[1].status().progress[3].state is ProgressState.REPLICATE
     group.propose(1, b"after")
     assert group.data(3) == [b"after"]
     assert group.log(3) == [(10, 1)]
@@ -65,7 +65,7 @@ def test_no_appends_are_sent_while_a_snapshot_is_in_flight() -> None:
     group.tick(1, 3)
     kinds = [m.type for m in group.sent if m.to == 3]
     assert kinds == [MessageType.HEARTBEAT] * 3
-    progress = group.nodes[1].raft.tracker.progress[3]
+    progress = group.nodes[1].status().progress[3]
     assert (progress.state, progress.pending_snapshot) == (ProgressState.SNAPSHOT, 9)
 
 
@@ -75,7 +75,7 @@ def test_snapshot_outcome_determines_where_probing_resumes(ok: bool, next_index:
     group.should_drop = lambda m: m.type is MessageType.SNAP
     group.tick(1)
     group.nodes[1].report_snapshot(3, ok=ok)
-    progress = group.nodes[1].raft.tracker.progress[3]
+    progress = group.nodes[1].status().progress[3]
     assert (progress.state, progress.next) == (ProgressState.PROBE, next_index)
     assert progress.is_paused()
     assert progress.pending_snapshot == 0
@@ -106,7 +106,7 @@ def test_append_response_within_the_log_ends_the_snapshot_state() -> None:
     group.tick(1)
     response = RaftMessage(MessageType.APP_RESP, to=1, sender=3, term=1, index=7)
     group.nodes[1].step(response)
-    progress = group.nodes[1].raft.tracker.progress[3]
+    progress = group.nodes[1].status().progress[3]
     assert (progress.state, progress.match) == (ProgressState.REPLICATE, 7)
 
 
@@ -115,14 +115,14 @@ def test_append_response_below_the_log_keeps_the_snapshot_state() -> None:
     group.should_drop = lambda m: m.type is MessageType.SNAP
     group.tick(1)
     group.nodes[1].step(RaftMessage(MessageType.APP_RESP, to=1, sender=3, term=1, index=4))
-    assert group.nodes[1].raft.tracker.progress[3].state is ProgressState.SNAPSHOT
+    assert group.nodes[1].status().progress[3].state is ProgressState.SNAPSHOT
 
 
 def test_no_snapshot_is_sent_to_an_inactive_follower() -> None:
     group = _group_with_lagging_follower()
-    progress = group.nodes[1].raft.tracker.progress[3]
-    progress.restart(ProgressState.PROBE)
-    progress.recent_active = False
+    group.isolate(3)
+    group.tick(1, 10)
+    group.nodes[1].report_unreachable(3)
     group.propose(1, b"x")
     assert not group.of_type(MessageType.SNAP)
 
@@ -143,7 +143,7 @@ def test_unavailable_snapshot_is_retried() -> None:
     log.storage = StorageWithLateSnapshot()  # type: ignore[assignment]
     group.tick(1)
     assert not group.of_type(MessageType.SNAP)
-    assert group.nodes[1].raft.tracker.progress[3].state is not ProgressState.SNAPSHOT
+    assert group.nodes[1].status().progress[3].state is not ProgressState.SNAPSHOT
     available.append(True)
     group.tick(1)
     assert len(group.of_type(MessageType.SNAP)) == 1
@@ -194,7 +194,7 @@ class TestRestoring:
         conf = ConfState((1, 2), (4,), (2, 3), (3,), auto_leave=True)
         snapshot = RaftSnapshot(7, 2, conf, b"s")
         node.step(RaftMessage(MessageType.SNAP, to=1, sender=2, term=2, snapshot=snapshot))
-        assert node.raft.tracker.conf_state() == conf
+        assert node.raft.state.conf == conf
         ready = node.ready()
         assert ready.snapshot == snapshot
         assert ready.hard_state == HardState(2, 0, 7)
@@ -219,7 +219,7 @@ class TestRestoring:
         message.entries = [RaftEntry(8, 1, data=b"x")]
         ready = node.ready()
         node.step(message)
-        assert not node.raft.log.appliable(allow_unstable=True)
+        assert not node.raft.log.dispatch(durable_only=False)
         storage.apply_snapshot(ready.snapshot or RaftSnapshot())
         node.advance()
         _, applied = process_ready(node, storage)

@@ -110,6 +110,27 @@ def test_candidate_requests_votes_before_its_own_vote_is_durable() -> None:
     assert harness.node.raft.role is RaftRole.LEADER
 
 
+def test_no_majority_elects_a_candidate_before_its_own_vote_is_durable() -> None:
+    """After a crash, it could win the same term again, and reuse the indexes of its entries."""
+    harness = AsyncStorageNode(storage_with(THREE))
+    harness.node.campaign()
+    harness.deliver([RaftMessage(MessageType.VOTE_RESP, 1, voter, term=1) for voter in (2, 3)])
+    assert harness.node.raft.role is RaftRole.CANDIDATE
+    harness.deliver(harness.write())
+    assert harness.node.raft.role is RaftRole.LEADER
+
+
+def test_votes_are_not_requested_with_entries_that_a_crash_can_take_away() -> None:
+    harness = AsyncStorageNode(storage_with(THREE))
+    harness.append(1, 0, 0, (1,))
+    harness.node.campaign()
+    harness.process_ready()
+    assert not harness.sent
+    while harness.appends:
+        harness.deliver(harness.write())
+    assert harness.types() == [MessageType.APP_RESP, MessageType.VOTE, MessageType.VOTE]
+
+
 def test_appends_are_acknowledged_when_they_are_durable_and_pipelined() -> None:
     harness = AsyncStorageNode(storage_with(THREE))
     harness.append(1, 0, 0, (1,))
@@ -192,9 +213,7 @@ def test_unstable_entries_are_released_after_a_term_change() -> None:
     harness.append(1, 0, 0, (1, 1))
     harness.node.step(RaftMessage(MessageType.HEARTBEAT, to=1, sender=3, term=2))
     harness.process_ready()
-    harness.deliver(harness.write())  # From the older term, so it is ignored.
-    assert len(harness.node.raft.log.unstable.entries) == 2
-    harness.deliver(harness.write())
+    harness.deliver(harness.write())  # The write began in the older term.
     assert harness.node.raft.log.unstable.entries == []
 
 
@@ -253,7 +272,7 @@ def test_snapshot_supersedes_queued_applies() -> None:
     assert harness.node.raft.log.applied == 2
     harness.deliver(harness.write())
     assert (harness.node.raft.log.applied, harness.node.apply_floor()) == (5, 5)
-    assert harness.node.raft.tracker.conf_state() == ConfState((1, 2))
+    assert harness.node.raft.state.conf == ConfState((1, 2))
 
 
 def test_advance_panics_with_asynchronous_storage() -> None:

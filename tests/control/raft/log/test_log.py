@@ -31,7 +31,7 @@ def log_of(*terms: int, stable: int, compacted: int = 0, limit: int = NO_LIMIT) 
     if compacted:
         storage.compact(compacted)
     log = RaftLog(storage, limit)
-    log.append(entries[stable:])
+    log.merge(entries[stable:])
     return log
 
 
@@ -57,22 +57,21 @@ def test_reads_match_a_plain_list_for_any_unstable_offset(
     hi = data.draw(st.integers(lo, len(terms) + 1))
     limit = data.draw(st.integers(0, 60) | st.just(NO_LIMIT))
     assert list(log.slice(lo, hi, limit)) == list(limit_size(all_entries[lo - 1 : hi - 1], limit))
-    assert list(log.entries(lo, NO_LIMIT)) == all_entries[lo - 1 :]
 
 
 def test_unstable_entries_may_overlap_storage() -> None:
     log = log_of(1, 1, 1, 1, stable=4)
-    log.append([RaftEntry(3, 2)])
+    log.merge([RaftEntry(3, 2)])
     assert log.last_index() == 3
     assert [log.term(i) for i in range(6)] == [0, 1, 1, 2, None, None]
-    assert [e.term for e in log.entries(1, NO_LIMIT)] == [1, 1, 2]
+    assert [e.term for e in log.slice(1, log.last_index() + 1, NO_LIMIT)] == [1, 1, 2]
 
 
 def test_compacted_or_missing_entries_raise_an_error() -> None:
     log = log_of(1, 1, 1, stable=3, compacted=2)
     with pytest.raises(CompactedError):
         log.slice(2, 3, NO_LIMIT)
-    assert log.entries(4, NO_LIMIT) == ()
+    assert not log.slice(4, 4, NO_LIMIT)
     with pytest.raises(RaftPanic):
         log.slice(3, 5, NO_LIMIT)
     with pytest.raises(RaftPanic):
@@ -101,8 +100,8 @@ def test_merge_writes_only_what_differs(after, terms, result, written) -> None:
     log = log_of(1, 2, 3, stable=3)
     log.commit_to(1)
     log.merge([RaftEntry(index, term) for index, term in enumerate(terms, after + 1)])
-    assert [entry.term for entry in log.entries(1, NO_LIMIT)] == result
-    assert [entry.index for entry in log.unstable.take_write()[1]] == written
+    assert [entry.term for entry in log.slice(1, log.last_index() + 1, NO_LIMIT)] == result
+    assert [entry.index for entry in log.unstable.issue().entries] == written
 
 
 def test_committed_entries_are_never_replaced() -> None:
@@ -110,8 +109,6 @@ def test_committed_entries_are_never_replaced() -> None:
     log.commit_to(2)
     with pytest.raises(RaftPanic, match="conflicts"):
         log.merge([RaftEntry(2, 4)])
-    with pytest.raises(RaftPanic, match="replace"):
-        log.append([RaftEntry(2, 4)])
     with pytest.raises(RaftPanic, match="lost"):
         log.commit_to(4)
     log.commit_to(1)
@@ -120,77 +117,68 @@ def test_committed_entries_are_never_replaced() -> None:
 
 @pytest.mark.parametrize(
     ("index", "term", "expected"),
-    [
-        (5, 9, (5, 4)),
-        (5, 3, (4, 3)),
-        (4, 2, (3, 2)),
-        (5, 1, (1, 0)),
-        (9, 9, (9, 0)),
-        (0, 5, (0, 0)),
-    ],
+    [(5, 9, 5), (5, 3, 4), (4, 2, 3), (5, 1, 1), (9, 9, 5), (0, 5, 0)],
 )
-def test_find_conflict_by_term(index: int, term: int, expected: tuple[int, int]) -> None:
+def test_the_last_index_without_a_later_term(index: int, term: int, expected: int) -> None:
     # Of the two compacted entries, only the term of index 2 is still known.
     log = log_of(1, 2, 2, 3, 4, stable=4, compacted=2)
-    assert log.find_conflict_by_term(index, term) == expected
+    assert log.last_up_to(index, term) == expected
 
 
-def test_take_committed_respects_the_size_limit() -> None:
+def test_dispatch_respects_the_size_limit() -> None:
     log = log_of(*[1] * 6, stable=6, limit=20)
     log.commit_to(6)
     indexes = []
-    while entries := log.take_committed(allow_unstable=False):
+    while entries := log.dispatch(durable_only=True):
         size = entries_size(entries)
         assert size <= 20
-        assert not log.appliable(allow_unstable=False)  # the rest did not fit
-        log.applied_to(entries[-1].index, size)
+        assert not log.dispatch(durable_only=True)  # the rest did not fit
+        log.mark_applied(entries[-1].index)
         indexes += [entry.index for entry in entries]
     assert indexes == [1, 2, 3, 4, 5, 6]
-    assert log.applying_bytes == 0
+    assert log.apply_window.used_bytes == 0
 
 
 def test_unstable_entries_are_applied_only_if_allowed() -> None:
     log = log_of(1, 1, 1, stable=1)
     log.commit_to(3)
-    assert [e.index for e in log.take_committed(allow_unstable=False)] == [1]
-    assert [e.index for e in log.take_committed(allow_unstable=True)] == [2, 3]
+    assert [e.index for e in log.dispatch(durable_only=True)] == [1]
+    assert [e.index for e in log.dispatch(durable_only=False)] == [2, 3]
 
 
 def test_no_entries_are_applied_while_a_snapshot_is_pending() -> None:
     log = log_of(1, 1, stable=2)
     log.restore(RaftSnapshot(5, 2))
     assert (log.committed, log.first_index(), log.last_index()) == (5, 6, 5)
-    assert log.take_committed(allow_unstable=True) == ()
-    assert log.snapshot() == RaftSnapshot(5, 2)
+    assert log.dispatch(durable_only=False) == ()
     assert log.term(5) == 2
 
 
-@pytest.mark.parametrize("index", [0, 3])
-def test_applied_index_out_of_range_panics(index: int) -> None:
+def test_the_applied_index_never_decreases() -> None:
     log = log_of(1, 1, 1, stable=3)
     log.commit_to(2)
-    log.applied_to(1, 0)
-    with pytest.raises(RaftPanic):
-        log.applied_to(index, 0)
+    log.mark_applied(2)
+    log.mark_applied(1)
+    assert log.applied == log.dispatched == 2
 
 
 def test_an_entry_above_the_size_limit_is_applied_alone() -> None:
     log = log_of(1, 1, stable=2, limit=1)
     log.commit_to(1)
-    (first,) = log.take_committed(allow_unstable=True)
+    (first,) = log.dispatch(durable_only=False)
     log.commit_to(2)
-    assert log.take_committed(allow_unstable=True) == ()
-    log.applied_to(1, first.size)
-    assert log.appliable(allow_unstable=True) == range(2, 3)
+    assert log.dispatch(durable_only=False) == ()
+    log.mark_applied(first.index)
+    assert [entry.index for entry in log.dispatch(durable_only=False)] == [2]
 
 
 def test_only_committed_conf_changes_count_as_unapplied() -> None:
     log = log_of(1, 1, stable=2, limit=1)
-    log.append([RaftEntry(3, 1, EntryType.CONF_CHANGE_V2), RaftEntry(4, 1)])
+    log.merge([RaftEntry(3, 1, EntryType.CONF_CHANGE_V2), RaftEntry(4, 1)])
     assert not log.has_unapplied_conf_change()
     log.commit_to(2)
     assert not log.has_unapplied_conf_change()
     log.commit_to(4)
     assert log.has_unapplied_conf_change()
-    log.applied_to(3, 0)
+    log.mark_applied(3)
     assert not log.has_unapplied_conf_change()
