@@ -41,8 +41,8 @@ PARTS_AT_ONCE = 16
 
 QueuedCommand = Commit | Compact | Epoch
 """A command whose result a caller awaits."""
-Add = Callable[[QueuedCommand, int, int], Future[CommitResult]]
-"""A function that queues a command, given its write count and size in bytes.
+Add = Callable[[Commit, int, int], Future[CommitResult]]
+"""A function that queues a commit, given its write count and size in bytes.
 
 If it raises StoreError, the command was not queued.
 """
@@ -152,7 +152,7 @@ def join(results: list[CommitResult]) -> CommitResult:
     return CommitResult(tuple(outcomes), results[-1].revision)
 
 
-async def add_all(add: Add, parts: Iterable[tuple[QueuedCommand, int, int]]) -> list[CommitResult]:
+async def add_all(add: Add, parts: Iterable[tuple[Commit, int, int]]) -> list[CommitResult]:
     """Queue the parts of a batch in order, PARTS_AT_ONCE at a time, and return their results.
 
     Raises StoreError if no part was applied, and UnknownOutcomeError if some may have been.

@@ -185,6 +185,7 @@ class EtcdWriter:
         while group:
             queued = group[0]
             command = queued.command
+            assert isinstance(command, Command), "`add` queues no epochs, which etcd does not have"
             if isinstance(command, Compact):
                 transaction.raise_floor(command.floor)
                 included.append(

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-
 import time
 
 import pytest
@@ -76,7 +75,9 @@ def test_a_pod_takes_all_memory(single: Drill, start_hog):
     flags = "--capacity=memory=1500Mi --log-level"
     unit = "/etc/systemd/system/holdfast-node.service"
     single.cluster.run(FIRST, "sed", "-i", f"s/--log-level/{flags}/", unit)
-    single.cluster.run(FIRST, "sh", "-c", "systemctl daemon-reload; systemctl restart holdfast-node")
+    single.cluster.run(
+        FIRST, "sh", "-c", "systemctl daemon-reload; systemctl restart holdfast-node"
+    )
     single.wait_until_well()
     start_hog("dd if=/dev/zero bs=1540M count=1 | sleep 1000")
     report = until(
