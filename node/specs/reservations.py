@@ -11,7 +11,7 @@ _MIB = 1 << 20
 MINIMUM_BYTES = 256 * _MIB
 """The least that is reserved. Earlier releases reserved this on every machine."""
 _NODE_BYTES = 384 * _MIB
-"""For the operating system, containerd, the agent and netproxy."""
+"""For the operating system, the runtime, the agent and netproxy."""
 _CONTROL_BYTES = 256 * _MIB
 _GATEWAY_BYTES = 128 * _MIB
 _STORAGE_SERVER_BYTES = 512 * _MIB
