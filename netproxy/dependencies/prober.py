@@ -62,8 +62,8 @@ class DependencyProber:
         state: ProxyState,
         router: PodRouter,
         request_sync: Callable[[], None],
-        forwarder: DnsForwarder,
-        staleness: Callable[[], str],
+        forwarder: DnsForwarder | None = None,
+        staleness: Callable[[], str] = lambda: "",
     ) -> None:
         self.obstacle = ""
         """Why this node cannot probe itself, or ""."""
@@ -189,7 +189,8 @@ class DependencyProber:
             yield from targets.pod_targets(self._pods, self._node_ip)
 
     def _upstream_targets(self) -> Iterator[DependencyTarget]:
-        if not self._forwarder.outage.is_suspected(asyncio.get_running_loop().time()):
+        now = asyncio.get_running_loop().time()
+        if self._forwarder is None or not self._forwarder.outage.is_suspected(now):
             return
         resolver = self._forwarder.default_resolver
         for address in resolver.addresses:
@@ -239,6 +240,7 @@ class DependencyProber:
         return DependencyResult.ANSWERED if is_ours else DependencyResult.LOST
 
     async def _probe_upstream(self) -> DependencyResult:
+        assert self._forwarder is not None, "there is no such target without one"
         is_working = await self._forwarder.is_upstream_working()
         return DependencyResult.ANSWERED if is_working else DependencyResult.LOST
 

@@ -58,7 +58,8 @@ async def test_ack_waits_for_the_proxies_and_gateways(
         control.sessions.gateway_applied("n1", control.server.engine.revision)
         await call.write(_heartbeat(1, applied=control.server.engine.revision))
         await call.write(_heartbeat(4, leaving="unknown"))
-        assert (await call.read()).echo == wire.Echo(sequence=4)
+        ack = (await call.read()).echo
+        assert ack == wire.Echo(sequence=4, revision=control.server.engine.revision)
         await call.write(_heartbeat(8, leaving="u1", applied=control.server.engine.revision))
         read_task = asyncio.create_task(call.read())
         await control.update(SLICES, _slice(stopped=True))
@@ -73,4 +74,4 @@ async def test_ack_waits_for_the_proxies_and_gateways(
             control.sessions.gateway_applied("n1", revision)
         else:
             await call.write(_heartbeat(9, applied=revision))
-        assert (await read_task).echo == wire.Echo(sequence=8, served=True)
+        assert (await read_task).echo == wire.Echo(sequence=8, served=True, revision=revision)
