@@ -32,7 +32,7 @@ async def site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
         async with echo_server() as echo, agent(directory) as plane:
             items = [item for key in kinds for item in frontend(key, ports[key], **kinds[key])]
             await plane.put(*items, backend("echo", echo.port))
-            assert plane.status == (frozenset(ports.values()), "")
+            assert plane.status == (frozenset(ports.values()), "", False)
             yield Site(plane, directory, ports, echo.port)
     finally:
         await stop(directory)

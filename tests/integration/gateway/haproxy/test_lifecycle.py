@@ -144,7 +144,7 @@ async def test_haproxy_is_adopted_restarted_and_started_from_the_saved_table(
                 if path.is_file() and b"PRIVATE KEY" in path.read_bytes():
                     assert path.stat().st_mode & 0o077 == 0
             await plane.apply(RoutingUpdate(complete=True))
-            assert plane.status == (frozenset(), "")
+            assert plane.status == (frozenset(), "", False)
 
 
 async def test_a_port_that_is_in_use_affects_only_its_frontend(directory: Path) -> None:
@@ -155,7 +155,7 @@ async def test_a_port_that_is_in_use_affects_only_its_frontend(directory: Path) 
             problem = f"cannot listen on port {taken}: Address already in use"
             assert plane.status == ({port}, problem)
             assert (await get(port, "a.test")).status == 404
-        await until(lambda: plane.status == ({port, taken}, ""))
+        await until(lambda: plane.status == ({port, taken}, "", False))
 
 
 async def test_an_updated_haproxy_takes_over_unless_it_is_broken(directory: Path) -> None:
@@ -209,7 +209,7 @@ async def test_a_haproxy_that_hangs_is_replaced(directory: Path) -> None:
         change = asyncio.create_task(plane.put(route("b.test")))
         await until(lambda: "HAProxy has not responded" in plane.status.problem)
         await change
-        await until(lambda: plane.status == ({port}, ""))
+        await until(lambda: plane.status == ({port}, "", False))
         assert not worker.is_running() or worker.status() == psutil.STATUS_ZOMBIE
         assert [(await get(port, host)).status for host in ("a.test", "b.test")] == [200, 200]
 
@@ -226,7 +226,7 @@ async def test_an_agent_has_not_started_while_the_haproxy_that_it_found_hangs(
         worker.suspend()
         async with agent(directory) as plane:
             await plane.started.wait()
-            assert plane.status == ({port}, "")
+            assert plane.status == ({port}, "", False)
             assert (await get(port, "a.test")).status == 200
 
 

@@ -115,7 +115,7 @@ class VisitedSite:
         async with agent(self.directory, str(program)) as plane:
             await plane.put(*self.items)
             await plane.started.wait()
-            assert plane.status == ({self.http, self.https}, "")
+            assert plane.status == ({self.http, self.https}, "", False)
             assert not await process.needs_update(self.directory, str(program))
 
     async def run_released_agent(self, source: Path, program: Path) -> None:
