@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
+from holdfast.control.store import epochs
 from holdfast.control.store.commands import Change
 from tests.integration.histories.ledger import Disk, Ledger
 from tests.integration.histories.revision_inference import infer_revisions
@@ -82,17 +83,30 @@ def _check_members_agree(disks: Mapping[int, Disk]) -> Iterator[str]:
     """Yield a violation unless all members hold the same complete history and state."""
     first = min(disks)
     for member in sorted(disks):
-        reference, other = disks[first], disks[member]
+        other = disks[member]
         if other.compact_revision:
             yield f"member {member} has no history below revision {other.compact_revision}"
-        differing = _first_difference(reference.changes, other.changes)
+        differing = _first_difference(_until_shutdown(disks[first]), _until_shutdown(other))
+        twin = min(each for each in disks if disks[each].changes == other.changes)
+        reference = disks[twin]
         if differing:
             yield f"members {first} and {member} hold different changes: {differing}"
         elif (reference.revision, reference.checksum) != (other.revision, other.checksum):
             yield (
-                f"members {first} and {member} ended at different (revision, checksum): "
+                f"members {twin} and {member} ended at different (revision, checksum): "
                 f"{reference.revision, reference.checksum} and {other.revision, other.checksum}"
             )
+
+
+def _until_shutdown(disk: Disk) -> Sequence[Change]:
+    """Return the changes without the epochs at their end.
+
+    The members stop one after another, so the last ones may elect a leader, which begins an epoch.
+    """
+    changes = list(disk.changes)
+    while changes and changes[-1].key == epochs.KEY:
+        changes.pop()
+    return changes
 
 
 def _first_difference(changes: Sequence[Change], other: Sequence[Change]) -> str:

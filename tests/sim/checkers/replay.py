@@ -11,7 +11,9 @@ that wrote it, which `origin` extracts. Reports call this checker "R", for repla
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Iterator
+from operator import itemgetter
 
 from holdfast.control.store.commands import (
     ABSENT,
@@ -174,7 +176,8 @@ def _check_real_time(history: History) -> Iterator[str]:
                 f"{operation.kind} {operation.number} is at revision {low}, but {highest_returned} "
                 "was returned before it began"
             )
-        if high < len(start_times) and start_times[high] > operation.returned:
+        _, started_at = start_times[bisect_right(start_times, high, key=itemgetter(0)) - 1]
+        if high <= start_times[-1][0] and started_at > operation.returned:
             yield (
                 f"{operation.kind} {operation.number} saw revision {high} at "
                 f"{operation.returned:.3f}, before its write began"
@@ -190,15 +193,16 @@ def _revision_bounds(operation: Operation) -> tuple[int, int]:
     return (revisions[0] - 1 if revisions else operation.result.revision), operation.result.revision
 
 
-def _start_times(history: History) -> list[float]:
-    """Return, for each revision, the latest start time of the writes up to that revision."""
+def _start_times(history: History) -> list[tuple[int, float]]:
+    """Return each change's revision, with the latest start time of the writes up to it.
+
+    An epoch skips revisions, so they cannot serve as indexes.
+    """
     invoked = {op.number: op.invoked for op in history.operations}
-    start_times = [0.0]
+    start_times = [(0, 0.0)]
     for change in sorted(history.changes):
-        while len(start_times) < change.revision:
-            start_times.append(start_times[-1])
         start = 0.0
         if change.value is not None and not change.key.resource.startswith("~"):
             start = invoked.get(origin(change.value), NEVER)
-        start_times.append(max(start_times[-1], start))
+        start_times.append((change.revision, max(start_times[-1][1], start)))
     return start_times

@@ -17,7 +17,8 @@ class Versions:
     def __init__(self, changes: Iterable[Change]) -> None:
         self.changes: dict[int, Change] = {change.revision: change for change in changes}
         self._by_key: dict[Key, list[Change]] = {}
-        for revision in sorted(self.changes):
+        self._revisions = sorted(self.changes)
+        for revision in self._revisions:
             change = self.changes[revision]
             self._by_key.setdefault(change.key, []).append(change)
         self.newest = max(self.changes, default=0)
@@ -39,9 +40,6 @@ class Versions:
 
     def between(self, resource: str, after: int, end: int) -> list[Change]:
         """Return the changes of a resource with revisions in (after, end], in order."""
-        changes = self.changes
-        return [
-            changes[revision]
-            for revision in range(after + 1, end + 1)
-            if revision in changes and changes[revision].key.resource == resource
-        ]
+        first, last = bisect_right(self._revisions, after), bisect_right(self._revisions, end)
+        changes = (self.changes[revision] for revision in self._revisions[first:last])
+        return [change for change in changes if change.key.resource == resource]

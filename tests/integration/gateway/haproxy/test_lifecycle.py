@@ -153,7 +153,7 @@ async def test_a_port_that_is_in_use_affects_only_its_frontend(directory: Path) 
         with socket.create_server(("127.0.0.1", taken)):
             await plane.put(*frontend("http", port), *frontend("other", taken))
             problem = f"cannot listen on port {taken}: Address already in use"
-            assert plane.status == ({port}, problem)
+            assert plane.status == ({port}, problem, False)
             assert (await get(port, "a.test")).status == 404
         await until(lambda: plane.status == ({port, taken}, "", False))
 
