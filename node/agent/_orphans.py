@@ -189,8 +189,8 @@ async def ending_if_overdue(
 ) -> AsyncIterator[None]:
     """Stop a container or sandbox, or else a whole pod, directly if the block takes too long.
 
-    The block is the runtime's stop call. It never returns if runc has lost its state, because
-    containerd takes the failed signal for an exit, and waits for that.
+    The block is the runtime's stop call. It never returns if the OCI runtime has lost its state,
+    because the runtime takes the failed signal for an exit, and waits for that.
     """
 
     async def end() -> None:

@@ -1,4 +1,4 @@
-"""Finds the pods that wait for the runtime, as when runc, a shim or a network plugin hangs.
+"""Finds the pods that wait for the runtime, as when a shim or a network plugin hangs.
 
 The runtime then still answers other calls, and the pod has no error to show.
 

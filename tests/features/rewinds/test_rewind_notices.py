@@ -49,6 +49,6 @@ def test_only_a_later_rewind_replaces_the_notice() -> None:
 
 def test_without_epochs_evidence_is_grouped_by_time() -> None:
     known = notices.with_witness(None, notices.notice_of("ours", None, 536, 1000), "a", None)
-    early, late = (notices.notice_of("ours", None, 540, now) for now in (1010, 9000))
+    early, late = (notices.notice_of("ours", None, 540, at) for at in (1010, 9000))
     assert notices.with_witness(known, early, "b", None).witnesses == ("a", "b")
     assert notices.with_witness(known, late, "b", None).witnesses == ("b",)

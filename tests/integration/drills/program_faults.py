@@ -48,7 +48,8 @@ _FLUSH_NFTABLES = """/opt/holdfast/current/bin/python3 -c '
 import ctypes
 nft = ctypes.CDLL("libnftables.so.1")
 nft.nft_ctx_new.restype = ctypes.c_void_p
-raise SystemExit(nft.nft_run_cmd_from_buffer(ctypes.c_void_p(nft.nft_ctx_new(0)), b"flush ruleset"))'"""
+context = ctypes.c_void_p(nft.nft_ctx_new(0))
+raise SystemExit(nft.nft_run_cmd_from_buffer(context, b"flush ruleset"))'"""
 _CLEAR_RUN = "find /run/containerd -xdev ! -type d -delete; systemctl restart containerd"
 _DELETE_METADATA = _WHILE_STOPPED.format(f"rm {_CONTAINERD}/*.metadata.*/meta.db")
 _DELETE_CONTENT = _WHILE_STOPPED.format(f"rm -r {_CONTAINERD}/*.content.*/blobs")
