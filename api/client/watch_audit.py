@@ -2,7 +2,7 @@
 
 A watch that delivers nothing looks like a cluster in which nothing changes. A list is linearizable
 and shares no state with the watch, so the comparison does not depend on what went wrong. The node
-agent and netproxy answer `StaleWatchError` by starting their watches anew.
+agent and netproxy answer `StaleWatchError` by restarting their watches.
 """
 
 from __future__ import annotations
@@ -79,7 +79,7 @@ class WatchAuditor:
         if not outdated:
             return
         example = "/".join(filter(None, min(key for key, _ in outdated)))
-        log.warning("watch is stale, starting it anew", resource=watch.resource, example=example)
+        log.warning("watch is stale, restarting it", resource=watch.resource, example=example)
         kind = watch.resource.partition(".")[0]
         self.problem = f"misses changes of {kind}" if self._was_stale else ""
         self._was_stale = True

@@ -115,12 +115,12 @@ def test_containerd_is_removed(single: Drill) -> None:
 
 def test_an_administrators_laptop_is_lost(single: Drill) -> None:
     cluster, kubeconfig = single.cluster, f"{DATA}/admin.kubeconfig"
-    cluster.run(FIRST, "cp", kubeconfig, "/root/laptop")
+    cluster.run(FIRST, "cp", kubeconfig, "/var/tmp/laptop")
     revoked = cluster.attempt(FIRST, "holdfast", "certificate", "revoke", "holdfast-admin")
     assert (revoked.returncode, revoked.stderr) == (0, "")
     assert FIRST in cluster.holdfast("get", "nodes")
-    assert "was revoked" in cluster.refused("get", "nodes", "--kubeconfig", "/root/laptop")
-    cluster.run(FIRST, "cp", "/root/laptop", kubeconfig)
+    assert "was revoked" in cluster.refused("get", "nodes", "--kubeconfig", "/var/tmp/laptop")
+    cluster.run(FIRST, "cp", "/var/tmp/laptop", kubeconfig)
     until(
         lambda: FIRST in cluster.attempt(FIRST, "holdfast", "get", "no").stdout, "a new one", 60, 1
     )
