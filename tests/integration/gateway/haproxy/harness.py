@@ -131,12 +131,15 @@ class Client:
         headers: Any = (),
         method: str = "GET",
         body: bytes = b"",
+        *,
+        preamble: bytes = b"",
     ) -> Reply:
         parser = h11.Connection(h11.CLIENT)
         lines = [("host", host), *(headers.items() if isinstance(headers, dict) else headers)]
         # In one write, because HAProxy may reject the request and close before a second one.
         self._writer.write(
-            parser.send(h11.Request(method=method, target=target, headers=lines))
+            preamble
+            + parser.send(h11.Request(method=method, target=target, headers=lines))
             + (parser.send(h11.Data(body)) if body else b"")
             + parser.send(h11.EndOfMessage())
         )

@@ -65,8 +65,8 @@ async def configure(site: Site, rule: dict[str, Any] | None = None, **changes: A
 
 
 async def send(site: Site, source: str, headers: Any = (), preamble: bytes = b"") -> Reply:
-    async with connect(site.ports["http"], source=source, preamble=preamble) as client:
-        return await client.get("a.test", "/", headers)
+    async with connect(site.ports["http"], source=source) as client:
+        return await client.get("a.test", "/", headers, preamble=preamble)
 
 
 @pytest.mark.parametrize(
