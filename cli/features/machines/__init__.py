@@ -1,4 +1,4 @@
-"""Installs, upgrades and reboots this machine. All code that changes the host as root is here.
+"""Installs, upgrades and reboots this machine.
 
 `init`, `join` and `leave` check first, write a marker, and then take steps that can be repeated.
 The release that will run renders the units from the machine's settings. On an installed machine,
