@@ -72,7 +72,7 @@ class Cluster:
     def newcomer(self) -> Program:
         """Return the next control node without starting it."""
         name, port = f"c{len(self.members) + 1}", PORT + PORTS * len(self.members)
-        directory = self._directory / name
+        directory = self.data_dir(name)
         flags = ["--data-dir", str(directory), "--port", str(port), "--name", name]
         flags += ["--kubeconfig", str(self.kubeconfig)]
         if self.members:
@@ -80,6 +80,10 @@ class Cluster:
             token = self._token(name, command[command.index("--join") + 1].partition("@")[0])
             flags += ["--join-file", str(token), "--server", f"{HOST}:{PORT + 1}"]
         return Program(self._home, self._directory / f"{name}.log", *flags)
+
+    def data_dir(self, name: str) -> Path:
+        """Return the data directory of a control node."""
+        return self._directory / name
 
     def agent(self, build: Build, count: int = 1) -> Program:
         """Start an agent with `count` hollow nodes, and wait until they are registered.
