@@ -11,6 +11,7 @@ containerd, other containers and Debian packages stay.
 
 from __future__ import annotations
 
+import contextlib
 import shlex
 import shutil
 import subprocess
@@ -56,6 +57,7 @@ STORAGE_MARKER = Path("/var/lib/holdfast/node/storage/enabled")
 LINK = Path("/usr/local/bin/holdfast")
 NEEDRESTART = Path("/etc/needrestart/conf.d/holdfast.conf")
 CONTAINERD_DROP_IN = UNITS / "containerd.service.d/holdfast-proxy.conf"
+CONTAINERD_MOUNTS = UNITS / "containerd.service.d/holdfast-mounts.conf"
 RELEASES = Path("/opt/holdfast")
 FOLDERS = (Path("/var/lib/holdfast"), RELEASES, Path("/etc/holdfast"))
 
@@ -158,6 +160,11 @@ def remove_files() -> None:
     if ours(LINK):
         LINK.unlink()
     NEEDRESTART.unlink(missing_ok=True)
+    if CONTAINERD_MOUNTS.exists():
+        CONTAINERD_MOUNTS.unlink()
+        with contextlib.suppress(OSError):  # It has other drop-ins.
+            CONTAINERD_MOUNTS.parent.rmdir()
+        run("systemctl", "daemon-reload")
     if CONTAINERD_DROP_IN.exists():
         CONTAINERD_DROP_IN.unlink()
         run("systemctl", "daemon-reload")

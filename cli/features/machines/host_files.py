@@ -1,7 +1,8 @@
 """The files, apart from its units, with which Holdfast configures a machine.
 
-They give the HTTP proxy to the programs that reach the internet, and keep needrestart from
-restarting control nodes without regard to the quorum. `purge` removes them.
+They give the HTTP proxy to the programs that reach the internet, have containerd wait for its disk,
+and keep needrestart from restarting control nodes without regard to the quorum. `purge` removes
+them.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ import contextlib
 import os
 from pathlib import Path
 
-from holdfast.api import atomic_files, proxy_variables
+from holdfast.api import atomic_files, outside_programs, proxy_variables
 from holdfast.api.atomic_files import Durability
 from holdfast.api.errors import ApiError
 from holdfast.cli.features.machines import layout, purge, settings, system_services, systemd
@@ -21,6 +22,11 @@ PROXY = layout.SETTINGS_DIR / "proxy.env"
 _NEEDRESTART = """\
 # Holdfast reports outdated libraries, and `holdfast reboot` restarts one machine at a time.
 $nrconf{override_rc}{qr(^holdfast-)} = 0;
+"""
+_CONTAINERD_MOUNTS = f"""\
+# A disk that is mounted late would hide the images and containers of a running containerd.
+[Unit]
+RequiresMountsFor={outside_programs.RUNTIME_ROOT}
 """
 _LOCAL = ("localhost", "127.0.0.1", "127.0.0.0/8", "::1", ".svc", ".cluster.local")
 
@@ -47,6 +53,7 @@ def render(machine: MachineSettings) -> dict[Path, str]:
     return {
         PROXY: proxy,
         purge.CONTAINERD_DROP_IN: drop_in,
+        purge.CONTAINERD_MOUNTS: _CONTAINERD_MOUNTS if machine.is_node else "",
         purge.NEEDRESTART: _NEEDRESTART,
         layout.SETTINGS_COPY: settings.encode(machine),
     }

@@ -39,8 +39,9 @@ _AGAIN = "holdfast repair"
 
 
 def missing_mounts() -> list[ConfiguredMount]:
-    """Return the file systems that should hold Holdfast's files, and are not mounted."""
-    return configured_mounts.missing((*_DATA[:3], layout.SETTINGS_DIR, releases.ROOT))
+    """Return the file systems that are not mounted, of Holdfast's and containerd's files."""
+    directories = (*_DATA[:3], layout.SETTINGS_DIR, releases.ROOT, endpoints.SYSTEM_ROOT)
+    return configured_mounts.missing(directories)
 
 
 def find(options: RepairOptions) -> Repair | None:
@@ -75,6 +76,8 @@ def _mount(mount: ConfiguredMount) -> None:
         systemd.systemctl("start", "--", mount.file.name)
     if str(mount.point) not in mount_table.mount_points():  # With `nofail`, mount(8) is silent.
         raise OSError(errno.ENODEV, "the disk is not there", mount.source)
+    if configured_mounts.serving([endpoints.SYSTEM_ROOT], [mount]):
+        _restart_running_containerd()
     services.restart_programs()
     installation.defer_to_current_release()  # The disk may hold the releases.
 
@@ -181,6 +184,10 @@ def _has_errors(directory: Path) -> bool:
 
 def _remount(point: Path) -> None:
     systemd.run("mount", "--options=remount,rw", str(point))
+    _restart_running_containerd()
+    services.restart_programs()
+
+
+def _restart_running_containerd() -> None:
     if systemd.state(system_services.CONTAINERD_UNIT) == "active":
         system_services.restart_containerd()
-    services.restart_programs()

@@ -53,6 +53,7 @@ def _trees() -> list[OwnedTree]:
         *map(OwnedTree, (layout.CREDENTIALS, node / "gateway/credentials")),
         *map(OwnedTree, (layout.DATA / "machine", layout.SETTINGS_DIR, releases.ROOT)),
         *map(OwnedTree, (*layout.UNITS.glob("holdfast*"), purge.NEEDRESTART)),
+        *map(OwnedTree, (purge.CONTAINERD_DROP_IN, purge.CONTAINERD_MOUNTS)),
         OwnedTree(Path("/etc/cni/net.d"), 0),
         *map(OwnedTree, Path("/etc/cni/net.d").glob("*holdfast*")),
     ]
