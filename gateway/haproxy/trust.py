@@ -73,7 +73,8 @@ def has_other_names(tls: BackendTls) -> bool:
 
 def server_options(tls: BackendTls) -> str:
     """Return the options of a backend's servers. Raises ValueError."""
-    if names.subdomain(tls.hostname):
+    name_error = names.subdomain(tls.hostname)
+    if name_error:
         raise ValueError(f"{tls.hostname!r} is not a server name")
     # backend_names.py needs the chain, which a resumed session lacks.
     mode = "none no-ssl-reuse" if has_other_names(tls) else "required"

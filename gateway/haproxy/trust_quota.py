@@ -23,12 +23,36 @@ RELOAD_BURST = 30
 RELOAD_INTERVAL_S = 60
 
 
+class _ReloadBuckets:
+    """A token bucket for each namespace, in which a token pays for one reload.
+
+    A bucket holds `RELOAD_BURST` tokens and gains one every `RELOAD_INTERVAL_S`. It is stored as
+    the time at which it is full again, so a full bucket needs no entry.
+    """
+
+    def __init__(self) -> None:
+        self._full_at: dict[str, float] = {}
+
+    def has_token(self, namespace: str, now: float) -> bool:
+        """Return whether a namespace may cause a reload."""
+        return self._full_at_after_taking(namespace, now) <= now + RELOAD_BURST * RELOAD_INTERVAL_S
+
+    def take_tokens(self, namespaces: set[str], now: float) -> None:
+        """Take one token from each of these namespaces, and forget the buckets that are full."""
+        self._full_at = {name: time for name, time in self._full_at.items() if time > now}
+        for namespace in namespaces:
+            self._full_at[namespace] = self._full_at_after_taking(namespace, now)
+
+    def _full_at_after_taking(self, namespace: str, now: float) -> float:
+        return max(self._full_at.get(namespace, now), now) + RELOAD_INTERVAL_S
+
+
 class TrustQuota:
     """The configurations in use. Items with the same files, port and mode share one."""
 
     def __init__(self) -> None:
         self._used: dict[str, tuple[str, str]] = {}  # The namespace and configuration, by item key.
-        self._refilled_at: dict[str, float] = {}  # When a namespace has its whole burst again.
+        self._reloads = _ReloadBuckets()
 
     def admit(self, items: Mapping[str, RoutingItem], now: float) -> dict[str, str]:
         """Note changed items, and return why some must wait, by key. A removed item is empty."""
@@ -44,21 +68,23 @@ class TrustQuota:
         by_namespace = defaultdict(set)
         for namespace, configuration in self._used.values():
             by_namespace[namespace].add(configuration)
-        before = {name: time for name, time in self._refilled_at.items() if time > now}
-        self._refilled_at, errors = dict(before), {}
+        errors = {}
+        reloading = set()
         for key, (namespace, configuration) in added.items():
             own = by_namespace[namespace]
-            refilled_at = before.get(namespace, now) + RELOAD_INTERVAL_S
-            if configuration not in own and len(own) >= NAMESPACE_MAX:
+            is_new = configuration not in own
+            if is_new and len(own) >= NAMESPACE_MAX:
                 errors[key] = f"its namespace already uses {NAMESPACE_MAX} CA bundles"
-            elif configuration not in own and sum(map(len, by_namespace.values())) >= TOTAL_MAX:
+            elif is_new and sum(map(len, by_namespace.values())) >= TOTAL_MAX:
                 errors[key] = f"the gateway already has {TOTAL_MAX} CA bundles"
-            elif refilled_at > now + RELOAD_BURST * RELOAD_INTERVAL_S:
+            elif not self._reloads.has_token(namespace, now):
                 errors[key] = "its namespace changes CA bundles too often, so it waits for a minute"
             else:
                 own.add(configuration)
                 self._used[key] = namespace, configuration
-                self._refilled_at[namespace] = refilled_at
+                reloading.add(namespace)
+        # The items of one call share a reload, so each namespace pays once.
+        self._reloads.take_tokens(reloading, now)
         return errors
 
 

@@ -8,7 +8,6 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-import contextlib
 from typing import TYPE_CHECKING
 
 from holdfast.api import names
@@ -71,10 +70,12 @@ def _validate_namespace(new: Namespace, _old: Namespace | None, _context: Reques
         (images.QUOTA, policy.quota_bytes, "must be a size, such as 50Gi"),
         (images.RETENTION, policy.retention_s, "must be a duration, such as 72h"),
     ):
-        with contextlib.suppress(ValueError):
-            if read(new) >= 0:
-                continue
-        errors.invalid(f"metadata.annotations[{key}]", new.metadata.annotations.get(key), rule)
+        try:
+            is_valid = read(new) >= 0
+        except ValueError:
+            is_valid = False
+        if not is_valid:
+            errors.invalid(f"metadata.annotations[{key}]", new.metadata.annotations.get(key), rule)
     if errors:
         raise invalid("Namespace", new.metadata.name, errors)
 

@@ -47,14 +47,18 @@ class PoolUsageMeter:
         observers = reports.observed_at.keys() & reports.by_node.keys()
         able = [name for name in observers if reports.by_node[name].installed_version]
         if self.node not in able:
-            self.node, self._id, self._started_at = max(able, default=""), self._id + 1, now
+            self.node = max(able, default="")
+            self._id += 1
+            self._started_at = now
         return bool(able)
 
     def receive(self, node: str, measurement: PoolMeasurement, now: float) -> int:
         """Take what a node has reported, and return the ID of the measurement that it must make."""
         if (node, measurement.id) == (self.node, self._id):
-            self.result, self.node = measurement, ""
-            self.ended_at, self._took_s = now, now - self._started_at
+            self.result = measurement
+            self.node = ""
+            self.ended_at = now
+            self._took_s = now - self._started_at
         return self._id if node == self.node else 0
 
 
@@ -75,7 +79,8 @@ def by_volume(view: ClusterView, used_bytes: Mapping[str, int]) -> list[PoolVolu
     for content in pool_contents(view):
         if content.handle:
             row = rows[volume_of(content)]
-            row.namespace, row.snapshots = content.snapshot_namespace, row.snapshots + 1
+            row.namespace = content.snapshot_namespace
+            row.snapshots += 1
             if snapshot := view.get(snapshots.SNAPSHOTS, row.namespace, content.snapshot_name):
                 row.claim = snapshots.read_snapshot(snapshot.message).claim
     for entry in view.list(claims.VOLUMES):

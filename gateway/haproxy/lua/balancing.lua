@@ -60,8 +60,20 @@ local function has_server(weighted, server)
   return backend and backend.servers and backend.servers[server] ~= nil
 end
 
+-- Give back a turn that `by_weight` drew but the caller could not use. The rule's next `choose`
+-- takes it, for whichever request: dropping the turn would distort the shares. Only for plain
+-- rules, whose choice does not depend on the request.
+function balancing.put_back(rule, weighted)
+  rule.unused_turn = weighted
+end
+
 -- Return the backend for a request, and the server that its affinity cookie names, if that exists.
 function balancing.choose(rule, request)
+  local unused_turn = rule.unused_turn
+  if unused_turn then
+    rule.unused_turn = nil
+    return unused_turn
+  end
   local server = rule.affinity and request:cookie(rule.affinity.name)
   local backends = rule.backends or NONE
   for _, override in ipairs(rule.overrides or NONE) do

@@ -86,7 +86,7 @@ local function forward(rule, request)
     local route = result.format(request, balancing.slot(backend), weighted.target)
     return route, not (rule.backends[2] or backend.split)
   elseif weighted and rule.backends[2] then
-    rule.chosen = weighted -- Choosing again in `serve` would distort the shares.
+    balancing.put_back(rule, weighted)
   end
 end
 

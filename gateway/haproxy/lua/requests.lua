@@ -98,11 +98,7 @@ end
 
 local function forward(match, request)
   local rule, txn = match.rule, request.txn
-  local weighted, server = rule.chosen, nil
-  rule.chosen = nil
-  if not weighted then
-    weighted, server = balancing.choose(rule, request)
-  end
+  local weighted, server = balancing.choose(rule, request)
   if not (weighted and weighted.key) then
     request:reply(500)
   end
