@@ -142,11 +142,12 @@ class Redactor:
     def redact_excerpt(self, text: str) -> str:
         """Like `redact_values`, for a text that may have been cut in the middle of a value."""
         spans = list(self._spans(text))
-        for literal in self._literals if len(text) >= EXCERPT_CHARACTERS_MIN else ():
-            if length := _overlap(literal, text):
-                spans.append((0, length))
-            if length := _overlap(text, literal):
-                spans.append((len(text) - length, len(text)))
+        if len(text) >= EXCERPT_CHARACTERS_MIN:
+            for literal in self._literals:
+                if length := _overlap(literal, text):
+                    spans.append((0, length))
+                if length := _overlap(text, literal):
+                    spans.append((len(text) - length, len(text)))
         return _replace(text, spans)
 
     def _spans(self, text: str) -> Iterator[_Span]:

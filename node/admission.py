@@ -121,7 +121,9 @@ def _check_host_ports(pod: core.Pod, other_machines: Iterable[PodMachine]) -> Po
     if is_true(pod.status.conditions, "PodScheduled"):
         return None
     wanted = host_ports(pod.spec)
-    for other in other_machines if wanted else ():
+    if not wanted:
+        return None
+    for other in other_machines:
         if other.lifecycle is not PodLifecycle.LIVE or other.failure or pod_finished(other.pod):
             continue
         for port in host_ports(other.pod.spec):

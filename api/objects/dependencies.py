@@ -369,9 +369,10 @@ def failure_of(dependency: Dependency, target: Any) -> str:
 
 def failure(workload: Any, get: ObjectGetter) -> str | None:
     """Return a clause that says so if the workload waits for something that has failed for good."""
-    for dependency in of(workload) if is_waiting(workload) else ():
-        if reason := failure_of(dependency, get(dependency.resource, dependency.name)):
-            return f"waits for {dependency}, which {reason}"
+    if is_waiting(workload):
+        for dependency in of(workload):
+            if reason := failure_of(dependency, get(dependency.resource, dependency.name)):
+                return f"waits for {dependency}, which {reason}"
     return None
 
 

@@ -77,8 +77,10 @@ class ProbedPod(NamedTuple):
 
 def parse_failures(values: object) -> tuple[FailedProbe, ...]:
     """Convert a report's JSON, which is untrusted. Invalid entries are left out."""
+    if not isinstance(values, list):
+        return ()
     failures = []
-    for value in values[:FAILURES_MAX] if isinstance(values, list) else ():
+    for value in values[:FAILURES_MAX]:
         match value:
             case [str(kind), str(target), int(port), str(peer), int(count), bool(refused), *_]:
                 if kind in _KINDS and (target + peer).isprintable():

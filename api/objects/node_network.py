@@ -175,8 +175,10 @@ def canonical_endpoint(text: str) -> str:
 
 
 def _broken_paths(values: object) -> tuple[BrokenPath, ...]:
+    if not isinstance(values, list):
+        return ()
     paths = []
-    for value in values[:UNREACHABLE_MAX] if isinstance(values, list) else ():
+    for value in values[:UNREACHABLE_MAX]:
         match value:
             case [str(peer), int() | None as port, bool(inbound)]:
                 if _is_text(peer) and 0 <= (port or 0) <= _PORT_MAX:

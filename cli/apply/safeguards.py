@@ -99,11 +99,13 @@ async def select_pruned(
 ) -> PruneSelection:
     """Decide which of the departed objects to delete. `with_data` is --prune-data."""
     guard = DataGuard(client)
-    reasons = {
-        message.metadata.uid: f"{reason} (--prune-data deletes it)"
-        for kind, message in (() if with_data else departed)
-        if (reason := await guard.reason_to_keep(kind, message))
-    }
+    reasons = {}
+    if not with_data:
+        reasons = {
+            message.metadata.uid: f"{reason} (--prune-data deletes it)"
+            for kind, message in departed
+            if (reason := await guard.reason_to_keep(kind, message))
+        }
     leaving = {message.metadata.uid for _, message in departed} - reasons.keys()
     needed: dict[BulkKey, str] = {}
     for namespace in sorted({message.metadata.namespace for _, message in departed}):

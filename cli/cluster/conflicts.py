@@ -146,7 +146,9 @@ def find_conflicts(settings: LocalClusterSettings, host_state: HostState) -> lis
             for wanted in ip_families.parse_ranges(flag, text)
             if (interface := _interface_using(wanted, settings, host_state))
         ]
-    for lan in network.node_networks(settings) if settings.has_lan else ():
+    if not settings.has_lan:
+        return clashes
+    for lan in network.node_networks(settings):
         if interface := _interface_using(ip_network(lan.cidr), settings, host_state):
             flag = "--node-cidr" if settings.node_cidr else "--nodes"
             message = f"{lan.cidr}, where {flag} puts the nodes, is in use by {interface}"

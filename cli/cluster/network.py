@@ -156,8 +156,10 @@ def host_rules(settings: LocalClusterSettings) -> list[HostRule]:
     Their traffic is forwarded whatever the FORWARD policy is (Docker sets DROP). It keeps its
     source address on the way to another cluster's bridge, whose tunnel accepts only known nodes.
     """
+    if not settings.node_cidr:
+        return []
     bridge, rules = bridge_name(settings), []
-    for lan in node_networks(settings) if settings.node_cidr else ():
+    for lan in node_networks(settings):
         program = "ip6tables" if ":" in lan.prefix else "iptables"
         masquerade = f"POSTROUTING -s {lan.cidr} ! -o {_BRIDGE_PREFIX}+ -j MASQUERADE"
         masquerade += f" -m comment --comment {bridge}"  # No other cluster deletes it by mistake.

@@ -90,7 +90,9 @@ def stop_progress(settings: LocalClusterSettings) -> list[podstop.StopProgress]:
 
 def limit_grace(settings: LocalClusterSettings, grace_s: int | None) -> None:
     """Limit the pods' grace periods for the next stop. None clears the state of earlier stops."""
-    for node in [] if settings.hollow else settings.node_names:
+    if settings.hollow:
+        return
+    for node in settings.node_names:
         if grace_s is None:
             podstop.clear(settings.node_dir(node))
         else:
@@ -132,7 +134,9 @@ async def stop_gateways(settings: LocalClusterSettings) -> None:
 
     Call it after the node agents and the gateways' agents have exited. Raises ApiError.
     """
-    for node in [] if settings.hollow else settings.node_names:
+    if settings.hollow:
+        return
+    for node in settings.node_names:
         directory = settings.node_dir(node)
         if gateway_files.is_in_use(directory):
             await _run_program(
@@ -148,9 +152,11 @@ async def stop_storage(settings: LocalClusterSettings, *, erase: bool = False) -
     Call it after the pods and the storage daemons have stopped, and before `remove_network`.
     With `erase`, the pool's disks are erased too. Raises ApiError.
     """
+    if settings.hollow:
+        return
     nodes = [
         node
-        for node in ([] if settings.hollow else settings.node_names)
+        for node in settings.node_names
         if (settings.node_dir(node) / storage_files.DIRECTORY).is_dir()
     ]
     # A node flushes its volumes to the other nodes' disks, so all unmount before any stops Ceph.
@@ -185,8 +191,9 @@ async def remove_network(settings: LocalClusterSettings) -> None:
     """
     if settings.hollow:
         return
-    for node in settings.node_names if settings.has_namespaces else ():
-        await _end_wireguard_go(network.namespace_name(settings, node))
+    if settings.has_namespaces:
+        for node in settings.node_names:
+            await _end_wireguard_go(network.namespace_name(settings, node))
     if settings.has_lan:  # The cluster has its own bridge for the nodes' addresses.
         await run(["ip", "-force", "-batch", "-"], network.removal_script(settings))
     if settings.node_cidr:
@@ -213,8 +220,9 @@ async def remove_network(settings: LocalClusterSettings) -> None:
 async def _end_wireguard_go(namespace: str) -> None:
     """Delete the devices of wireguard-go, which then exits. It would keep the namespace alive."""
     code, output = await run(["ip", "-n", namespace, "-brief", "link", "show", "type", "tun"])
-    for line in () if code else filter(None, output.splitlines()):
-        await run(["ip", "-n", namespace, "link", "delete", line.split()[0]])
+    if not code:
+        for line in filter(None, output.splitlines()):
+            await run(["ip", "-n", namespace, "link", "delete", line.split()[0]])
 
 
 async def build_network(settings: LocalClusterSettings) -> None:

@@ -159,7 +159,9 @@ async def _list_targets(
 ) -> list[DeleteTarget]:
     """List the objects that the selectors or --all match."""
     to_delete: list[DeleteTarget] = []
-    for resource_arg in resource_args.parse(words) if words else ():
+    if not words:
+        return to_delete
+    for resource_arg in resource_args.parse(words):
         if resource_arg.names:
             continue
         in_namespace = resource_arg.kind.namespaced and not opts["all_namespaces"]

@@ -129,8 +129,9 @@ def import_archives(
             with rereadable(archive) as path:
                 failed = await import_everywhere(client, archive, path, names)
                 errors.count += failed
-                for keep in after_import if failed < len(names) else ():
-                    await keep(client, path)
+                if failed < len(names):
+                    for keep in after_import:
+                        await keep(client, path)
 
     session.run(target, work)
     errors.exit_if_failed()

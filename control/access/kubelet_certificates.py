@@ -121,7 +121,8 @@ class KubeletCertificates:
         slices = Slices()
         for entry in list(self._cache.list("nodes")):
             addresses, port = claimed_endpoint(entry.message)
-            for address in addresses if port else ():
-                claimants.setdefault((address, port), []).append(entry.message.metadata.name)
+            if port:
+                for address in addresses:
+                    claimants.setdefault((address, port), []).append(entry.message.metadata.name)
             await slices.pause()
         self._claimants, self._indexed_at = claimants, self._ca.clock()

@@ -52,7 +52,10 @@ def matching_version(
     ]
     if not version_lists:
         return ""
-    for version in (kind.version, *(other_versions(kind) if equivalent else ())):
+    versions = [kind.version]
+    if equivalent:
+        versions.extend(other_versions(kind))
+    for version in versions:
         if any(_includes(api_versions, version) for api_versions in version_lists):
             return version
     return ""

@@ -63,9 +63,11 @@ def warnings(
             ("expression", validation.Expression),
             ("messageExpression", validation.messageExpression),
         ):
+            if not source:
+                continue
             messages = [
                 f"{kind.api_version}, Kind={kind.kind}: {error}\n"
-                for kind in (kinds if source else ())
+                for kind in kinds
                 if (error := _compile_error(source, policy.spec, cel_type_of(kind), params_type))
             ]
             if messages:

@@ -160,9 +160,10 @@ class WatchHub:
             for update in updates
             if update.old is not None and _generation(update.new) != _generation(update.old)
         }
-        for watcher in self._watchers if changed_at else ():
-            if watcher.resource in changed_at:
-                watcher.end_after(changed_at[watcher.resource])
+        if changed_at:
+            for watcher in self._watchers:
+                if watcher.resource in changed_at:
+                    watcher.end_after(changed_at[watcher.resource])
 
     def _publish(self, changes: Sequence[Change], updates: Sequence[CacheUpdate]) -> None:
         """Add a commit to the ring, and queue the watchers of its topics to be woken."""

@@ -222,9 +222,10 @@ class ResourceTable:
             return
         for position, values in enumerate(new.listed):
             buckets = self._multi_indexes[position][2]
-            for value in old_values[position] if old_values else ():
-                if value not in values:
-                    _remove_from_index(buckets, value, new.key)
+            if old_values:
+                for value in old_values[position]:
+                    if value not in values:
+                        _remove_from_index(buckets, value, new.key)
             for value in values:
                 buckets.setdefault(value, {})[new.key] = new
 

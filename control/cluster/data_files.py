@@ -72,8 +72,9 @@ async def _maintain(data_dir: Path, ca: CertificateAuthority, is_ready: Callable
         await asyncio.sleep(CHECK_S)
         with contextlib.suppress(OSError):
             _restore_ca(data_dir, ca)
-            for name in (DAMAGE_NOTE, PEER_HINTS) if is_ready() else ():
-                (data_dir / name).unlink(missing_ok=True)
+            if is_ready():
+                for name in (DAMAGE_NOTE, PEER_HINTS):
+                    (data_dir / name).unlink(missing_ok=True)
 
 
 def _restore_ca(data_dir: Path, ca: CertificateAuthority) -> None:

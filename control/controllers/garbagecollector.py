@@ -200,8 +200,10 @@ class GarbageCollector:
         there may be too many kinds to search one by one.
         """
         for entry, present in ((update.old, False), (update.new, True)):
-            for reference in entry.message.metadata.ownerReferences[:] if entry else ():
-                if entry is None or (reference.controller and not is_custom(entry.key.resource)):
+            if not entry:
+                continue
+            for reference in entry.message.metadata.ownerReferences[:]:
+                if reference.controller and not is_custom(entry.key.resource):
                     continue
                 if present:
                     self._other_references.setdefault(reference.uid, {})[entry.key] = None

@@ -391,10 +391,11 @@ def _describe_obstacle(
     obstacle.code = _OBSTACLE_CODES.get(reason, "OtherConstraint")
     obstacle.reason = reason.removeprefix("node(s) ")
     node = table.nodes[slots[0]] if len(slots) else None
-    for taint in node.spec.taints if node is not None else ():
-        if reason == filters.untolerated_reason(taint):
-            obstacle.code, obstacle.taint = "UntoleratedTaint", taint.key
-            obstacle.reason = _NODE_STATES.get(taint.key, obstacle.reason)
+    if node is not None:
+        for taint in node.spec.taints:
+            if reason == filters.untolerated_reason(taint):
+                obstacle.code, obstacle.taint = "UntoleratedTaint", taint.key
+                obstacle.reason = _NODE_STATES.get(taint.key, obstacle.reason)
     for resource, amount in shape.requests.items():
         if reason != filters.insufficient_reason(resource) or resource == requests.PODS:
             continue

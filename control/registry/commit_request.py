@@ -47,7 +47,9 @@ class WriteBatch:
     def intents_at(self, positions: Sequence[int]) -> list[Intent]:
         """Return the intents at `positions`, as mutating admission left them."""
         intents = [self.intents[position] for position in positions]
-        for index, position in enumerate(positions if self.mutated else ()):
+        if not self.mutated:
+            return intents
+        for index, position in enumerate(positions):
             mutated = self.mutated.get(position)
             if isinstance(mutated, MutatedIntent):
                 intents[index] = mutated.intent

@@ -56,10 +56,14 @@ def is_unused(view: RegistryView, resource: str, name: str) -> bool:
     entry = view.get(resource, "", name)
     if entry is None or not is_placeholder(resource, entry.message):
         return False
-    return _HELM_RELEASE not in entry.message.metadata.annotations and all(
+    if _HELM_RELEASE in entry.message.metadata.annotations:
+        return False
+    if resource != CRD_RESOURCE:
+        return True
+    return all(
         (managers := item.message.metadata.managedFields)
         and all(fields.manager.startswith(CONTROLLER_PREFIX) for fields in managers)
-        for item in (view.list(name) if resource == CRD_RESOURCE else ())
+        for item in view.list(name)
     )
 
 

@@ -125,11 +125,13 @@ class ReferenceChecker:
             return [*islice(filter(None, problems), WARNINGS_MAX)]
         if not is_new_selector:
             return []
-        candidates = [
-            references.pod_of(resource, entry.message)
-            for resource in (references.POD_SOURCES if self._may_suggest() else ())
-            for entry in self._view.list(resource, namespace)[:COMPARED_MAX]
-        ]
+        candidates = []
+        if self._may_suggest():
+            candidates = [
+                references.pod_of(resource, entry.message)
+                for resource in references.POD_SOURCES
+                for entry in self._view.list(resource, namespace)[:COMPARED_MAX]
+            ]
         return [references.empty_selection(selector, candidates)]
 
     def _selected_pods(self, namespace: str, selector: dict[str, str]) -> Iterator[Any]:
@@ -139,11 +141,12 @@ class ReferenceChecker:
         for resource in references.POD_SOURCES:
             entries = self._view.list(resource, namespace)
             self._listed += len(entries)
-            for entry in entries if self._listed < LISTED_MAX else ():
-                if needle in entry.data:
-                    pod = references.pod_of(resource, entry.message)
-                    if references.selects(selector, pod.metadata.labels):
-                        yield pod
+            if self._listed < LISTED_MAX:
+                for entry in entries:
+                    if needle in entry.data:
+                        pod = references.pod_of(resource, entry.message)
+                        if references.selects(selector, pod.metadata.labels):
+                            yield pod
 
 
 class WriteWarner:

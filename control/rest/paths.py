@@ -137,7 +137,9 @@ def request_attributes(request: RestRequest) -> AccessAttributes:
 
 def _selected_name(fields: str) -> str:
     """Return the name that a field selector requires, or "" if there is none or it has escapes."""
-    for term in () if "\\" in fields else fields.split(","):
+    if "\\" in fields:
+        return ""
+    for term in fields.split(","):
         label, _, value = term.partition("=")
         if label == "metadata.name":
             return value.removeprefix("=")

@@ -101,7 +101,10 @@ class ControlJoinHandler:
                 "this cluster keeps its state in its control nodes, not in etcd: start the new "
                 "one without --store",
             )
-        for address in (*([request.peer] if request.peer else []), *request.endpoints):
+        given = list(request.endpoints)
+        if request.peer:
+            given.insert(0, request.peer)
+        for address in given:
             if not ADDRESS.fullmatch(address):
                 raise ApiError(Reason.BAD_REQUEST, f'"{address[:253]}" is not HOST:PORT')
         return RaftMember(request.member, request.name, request.peer, tuple(request.endpoints))

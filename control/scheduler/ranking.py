@@ -385,8 +385,9 @@ class NodeRanking:
             self._counted_masks.clear()
             self._spread_domains.clear()
         owner_pods = table.owner_counts(self.shape.owner)
-        for slot in slots if self._spreads_owner else ():
-            self._spread_scores[slot] = scores.spread_score(owner_pods.get(slot, 0))
+        if self._spreads_owner:
+            for slot in slots:
+                self._spread_scores[slot] = scores.spread_score(owner_pods.get(slot, 0))
         if len(slots) > ONE_BY_ONE_MAX:
             self._rescore(np.fromiter(slots, np.intp, len(slots)))
         else:

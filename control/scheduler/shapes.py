@@ -216,7 +216,9 @@ def _copy_container(trimmed: core.Container, container: core.Container, *, ports
     trimmed.resources.requests.MergeFrom(container.resources.requests)
     if container.restartPolicy:
         trimmed.restartPolicy = container.restartPolicy
-    for port in container.ports if ports else ():
+    if not ports:
+        return
+    for port in container.ports:
         if port.hostPort:
             trimmed.ports.add(protocol=port.protocol, hostPort=port.hostPort, hostIP=port.hostIP)
 

@@ -183,9 +183,10 @@ class NodeTable:
     def _drop_images(self, slot: int) -> None:
         """Remove the images of the slot's current node from the index."""
         node = self.nodes[slot]
-        for image in node.status.images if node is not None else ():
-            for name in image.names:
-                multimaps.discard(self.images, name, slot)
+        if node is not None:
+            for image in node.status.images:
+                for name in image.names:
+                    multimaps.discard(self.images, name, slot)
 
     def assume(
         self, pod: PodKey, node: str, shape: PodShape, traits: PodTraits = NO_TRAITS

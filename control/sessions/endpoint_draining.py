@@ -169,8 +169,10 @@ class EndpointDrainTracker(Generic[DrainWaiter]):
 
 def _endpoint_states(entry: CacheEntry | None) -> dict[str, int]:
     """Return the state of each pod in a slice, by uid."""
+    if entry is None:
+        return {}
     states = {}
-    for endpoint in () if entry is None else entry.message.endpoints:
+    for endpoint in entry.message.endpoints:
         conditions = endpoint.conditions
         if conditions.terminating:
             state = _LEAVING

@@ -94,10 +94,13 @@ def pool_server(
     options = _SERVER_OPTIONS.get(reference.protocol, "")
     if reference.HasField("tls"):
         options = trust.server_options(reference.tls) + _ALPN.get(reference.protocol, "")
-    for source in map(ipaddress.ip_address, bridge_addresses if endpoint.from_bridge else ()):
-        if source.version == address.version:
-            identity.append("bridge")  # HAProxy cannot change the source of an existing server.
-            options += f" source ipv{source.version}@{source}{':' if source.version == 6 else ''}"
+    if endpoint.from_bridge:
+        for source in map(ipaddress.ip_address, bridge_addresses):
+            if source.version == address.version:
+                # HAProxy cannot change the source of an existing server.
+                identity.append("bridge")
+                suffix = ":" if source.version == 6 else ""
+                options += f" source ipv{source.version}@{source}{suffix}"
     return PoolServer(slot, "s" + digest(*identity), text, options)
 
 

@@ -45,18 +45,19 @@ class AccessLogSearch:
         wanted = query.tail_lines if query.HasField("tail_lines") else ROUTE_LINES_MAX
         room = min(wanted, ROUTE_LINES_MAX)
         found: list[tuple[int, str]] = []
-        for block in blocks if room > 0 else ():
-            entries = [
-                entry
-                for time_us, lines in block.runs
-                for entry in enumerate(lines, time_us)
-                if self.after_us < entry[0] <= self.until_us
-            ][::step]
-            found += self._select(entries, block)[: room - len(found)]
-            if len(found) == room or (entries and query.is_paged and is_late()):
-                last_us = found[-1][0] if len(found) == room else entries[-1][0]
-                page.resume_us = last_us - self.newest_first if query.is_paged else 0
-                break
+        if room > 0:
+            for block in blocks:
+                entries = [
+                    entry
+                    for time_us, lines in block.runs
+                    for entry in enumerate(lines, time_us)
+                    if self.after_us < entry[0] <= self.until_us
+                ][::step]
+                found += self._select(entries, block)[: room - len(found)]
+                if len(found) == room or (entries and query.is_paged and is_late()):
+                    last_us = found[-1][0] if len(found) == room else entries[-1][0]
+                    page.resume_us = last_us - self.newest_first if query.is_paged else 0
+                    break
         for time_us, text in found[::step]:
             page.lines.add(time_us=time_us, text=text)
         return page

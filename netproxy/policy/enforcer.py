@@ -110,7 +110,9 @@ class PolicyEnforcer:
     def bypass(self) -> str:
         """Return why traffic between pods of this node bypasses the rules, or "" if it does not."""
         families = set(map(rules.family_of, self._state.site.pod_cidrs))
-        for family in sorted(families) if self._state.active else ():
+        if not self._state.active:
+            return ""
+        for family in sorted(families):
             name = BRIDGE_SYSCTLS[family]
             with contextlib.suppress(OSError):
                 if (BRIDGE_SYSCTL_DIRECTORY / name).read_text().strip() == "1":

@@ -379,17 +379,18 @@ def _block_match(cidrs: Sequence[str], peer_field: str, site: PolicySite) -> _Ma
     family = family_of(cidrs[0])
     networks = [ipaddress.ip_network(cidr) for cidr in cidrs]
     included, excluded = [], []
-    for pair in site.routers if peer_field == _PEER_FIELD[INGRESS] else ():
-        if len(addresses := canonical_addresses(pair)) != len(pair):
-            continue
-        has_router, has_node = (
-            any(address in network for network in networks)
-            for address in map(ipaddress.ip_address, addresses)
-        )
-        if has_node and not has_router:
-            included.append(addresses[0])
-        elif has_router and not has_node:
-            excluded.append(addresses[0])
+    if peer_field == _PEER_FIELD[INGRESS]:
+        for pair in site.routers:
+            if len(addresses := canonical_addresses(pair)) != len(pair):
+                continue
+            has_router, has_node = (
+                any(address in network for network in networks)
+                for address in map(ipaddress.ip_address, addresses)
+            )
+            if has_node and not has_router:
+                included.append(addresses[0])
+            elif has_router and not has_node:
+                excluded.append(addresses[0])
     match = _range_match(f"{family} {peer_field}", [*cidrs, *included], family)
     if not excluded:
         return match

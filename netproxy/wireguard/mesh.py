@@ -162,9 +162,10 @@ class WireGuardMesh:
                         await self.refresh()
                     self._listen(self._plan)
                     may_send = not self.problem and self._in_flight < HELLOS_IN_FLIGHT_MAX
-                    for hello in self.links.due_hellos(time.monotonic()) if may_send else ():
-                        self._in_flight += 1
-                        group.create_task(self._send(hello))
+                    if may_send:
+                        for hello in self.links.due_hellos(time.monotonic()):
+                            self._in_flight += 1
+                            group.create_task(self._send(hello))
                     after_tick()
                     await wait_for_event(self._wake, TICK_S if self._plan.is_on else None)
         finally:

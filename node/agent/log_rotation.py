@@ -90,13 +90,14 @@ class LogSizeMonitor:
         """Rotate the logs that are too large, and return the seconds until the next check."""
         paths = self._paths = dict(self._running_logs())
         self._rotated_at = {key: times for key, times in self._rotated_at.items() if key in paths}
-        for container_id in await asyncio.to_thread(_too_large, paths) if paths else ():
-            # `rotate_all` logs a failure, and reopens a log that is missing.
-            with contextlib.suppress(OSError, ContainerRuntimeError):
-                if await asyncio.to_thread(_rename, Path(paths[container_id]), archive):
-                    earlier = self._rotated_at.get(container_id, [])
-                    self._rotated_at[container_id] = [*earlier[-FILES_MAX:], now]
-                    await runtime.reopen_log(container_id)
+        if paths:
+            for container_id in await asyncio.to_thread(_too_large, paths):
+                # `rotate_all` logs a failure, and reopens a log that is missing.
+                with contextlib.suppress(OSError, ContainerRuntimeError):
+                    if await asyncio.to_thread(_rename, Path(paths[container_id]), archive):
+                        earlier = self._rotated_at.get(container_id, [])
+                        self._rotated_at[container_id] = [*earlier[-FILES_MAX:], now]
+                        await runtime.reopen_log(container_id)
         is_hurried = any(now < times[-1] + 2 * CHECK_S for times in self._rotated_at.values())
         return FLOOD_CHECK_S if is_hurried else CHECK_S
 

@@ -145,11 +145,13 @@ class EvictionManager:
     async def _evict(self, threshold: EvictionThreshold, observed: SignalObservation) -> None:
         """Evict the highest-ranked pod, if any can be evicted."""
         reading = await self._stats.measure()
-        pods = {
-            uid: (self._machines[uid], counters)
-            for uid, counters in (reading.pods.items() if reading is not None else ())
-            if uid in self._machines and self._is_evictable(self._machines[uid])
-        }
+        pods = {}
+        if reading is not None:
+            pods = {
+                uid: (self._machines[uid], counters)
+                for uid, counters in reading.pods.items()
+                if uid in self._machines and self._is_evictable(self._machines[uid])
+            }
         dedicated_image_fs = self._has_dedicated_image_fs()
         ranked = ranking.rank_pods(
             (

@@ -118,6 +118,7 @@ def eviction_message(
                 f"Container {container.name} was using {format_amount(signal, used)}, request is"
                 f" {format_amount(signal, request)}, has larger consumption of {resource_name}. "
             )
-    for name, used in counters.files.volumes.items() if resource_name == requests.STORAGE else ():
-        text += f'Volume "{name}" was using {format_amount(signal, used)}. '
+    if resource_name == requests.STORAGE:
+        for name, used in counters.files.volumes.items():
+            text += f'Volume "{name}" was using {format_amount(signal, used)}. '
     return text

@@ -149,9 +149,10 @@ class ImagePuller:
         It needs only the ID that a pod's status shows. Call this after the runtime has resolved the
         names for a container or volume, because another pod's pull can move a tag at any time.
         """
-        for image in images if self._impostors or self._records.may_have_salted() else ():
-            if not image.startswith(STORED_IMAGES):
-                self._check_origin(image, await self._runtime.image_status(image))
+        if self._impostors or self._records.may_have_salted():
+            for image in images:
+                if not image.startswith(STORED_IMAGES):
+                    self._check_origin(image, await self._runtime.image_status(image))
 
     def _check_origin(self, image: str, status: RuntimeImage | None) -> None:
         name = image_name(image)

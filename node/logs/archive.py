@@ -109,7 +109,9 @@ class LogArchive:
 
     def register(self, pods: Iterable[LoggedPod]) -> None:
         """Store the descriptions of pods that have a log directory, if they are new or changed."""
-        for pod in pods if self._budget.enabled else ():
+        if not self._budget.enabled:
+            return
+        for pod in pods:
             known = self._pods.get(pod.directory)
             if known is not None and (known.labels, known.owner) == (pod.labels, pod.owner):
                 continue
@@ -135,10 +137,11 @@ class LogArchive:
 
     def keep_pod(self, directory: Path) -> None:
         """Archive a pod's logs, and remove its log directory. Raises OSError if that remains."""
-        for path in list(directory.glob("*/*.log*")) if self._budget.enabled else ():
-            if not path.parent.is_symlink():
-                with contextlib.suppress(OSError):
-                    self.keep(path)
+        if self._budget.enabled:
+            for path in list(directory.glob("*/*.log*")):
+                if not path.parent.is_symlink():
+                    with contextlib.suppress(OSError):
+                        self.keep(path)
         shutil.rmtree(directory)
         self._due_at = 0.0
 

@@ -146,11 +146,12 @@ def _maybe_start(state: PodState, record: ContainerRecord, out: Out) -> None:
         return
     if state.orphans is not None or not _policies_applied(state, out):
         return
-    for earlier in () if record.init or record.target is not None else state.containers:
-        if earlier is record:
-            break
-        if earlier.blocks_later_containers:
-            return
+    if not record.init and record.target is None:
+        for earlier in state.containers:
+            if earlier is record:
+                break
+            if earlier.blocks_later_containers:
+                return
     target = state.find(record.target) if record.target else None
     if target is not None and target.stage is not ContainerStage.RUNNING:
         message = f'container "{target.name}" is the target container and is not running'

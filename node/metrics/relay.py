@@ -42,11 +42,14 @@ def listen(addresses: Iterable[str], port: int) -> Iterator[Sequence[socket.sock
     with contextlib.ExitStack() as stack:
         listeners = []
         try:
-            for address in addresses if port else ():
-                family = socket.AF_INET6 if ":" in address else socket.AF_INET
-                listener = stack.enter_context(socket.create_server((address, port), family=family))
-                listener.setblocking(False)
-                listeners.append(listener)
+            if port:
+                for address in addresses:
+                    family = socket.AF_INET6 if ":" in address else socket.AF_INET
+                    listener = stack.enter_context(
+                        socket.create_server((address, port), family=family)
+                    )
+                    listener.setblocking(False)
+                    listeners.append(listener)
         except OSError as error:
             log.warning("the kubelet port is not served", port=port, why=error.strerror)
             stack.close()

@@ -69,8 +69,9 @@ async def report(
     await finished.wait()
     for machine, event in found:
         record(machine, event)
-    for observe in observers if measured else ():
-        await observe(measured)
+    if measured:
+        for observe in observers:
+            await observe(measured)
 
 
 def check_pod(pod: core.Pod, directory: Path) -> Iterator[str]:

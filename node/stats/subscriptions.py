@@ -126,11 +126,13 @@ class SubscriptionReporter:
     async def scrape_histograms(self) -> None:
         """Scrape the subscribed histograms once. The next report has the results."""
         wanted = [item for item in self._subscriptions if item.histograms]
-        targets = {
-            pod.machine.uid: HistogramTarget(pod.machine.pod, ip, pod.histograms)
-            for pod in (select_pods(self._machines, wanted) if wanted else ())
-            if pod.histograms and (ip := _address_of(pod.machine))
-        }
+        targets = {}
+        if wanted:
+            targets = {
+                pod.machine.uid: HistogramTarget(pod.machine.pod, ip, pod.histograms)
+                for pod in select_pods(self._machines, wanted)
+                if pod.histograms and (ip := _address_of(pod.machine))
+            }
         await self._histograms.scrape(targets)
 
     async def measure(self) -> None:

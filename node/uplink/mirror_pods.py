@@ -102,7 +102,9 @@ class MirrorPodSyncer:
             ]
         uids = {pod.metadata.uid for pod in mirror_pods.values()}
         self._sent = {uid: data for uid, data in self._sent.items() if uid in uids}
-        for outcome in await self._client.batch(writes) if writes else ():
+        if not writes:
+            return
+        for outcome in await self._client.batch(writes):
             if outcome.error is not None:
                 self._sent.clear()
                 raise outcome.error

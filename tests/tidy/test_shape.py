@@ -1,7 +1,8 @@
-"""Check module names and docstrings, leftover TODOs and the symlinks in holdfast/."""
+"""Check module names and docstrings, leftover TODOs, loop headers and the symlinks in holdfast/."""
 
 from __future__ import annotations
 
+import ast
 import re
 
 import pytest
@@ -10,6 +11,7 @@ from tests.tidy.source import ROOT, Source, everything, product
 
 BANNED_NAMES = {"utils", "util", "helpers", "helper", "common", "misc", "managers"}
 BANNED_WORDS = re.compile(r"\b(TODO|FIXME|XXX|for now|currently)\b")
+EMPTY_COLLECTIONS = {"()", "[]", "{}", "set()", "frozenset()"}
 
 
 @pytest.mark.parametrize("source", product(), ids=lambda s: str(s.path))
@@ -32,6 +34,23 @@ def test_no_markers_of_unfinished_work() -> None:
         if BANNED_WORDS.search(line)
     ]
     assert not offenders, f"finish it, or write down why it is so: {offenders}"
+
+
+def _is_conditionally_empty(node: ast.AST) -> bool:
+    return isinstance(node, ast.IfExp) and any(
+        ast.unparse(branch) in EMPTY_COLLECTIONS for branch in (node.body, node.orelse)
+    )
+
+
+def test_loops_do_not_hide_a_condition() -> None:
+    offenders = [
+        f"{source.path}:{node.iter.lineno}"
+        for source in product()
+        for node in ast.walk(source.tree)
+        if isinstance(node, ast.For | ast.AsyncFor | ast.comprehension)
+        and any(map(_is_conditionally_empty, ast.walk(node.iter)))
+    ]
+    assert not offenders, f"write an `if` statement, not `for x in xs if y else ()`: {offenders}"
 
 
 def test_links_of_the_package_point_to_its_folders() -> None:

@@ -40,8 +40,9 @@ def stored(tree: dict[str, Any]) -> tuple[v2.HorizontalPodAutoscaler, list[Cause
             if spec.HasField(field):
                 setattr(new.spec, field, getattr(spec, field))
     v1_metrics = _parse_annotation(old, METRICS, list)
-    for v1_metric in v1_metrics if all(map(_is_v1_metric, v1_metrics)) else ():
-        new.spec.metrics.append(from_json(v2.MetricSpec, _metric_to_v2(v1_metric))[0])
+    if all(map(_is_v1_metric, v1_metrics)):
+        for v1_metric in v1_metrics:
+            new.spec.metrics.append(from_json(v2.MetricSpec, _metric_to_v2(v1_metric))[0])
     if spec.HasField("targetCPUUtilizationPercentage"):
         metric = new.spec.metrics.add(type="Resource")
         metric.resource.name = "cpu"

@@ -114,7 +114,9 @@ async def _delete_images(
     client: Client, namespace: str, repositories: set[str], report: Callable[[str], None]
 ) -> None:
     """Delete the builds. The API server refuses that for one which something else uses."""
-    for stored in (await client.list(images.RESOURCE, namespace)).objects if repositories else ():
+    if not repositories:
+        return
+    for stored in (await client.list(images.RESOURCE, namespace)).objects:
         repository, _, tag = stored.spec.image.rpartition(":")
         if repository in repositories and re.fullmatch("[0-9a-f]{12}", tag):
             with tolerating(Reason.NOT_FOUND, Reason.FORBIDDEN, Reason.CONFLICT):

@@ -34,7 +34,9 @@ def needs_verification(backup: Backup, history: Sequence[Backup]) -> bool:
     """Return whether a new backup is the first of one of its namespaces since damage was found."""
     found_at = _found_at(history)
     affected = found_at.keys() & set(backup.status.namespaces)
-    for other in filter(backups.is_good, history) if affected else ():
+    if not affected:
+        return False
+    for other in filter(backups.is_good, history):
         taken_at = backups.taken_at(other)
         affected -= {name for name in other.status.namespaces if taken_at > found_at.get(name, 0)}
     return bool(affected)

@@ -88,10 +88,11 @@ def _own_group(scratch: ComposeConversion, name: str) -> ServiceGroup:
 def colocate_claims(conversion: ComposeConversion) -> None:
     """Annotate each claim of a group of several services with the group's claims."""
     for group in find_groups(conversion):
-        for name in group.claims if len(group.services) > 1 else ():
-            if claim := conversion.objects.get(("PersistentVolumeClaim", name)):
-                peers = ",".join(sorted(group.claims))
-                claim["metadata"]["annotations"] = {colocation.ANNOTATION: peers}
+        if len(group.services) > 1:
+            for name in group.claims:
+                if claim := conversion.objects.get(("PersistentVolumeClaim", name)):
+                    peers = ",".join(sorted(group.claims))
+                    claim["metadata"]["annotations"] = {colocation.ANNOTATION: peers}
 
 
 def tie_to_nodes(pod: PodDraft) -> None:
@@ -128,9 +129,11 @@ def assign_nodes(
     """
     known = {**running, **recorded}
     located = sorted(group.binders & known.keys()) or sorted(group.services & known.keys())
+    if not located:
+        return {}
     return {
         name: known.get(name, known[located[0]])
-        for name in (group.services if located else ())
+        for name in group.services
         if name in group.binders or name in recorded or name not in running
     }
 

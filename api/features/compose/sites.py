@@ -258,8 +258,9 @@ def _edit_ingress(requested: Site, ingress: Tree) -> None:
     missing = [host for host in given if host not in served]
     if missing and len(served) == 1 and served[0] not in given:
         hosts.rename_host(ingress, served[0], missing.pop(0))
-    for host in missing if ingress["spec"].get("rules") else ():
-        hosts.add_host(ingress, host, is_first=len(given) == 1)
+    if ingress["spec"].get("rules"):
+        for host in missing:
+            hosts.add_host(ingress, host, is_first=len(given) == 1)
 
 
 def _convert(site: Site, target: ConvertOptions, live: LiveTrees) -> ComposeConversion:

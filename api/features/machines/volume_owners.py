@@ -201,7 +201,10 @@ def _walk(root: Path) -> Iterator[tuple[str, int]]:
         if os.fstat(descriptor).st_dev != device:
             folders.clear()
             continue
-        for name in (*(["."] if folder == str(root) else []), *folders, *files):
+        names = [*folders, *files]
+        if folder == str(root):
+            names.insert(0, ".")
+        for name in names:
             with contextlib.suppress(FileNotFoundError):
                 handle = os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=descriptor)
                 try:

@@ -351,7 +351,9 @@ class PolicyEvaluator:
                     return DirectionDecision(DecisionBasis.RULE, (policy.name,), rule.path)
                 if peer.address is None and any(matcher.ranges for matcher in rule.peers):
                     needs_address = True
-            for domain in policy.domains if direction == EGRESS else ():
+            if direction != EGRESS:
+                continue
+            for domain in policy.domains:
                 if _domain_matches(domain, connection):
                     path = f"{network_policy.DOMAINS_ANNOTATION} ({domain.name})"
                     return DirectionDecision(DecisionBasis.RULE, (policy.name,), path)

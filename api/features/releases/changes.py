@@ -186,9 +186,10 @@ def complete(
     release has changed, so that the release waits for all of them and can take all of them back.
     """
     by_key = {change.key: change for change in changes if change.before != change.after}
-    for key, tree in taken_back([superseded] if superseded else [], live).items():
-        unchanged = ObjectChange(*key, live.get(key), live.get(key), None)
-        by_key[key] = by_key.get(key, unchanged)._replace(fallback=tree)
+    if superseded:
+        for key, tree in taken_back([superseded], live).items():
+            unchanged = ObjectChange(*key, live.get(key), live.get(key), None)
+            by_key[key] = by_key.get(key, unchanged)._replace(fallback=tree)
     affected = {key for key, change in by_key.items() if _differs_from_fallback(change)}
     for key, tree in live.items():
         if key[0] != "Job" and affected & objects.sources_of(tree).keys():

@@ -94,7 +94,9 @@ class _Merger:
                 value := self.value(child_path(path, key), key, *sides, schema.of(key))
             ) is not None:
                 merged[key] = value
-        for fields in _ALTERNATIVES if schema.message is not None else ():
+        if schema.message is None:
+            return merged
+        for fields in _ALTERNATIVES:
             if chosen := fields & wanted.keys() & merged.keys():
                 for other in (fields - chosen) & merged.keys():
                     del merged[other]

@@ -41,7 +41,8 @@ async def _read(client: Client, names: Sequence[str]) -> tuple[StoragePool | Non
     with tolerating(Reason.FORBIDDEN):
         pool = await find_pool(client)
     members = disruption.members(pool)
-    for name in () if members.isdisjoint(names) else sorted(members):
-        with tolerating(Reason.NOT_FOUND, Reason.FORBIDDEN):
-            nodes.append(await client.get("nodes", name))
+    if not members.isdisjoint(names):
+        for name in sorted(members):
+            with tolerating(Reason.NOT_FOUND, Reason.FORBIDDEN):
+                nodes.append(await client.get("nodes", name))
     return pool, nodes

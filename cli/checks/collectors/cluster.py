@@ -70,8 +70,9 @@ async def collect_cluster(
         problems: dict[str, list[ProblemDetail]] = {}
         health_error = ""
         try:
-            for problem in await read_problems(client, "nodes") if nodes else ():
-                problems.setdefault(problem.object.name, []).append(problem)
+            if nodes:
+                for problem in await read_problems(client, "nodes"):
+                    problems.setdefault(problem.object.name, []).append(problem)
         except ApiError as error:
             health_error = error.message
     node_facts = tuple(_node(node, problems.get(node.metadata.name, ())) for node in nodes)

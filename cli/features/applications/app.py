@@ -148,11 +148,13 @@ async def list_releases(client: Client, application: Application) -> None:
     state, number = history[-1].state, history[-1].info.number
     if state.phase is ReleasePhase.RELEASING:
         step = history[-1].plan().steps[state.step]
-        for _, job in step.awaited if step.purpose is StepPurpose.COMMAND else ():
-            cancel = f"holdfast delete job {job} -n {application.namespace}"
-            click.echo(
-                f"Release {number} is running its release command. To end both: {cancel}", err=True
-            )
+        if step.purpose is StepPurpose.COMMAND:
+            for _, job in step.awaited:
+                cancel = f"holdfast delete job {job} -n {application.namespace}"
+                click.echo(
+                    f"Release {number} is running its release command. To end both: {cancel}",
+                    err=True,
+                )
 
 
 @command.command("undo")

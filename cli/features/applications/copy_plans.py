@@ -110,9 +110,10 @@ def _references(tree: Tree) -> Iterator[_Key]:
     """Yield what an object needs. An image, and an ApplySet's parent, are named by other means."""
     if parent := tree["metadata"].get("labels", {}).get(applysets.PART_OF):
         yield applysets.ID, parent
-    for key, value in objects.annotations_of(tree).items() if tree["kind"] == "Ingress" else ():
-        if key.endswith("secret"):
-            yield "secrets", value.rpartition("/")[2]
+    if tree["kind"] == "Ingress":
+        for key, value in objects.annotations_of(tree).items():
+            if key.endswith("secret"):
+                yield "secrets", value.rpartition("/")[2]
     for (kind, source), name in objects.sources_of(tree).items():
         yield from ((records.resource_of(kind), each) for each in (source, name))
     spec = objects.template_of(tree).get("spec", {})

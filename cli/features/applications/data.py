@@ -194,8 +194,9 @@ def _choose_volumes(
     with_backup = [release for release in history if release.state.backup]
     matching = [each for each in with_backup if each.state.backup == backup.metadata.name]
     volumes = sorted(set(request.volumes))
-    for release in () if volumes else matching or with_backup[-1:]:
-        volumes = data_offers.default_volumes(release, live, backup)
+    if not volumes:
+        for release in matching or with_backup[-1:]:
+            volumes = data_offers.default_volumes(release, live, backup)
     if not volumes:
         message = "the release command depends on no service with a volume, so give --volume"
         raise ApiError(Reason.BAD_REQUEST, f"{message}: {listed}")

@@ -87,7 +87,9 @@ async def survey(
         for item in listed[backups.SCHEDULES]
     }
     for resource in (backups.REPOSITORIES, backups.SCHEDULES):
-        for problem in await read_problems(client, resource) if listed[resource] else ():
+        if not listed[resource]:
+            continue
+        for problem in await read_problems(client, resource):
             name = f"{kinds.by_resource(resource).singular}/{problem.object.name}"
             if problem.state != NOTICE:
                 problems.setdefault(name, problem.detail)

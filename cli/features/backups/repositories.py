@@ -89,15 +89,24 @@ def secret_data(url: str, files: CredentialFiles, *, may_ask: bool = False) -> d
             data[key], sources[key] = os.fsencode(typed), "the password"
         elif applies and key != layout.CA_CERTIFICATE:
             raise click.UsageError(f"this repository needs {flag}")
-    for name in layout.S3_VARIABLES if is_s3 else ():
-        if value := os.environ.get(name):
-            data[name] = os.fsencode(value)
-        elif name not in layout.OPTIONAL_KEYS:
-            raise click.UsageError(f"an S3 repository needs the environment variable {name}")
+    if is_s3:
+        data.update(_s3_variables())
     if problem := layout.secret_problem(url, data):
         for key, source in sources.items():
             problem = problem.replace(f'the key "{key}"', source)
         raise click.UsageError(problem.replace("missing or empty", "empty"))
+    return data
+
+
+def _s3_variables() -> dict[str, bytes]:
+    from holdfast.api.features.backups.restic import layout
+
+    data = {}
+    for name in layout.S3_VARIABLES:
+        if value := os.environ.get(name):
+            data[name] = os.fsencode(value)
+        elif name not in layout.OPTIONAL_KEYS:
+            raise click.UsageError(f"an S3 repository needs the environment variable {name}")
     return data
 
 

@@ -291,10 +291,11 @@ def _backup_warnings(backup: Backup, scope: RestoreScope) -> list[str]:
     status = selected.status
     if scope.namespaces:
         status.ClearField("omittedCount")
-    for entries in (status.volumes, status.skipped, status.omitted) if scope.namespaces else ():
-        for index in reversed(range(len(entries))):
-            if entries[index].namespace not in scope.namespaces:
-                del entries[index]
+    if scope.namespaces:
+        for entries in (status.volumes, status.skipped, status.omitted):
+            for index in reversed(range(len(entries))):
+                if entries[index].namespace not in scope.namespaces:
+                    del entries[index]
     omitted = (f"the backup does not hold {text}" for text in backups.omissions(selected))
     return list(filter(None, (backups.damage(backup), *backups.warnings(selected), *omitted)))
 

@@ -46,9 +46,12 @@ def plan_lines(backup: Backup, plan: RestorePlan, *, verbose: bool) -> Iterator[
     yield from _section("Fill with data", fills, is_whole=verbose)
     hidden = [f"{resource} in {name}" if name else resource for resource, name in plan.withheld]
     yield from _section("Leave out, because you may not read them", hidden, is_whole=verbose)
-    for reason in dict.fromkeys(reason for reason, _ in plan.skipped) if verbose else ():
-        counts = [f"{n} {key[1]}" for key, n in sorted(plan.skipped.items()) if key[0] == reason]
-        yield from _section(f"Leave out, because {reason}", counts)
+    if verbose:
+        for reason in dict.fromkeys(reason for reason, _ in plan.skipped):
+            counts = [
+                f"{n} {key[1]}" for key, n in sorted(plan.skipped.items()) if key[0] == reason
+            ]
+            yield from _section(f"Leave out, because {reason}", counts)
     if plan.skipped and not verbose:
         count = sum(plan.skipped.values())
         yield f"Leave out {count} other objects, such as generated ones (see --verbose)"

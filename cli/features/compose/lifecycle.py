@@ -134,14 +134,15 @@ async def locate(client: Client, name: str, own: str, other: str) -> ProjectClie
     By default, `compose` uses a namespace of the project's name, and `deploy` that of the
     kubeconfig. Each thereby finds a project that the other has deployed.
     """
-    for namespace in (own, other) if own != other else ():
-        cluster = ProjectClient(client, name, namespace)
-        with tolerating(Reason.FORBIDDEN):
-            deployments = await cluster.labelled(RESOURCES["Deployment"])
-            # A copy that `compose -n` has put into the kubeconfig's namespace is not meant.
-            is_meant = namespace in (own, names.object_name(name)) or any(
-                rollouts.PROGRESS_DEADLINE in each.metadata.annotations for each in deployments
-            )
-            if deployments and is_meant:
-                return cluster
+    if own != other:
+        for namespace in (own, other):
+            cluster = ProjectClient(client, name, namespace)
+            with tolerating(Reason.FORBIDDEN):
+                deployments = await cluster.labelled(RESOURCES["Deployment"])
+                # A copy that `compose -n` has put into the kubeconfig's namespace is not meant.
+                is_meant = namespace in (own, names.object_name(name)) or any(
+                    rollouts.PROGRESS_DEADLINE in each.metadata.annotations for each in deployments
+                )
+                if deployments and is_meant:
+                    return cluster
     return ProjectClient(client, name, own)

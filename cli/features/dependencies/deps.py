@@ -62,7 +62,9 @@ def command(
             click.echo("\n".join(dependency_tree.format_dot(graphs)))
         elif not graphs:
             click.echo("No dependencies found", err=True)
-        for namespace, graph in {} if output else graphs.items():
+        if output:
+            return
+        for namespace, graph in graphs.items():
             if all_namespaces:
                 click.echo(f"Namespace {namespace}:")
             click.echo("\n".join(map(diagnosis.sanitize_line, dependency_tree.format_tree(graph))))

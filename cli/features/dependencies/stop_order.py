@@ -31,7 +31,9 @@ def waves_of(namespaces: Mapping[str, ListedNamespace], nodes: Collection[str]) 
     ranked: dict[tuple[bool, int], list[Pod]] = {}
     for lookup in namespaces.values():
         involved = _involved(lookup)
-        for depth, level in enumerate(dependencies.levels(lookup.objects) if involved else ()):
+        if not involved:
+            continue
+        for depth, level in enumerate(dependencies.levels(lookup.objects)):
             for resource, message in (lookup.objects[position] for position in level):
                 if DependencyNode(resource, message.metadata.name) not in involved:
                     continue

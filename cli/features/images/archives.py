@@ -40,10 +40,13 @@ class ImageArchive:
             for image in self._oci_images("index.json", [], depth=3):
                 names = [*by_config.get(image.config, image).names, *image.names]
                 by_config[image.config] = image._replace(names=list(dict.fromkeys(names)))
-        for item in self._json("manifest.json") if "manifest.json" in self._members else ():
-            image = self._image(item.get("RepoTags") or [], item["Config"], item["Layers"] or [])
-            names = by_config.get(image.config, image).names or image.names
-            by_config[image.config] = image._replace(names=names)
+        if "manifest.json" in self._members:
+            for item in self._json("manifest.json"):
+                image = self._image(
+                    item.get("RepoTags") or [], item["Config"], item["Layers"] or []
+                )
+                names = by_config.get(image.config, image).names or image.names
+                by_config[image.config] = image._replace(names=names)
         if not by_config:
             raise ValueError("no image")
         self.images = list(by_config.values())
@@ -80,7 +83,9 @@ class ImageArchive:
                 image = self._image(names, config, layers)
                 if image.platform != "unknown/unknown":
                     yield image
-        for item in (tree.get("manifests") or ()) if depth else ():
+        if not depth:
+            return
+        for item in tree.get("manifests") or ():
             annotations = item.get("annotations") or {}
             name = annotations.get(oci.FULL_NAME) or annotations.get(oci.REFERENCE, "")
             own = [name] if ":" in name or "/" in name else []  # Anything else is only a tag.

@@ -123,8 +123,9 @@ class SupportCollector:
                 kind.resource, namespace, limit=_PAGE_SIZE, continue_token=token
             )
             for message in page.objects:
-                for key, value in message.data.items() if kind.resource == "secrets" else ():
-                    self._redactor.learn(key, value)
+                if kind.resource == "secrets":
+                    for key, value in message.data.items():
+                        self._redactor.learn(key, value)
                 trees.append(self._redactor.redact_object(codec.to_json(message, kind)))
             if not (token := page.continue_token):
                 break

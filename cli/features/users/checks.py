@@ -42,9 +42,10 @@ async def collect_users(scope: CheckScope) -> UsersFact | None:
             return None
     editors: dict[str, set[str]] = {}
     for binding in bindings:
-        for subject in binding.subjects if binding.roleRef.name in users.POD_ROLES else ():
-            if subject.kind != users.ACCOUNT or subject.namespace == users.HOME:
-                editors.setdefault(binding.metadata.namespace, set()).add(subject.name)
+        if binding.roleRef.name in users.POD_ROLES:
+            for subject in binding.subjects:
+                if subject.kind != users.ACCOUNT or subject.namespace == users.HOME:
+                    editors.setdefault(binding.metadata.namespace, set()).add(subject.name)
     dangers = (
         users.root_access(join_first(sorted(editors[each.metadata.name]), 3), each)
         for each in namespaces

@@ -110,7 +110,9 @@ def find_all(text: str, expression: str, most: int = -1) -> list[str]:
     """Return the first `most` matches, or all of them if `most` is negative."""
     matches: list[str] = []
     end = -1
-    for match in pattern(expression).finditer(text) if most else ():
+    if not most:
+        return matches
+    for match in pattern(expression).finditer(text):
         if match.end() > end:  # Go skips an empty match directly after another match
             matches.append(match.group())
         end = match.end()

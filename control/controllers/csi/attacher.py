@@ -397,7 +397,9 @@ def _pod_volume_names(view: ClusterView, pod: CacheEntry) -> Iterator[str]:
     """
     for disk in inline_volumes.cloud_disks(pod.message):
         yield csi.attachment_name(disk, pod.message.spec.nodeName)
-    for name in claims.used_by(pod.message) if pod.listed[CLAIMS_AT] else ():
+    if not pod.listed[CLAIMS_AT]:
+        return
+    for name in claims.used_by(pod.message):
         claim = view.get(claims.CLAIMS, pod.key.namespace, name)
         if claim is None or not claims.is_bound(claim.message):
             continue

@@ -227,7 +227,9 @@ def _volume_changed(_view: ClusterView, update: CacheUpdate) -> Iterable[Reconci
 
 def _driver_registered(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
     """Yield the claims whose capacity differs from their request; they may await the driver."""
-    for entry in view.list(claims.CLAIMS) if update.new is not None else ():
+    if update.new is None:
+        return
+    for entry in view.list(claims.CLAIMS):
         claim = entry.message
         capacity = claim.status.capacity.get(matching.STORAGE)
         if capacity is not None and capacity != claim.spec.resources.requests.get(matching.STORAGE):

@@ -116,7 +116,9 @@ class AlertEvaluator:
 
     async def _write(self, intents: Sequence[Intent]) -> bool:
         """Return whether the store takes writes. The next round repeats any that lost a race."""
-        for error in await self._context.commit(intents, self._term) if intents else ():
+        if not intents:
+            return True
+        for error in await self._context.commit(intents, self._term):
             if error.reason not in (Reason.CONFLICT, Reason.NOT_FOUND):
                 log.warning("alerts not stored", error=error.message)
                 return False

@@ -96,7 +96,9 @@ class BackupHookRunner:
     async def _run_after_command(self, hook: BackupHook, pods: Sequence[str]) -> str:
         """Return the failure, or "". Pods on unreachable nodes are tried again for a while."""
         give_up_at, failure = self._term.clock() + self._backup.spec.retrySeconds, ""
-        for attempt in itertools.count(1) if hook.after else ():
+        if not hook.after:
+            return failure
+        for attempt in itertools.count(1):
             try:
                 operation = await self._operate(hook, AFTER, pods, attempt)
             except BackupFailedError as error:

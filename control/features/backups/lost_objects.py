@@ -66,7 +66,9 @@ def restore_steps(
 
 def offer_steps(diagnosis: Diagnosis, steps: Sequence[RecoveryStep], *reasons: str) -> None:
     """Put steps that erase nothing first, for any own or inherited problem with these reasons."""
-    for problems in (diagnosis.problems, diagnosis.inherited) if steps else ():
+    if not steps:
+        return
+    for problems in (diagnosis.problems, diagnosis.inherited):
         for index, problem in enumerate(problems):
             if problem.reason in reasons:
                 ordered = tuple(dict.fromkeys((*steps, *problem.steps)))

@@ -54,9 +54,10 @@ class BackupQueue:
         if sum(bool(backups.team_of(item)) for item in self.running.values()) >= TEAMS_RUNNING_MAX:
             return f"waiting, because {TEAMS_RUNNING_MAX} backups of teams are running"
         # A backup of the whole cluster needs a moment in which no other one runs.
-        for other in self.waiting.values() if backup.spec.schedule else ():
-            if not backups.team_of(other) and _overlap(backup, other):
-                return f'waiting for backup "{other.metadata.name}" of the same namespaces'
+        if backup.spec.schedule:
+            for other in self.waiting.values():
+                if not backups.team_of(other) and _overlap(backup, other):
+                    return f'waiting for backup "{other.metadata.name}" of the same namespaces'
         return ""
 
 

@@ -232,12 +232,15 @@ def _service_changes(
     """Yield the last change to a Service's selector or ports, if it cut off existing pods."""
     pods = context.list("pods", service.metadata.namespace)[:PODS_MAX]
     for path, reasons in _SERVICE_SETTINGS.items():
-        for suspect in _last(changes, _under(path)) if _has_reason(trouble, *reasons) else ():
+        if not _has_reason(trouble, *reasons):
+            continue
+        for suspect in _last(changes, _under(path)):
             selector = dict(service.spec.selector)
-            for field in suspect.fields if path == "spec.selector." else ():
-                selector.pop(field.path.removeprefix(path), None)
-                if field.HasField("before"):
-                    selector[field.path.removeprefix(path)] = field.before
+            if path == "spec.selector.":
+                for field in suspect.fields:
+                    selector.pop(field.path.removeprefix(path), None)
+                    if field.HasField("before"):
+                        selector[field.path.removeprefix(path)] = field.before
             if selector and any(
                 _created_at(pod) <= suspect.change.time and references.selects(selector, pod.labels)
                 for pod in pods

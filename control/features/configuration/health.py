@@ -71,13 +71,14 @@ def _add_to_workload(context: DiagnosisContext, entry: CacheEntry, diagnosis: Di
         for problem in diagnosis.inherited
     )
     explain(entry, diagnosis, is_ready=is_ready)
-    for index, problem in enumerate(diagnosis.inherited if record.changed else ()):
-        has_started = problem.pod is not None and problem.pod.message.spec.nodeName
-        is_explained = problem.origins or problem.reason in signals.REASONS
-        if problem.needs_attention and has_started and not is_explained:
-            diagnosis.inherited[index] = replace(
-                problem, cause=f"after {record.cause}, {problem.cause}"
-            )
+    if record.changed:
+        for index, problem in enumerate(diagnosis.inherited):
+            has_started = problem.pod is not None and problem.pod.message.spec.nodeName
+            is_explained = problem.origins or problem.reason in signals.REASONS
+            if problem.needs_attention and has_started and not is_explained:
+                diagnosis.inherited[index] = replace(
+                    problem, cause=f"after {record.cause}, {problem.cause}"
+                )
     # A survey cannot afford to compare the contents of all ConfigMaps and Secrets.
     is_skipped = context.is_survey and not record.error
     if is_skipped or diagnosis.is_stale or getattr(workload.spec, "paused", False):

@@ -84,7 +84,9 @@ class DependencyController:
         return keys
 
     def _slice_changed(self, _view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-        for entry in filter(None, (update.old, update.new)) if self._dependants else ():
+        if not self._dependants:
+            return
+        for entry in filter(None, (update.old, update.new)):
             service = entry.message.metadata.labels.get(SERVICE_LABEL, "")
             key = ReconcileKey(entry.key.namespace, service, resource=SERVICES)
             yield from self._dependants.get(key, ())

@@ -175,8 +175,9 @@ def _add_origins(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagno
         replace(item, origins=(*item.origins, *down)) if item.reason in _SYMPTOMS else item
         for item in diagnosis.inherited
     ]
-    for incident in diagnosis.shared.values() if down else ():
-        incident.update(origins=tuple(down))
+    if down:
+        for incident in diagnosis.shared.values():
+            incident.update(origins=tuple(down))
 
 
 def _failing_providers(context: DiagnosisContext, namespace: str, item: Dependency) -> list[Key]:

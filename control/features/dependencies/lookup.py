@@ -64,11 +64,12 @@ class CachedNamespace:
         candidates = [
             message for node, message in self._drafted.items() if node.resource != "services"
         ]
-        for resource in WORKLOADS.values() if values else ():
-            entries = min((self._view.by_index(resource, INDEX, v) for v in values), key=len)
-            candidates += [
-                entry.message
-                for entry in entries
-                if DependencyNode(resource, entry.key.name) not in self._drafted
-            ]
+        if values:
+            for resource in WORKLOADS.values():
+                entries = min((self._view.by_index(resource, INDEX, v) for v in values), key=len)
+                candidates += [
+                    entry.message
+                    for entry in entries
+                    if DependencyNode(resource, entry.key.name) not in self._drafted
+                ]
         return (workload for workload in candidates if dependencies.selects(service, workload))

@@ -34,7 +34,9 @@ def awaited(
     namespace = pod.metadata.namespace
     lookup = CachedNamespace(cache, namespace)
     workload = dependencies.top_workload(pod, lookup.get)
-    for item in () if workload is None else dependencies.of(workload):
+    if workload is None:
+        return
+    for item in dependencies.of(workload):
         if item.resource == JOBS or item.condition is DependencyCondition.COMPLETE:
             continue
         expected = [

@@ -168,8 +168,9 @@ class _TrackedNamespace:
     def forget_slice(self, service: str, name: str) -> None:
         """Undo `remember_slice`, if it was called."""
         decoded = self.services[service].decoded.pop(name, None)
-        for pod in decoded.pods if decoded else ():
-            multimaps.discard(self.slices_by_pod, pod, (service, name))
+        if decoded:
+            for pod in decoded.pods:
+                multimaps.discard(self.slices_by_pod, pod, (service, name))
 
     def services_of(self, controller: str) -> list[str]:
         """Return the names of the Services that have endpoints of a controller's pods."""
@@ -242,7 +243,9 @@ class BackendResolver:
 
     def observe(self, resource: str, updates: Sequence[CacheUpdate]) -> None:
         """Mark what the updates of one of `RESOURCES` make stale."""
-        for update in updates if self._namespaces else ():
+        if not self._namespaces:
+            return
+        for update in updates:
             entry = update.entry
             if resource in _ADDRESS_RESOURCES:
                 if self._access.has_read_gateways and changes_gateways(resource, update):

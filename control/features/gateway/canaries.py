@@ -104,7 +104,9 @@ def _revision_entry(view: ClusterView, namespace: str, key: _PodRevision) -> Cac
     if kind == "ReplicaSet":
         return view.get(_REPLICA_SETS, namespace, name)
     # The label is the revision's hash, or in Kubernetes' StatefulSets its whole name.
-    for candidate in (history.name_of(name, key.revision), key.revision) if key.revision else ():
+    if not key.revision:
+        return None
+    for candidate in (history.name_of(name, key.revision), key.revision):
         entry = view.get(history.RESOURCE, namespace, candidate)
         if entry is not None and _owner(entry) == key.controller:
             return entry

@@ -300,16 +300,19 @@ class RoutingTerm:
         # Endpoint draining needs a new revision even after a change that affects no backend.
         if self._resolver.has_stale or (resource == SLICES and self._streams):
             self._needs_refresh.set()
-        for update in updates if resource in ("nodes", "namespaces") else ():
-            is_relevant = resource == "namespaces" or SETTINGS_KEY in self.items
-            if is_relevant and backends.changes_addresses(update.entry, update):
-                self._has_stale_settings = True
-                self._needs_refresh.set()
-        for update in updates if resource == "services" else ():
-            self._track_service(update.entry.key, update.new)
-        for update in updates if resource == "nodes" and self._states else ():
-            if update.old is not None:
-                self._on_node_changed(update.old, update.new)
+        if resource in ("nodes", "namespaces"):
+            for update in updates:
+                is_relevant = resource == "namespaces" or SETTINGS_KEY in self.items
+                if is_relevant and backends.changes_addresses(update.entry, update):
+                    self._has_stale_settings = True
+                    self._needs_refresh.set()
+        if resource == "services":
+            for update in updates:
+                self._track_service(update.entry.key, update.new)
+        if resource == "nodes" and self._states:
+            for update in updates:
+                if update.old is not None:
+                    self._on_node_changed(update.old, update.new)
 
     def _on_node_changed(self, old: CacheEntry, new: CacheEntry | None) -> None:
         node, stream = old.key.name, self._streams.get(old.key.name)

@@ -112,7 +112,9 @@ def tailor(update: RoutingUpdate, node: CacheEntry | None, *, serves_path_respon
         addresses = network_policy.gateway_bridge_addresses(node.message)
         for bridge in bridges:
             bridge.addresses.extend(addresses)
-    for item in () if serves_path_responses else update.items:
+    if serves_path_responses:
+        return
+    for item in update.items:
         for rule in item.route.rules:
             if any(response.status for response in rule.path_responses):
                 rule.status = _UNAVAILABLE

@@ -138,7 +138,9 @@ class GatewayWarner:
         ]
         for service in objects("services"):
             name, selector = service.metadata.name, references.selector_of(service)
-            for port in service.spec.ports if selector else ():
+            if not selector:
+                continue
+            for port in service.spec.ports:
                 if routed.isdisjoint(((name, port.port), (name, port.name))):
                     continue
                 self._examined += len(pods)

@@ -299,9 +299,13 @@ def _places(
         place = _Place("TCP" if is_tcp else f"{tls_host.hostname or '*'} (TLS)", entrance)
         yield place, tls_host.precedence, RouteRule(backends=tls_host.backends)
     for attachment in item.route.attachments:
-        for hostname in attachment.hostnames if attachment.listener in listeners else ():
+        if attachment.listener not in listeners:
+            continue
+        for hostname in attachment.hostnames:
             for rule in item.route.rules:
-                for match in () if rule.status == wording.NOT_FOUND else rule.matches:
+                if rule.status == wording.NOT_FOUND:
+                    continue
+                for match in rule.matches:
                     requests = (hostname or "*") + wording.describe_match(match)
                     yield _Place(requests, listeners[attachment.listener]), match.precedence, rule
 

@@ -69,10 +69,12 @@ class RoutingTable:
         if old is new or old == new:
             return []
         changed = [key]
-        for reference in () if new is None else backend_references(new):
-            changed += self._acquire(reference)
-        for reference in () if old is None else backend_references(old):
-            changed += self._release(reference)
+        if new is not None:
+            for reference in backend_references(new):
+                changed += self._acquire(reference)
+        if old is not None:
+            for reference in backend_references(old):
+                changed += self._release(reference)
         return changed
 
     def _acquire(self, reference: BackendReference) -> list[str]:

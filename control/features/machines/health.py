@@ -73,7 +73,9 @@ def _list_added_conditions(
 ) -> None:
     """List the conditions that other programs set on a Node, for which `check` fails too."""
     notices = {item.reason for item in diagnosis.problems if item.state is ProblemState.NOTICE}
-    for added in entry.message.status.conditions if notices else ():
+    if not notices:
+        return
+    for added in entry.message.status.conditions:
         if (
             added.status == "True"
             and (reason := reason_code(added.type, "NodeCondition")) in notices

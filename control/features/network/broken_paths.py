@@ -32,7 +32,9 @@ def _graph(context: DiagnosisContext) -> _Graph:
     graph: _Graph = {}
     for entry in context.cluster.by_index("nodes", NETWORK_REPORT, BROKEN_PATHS):
         name, node = entry.key.name, entry.message
-        for path in report_of(node.metadata.annotations).broken if is_up(node) else ():
+        if not is_up(node):
+            continue
+        for path in report_of(node.metadata.annotations).broken:
             if path.peer != name and not context.once(_is_down, path.peer):
                 graph.setdefault(name, {})[path.peer] = path
                 graph.setdefault(path.peer, {}).setdefault(name, None)

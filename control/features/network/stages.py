@@ -114,10 +114,11 @@ def _advance(
         waits = [text for name, node in up.items() if (text := obstacle(name, node, stage))]
     is_last = stage in (EncryptionStage.OFF, EncryptionStage.ENFORCED)
     due_at = status.stageTime.seconds + STAGE_S_MIN if inventory.has_pairs and not is_last else now
-    for member, since in () if is_last else inventory.members:
-        due_at = max(due_at, max(since, status.stageTime.seconds) + MEMBER_STAGE_S_MIN)
-        if since == math.inf:  # Its nodes would go on using the stage that they last saw.
-            waits.append(f"the federation member {member} does not answer")
+    if not is_last:
+        for member, since in inventory.members:
+            due_at = max(due_at, max(since, status.stageTime.seconds) + MEMBER_STAGE_S_MIN)
+            if since == math.inf:  # Its nodes would go on using the stage that they last saw.
+                waits.append(f"the federation member {member} does not answer")
     if waits:
         due_at = math.inf
     if is_forced:

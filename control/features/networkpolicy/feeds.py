@@ -131,7 +131,9 @@ class PolicyFeeds:
                 affected.add(node)
                 yield
         for group_id, members in changes.groups.items():
-            for node in self._group_nodes.get(group_id, ()) if members else ():
+            if not members:
+                continue
+            for node in self._group_nodes.get(group_id, ()):
                 unsent = self._feeds[node].changed_groups.setdefault(group_id, {})
                 for count, (member, added) in enumerate(members.items()):
                     record_member_change(unsent, member, added)

@@ -330,10 +330,12 @@ class PolicyIndex:
             return
         self.changes.policies.add(name)
         # Acquire first, so that a group that both versions refer to is not built again.
-        for group_id, selector in new.groups.items() if new else ():
-            yield from self._acquire_group(group_id, selector)
-        for group_id in old.groups if old else ():
-            yield from self._release_group(group_id)
+        if new:
+            for group_id, selector in new.groups.items():
+                yield from self._acquire_group(group_id, selector)
+        if old:
+            for group_id in old.groups:
+                yield from self._release_group(group_id)
         if old is None or new is None or old.pods != new.pods:
             yield from self._select_pods(name, new)
 

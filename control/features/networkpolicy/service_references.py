@@ -68,7 +68,9 @@ def find(context: DiagnosisContext, pod: core.Pod, owner: ApiObject) -> list[Ser
     workload = dependencies.top_workload(
         owner, lambda kind, name: _get(context, kind, namespace, name)
     )
-    for item in dependencies.of(workload) if workload is not None else ():
+    if workload is None:
+        return references
+    for item in dependencies.of(workload):
         service = context.get("services", namespace, item.name)
         is_server = item.condition is not dependencies.DependencyCondition.COMPLETE
         if service and is_server and all(service.key != known.service.key for known in references):

@@ -132,7 +132,9 @@ def _mutate_node(new: Node, old: Node | None, context: RequestContext) -> None:
 
 def _protect_secret(old: Secret, context: RequestContext) -> None:
     name = old.metadata.name
-    for entry in context.view.list(pools.POOLS) if old.metadata.namespace == "kube-system" else ():
+    if old.metadata.namespace != "kube-system":
+        return
+    for entry in context.view.list(pools.POOLS):
         if entry.message.spec.provider.secretName == name and entry.message.status.serial:
             message = (
                 f"nodepool/{entry.key.name} needs this Secret to find and delete its machines: "

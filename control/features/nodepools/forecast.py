@@ -135,7 +135,9 @@ class CapacityForecast:
         self.expected[name] = machine
         self.table.set_node(machine.node)
         present = {shape.owner for shape in self.table.on(name).values()}
-        for daemon in self._daemons if claim.status.phase in pools.STARTING else ():
+        if claim.status.phase not in pools.STARTING:
+            return
+        for daemon in self._daemons:
             runs = daemons.fit(daemon.shape.spec, machine.node) is daemons.DaemonFit.RUNS
             if runs and daemon.shape.owner not in present:
                 self.table.assume((daemon.shape.owner, name), name, daemon.shape, daemon.traits)

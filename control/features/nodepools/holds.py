@@ -60,7 +60,9 @@ def _pin(pod: Pod) -> str:
 
 def _peers_elsewhere(view: ClusterView, pod: Pod) -> Iterator[Pod]:
     owner = owners.controller_of(pod.metadata)
-    for entry in view.by_index("pods", OWNER, owner.uid) if owner else ():
+    if not owner:
+        return
+    for entry in view.by_index("pods", OWNER, owner.uid):
         if entry.message.spec.nodeName != pod.spec.nodeName and readiness.pod_active(entry.message):
             yield entry.message
 

@@ -197,7 +197,9 @@ class NodeClaimLifecycle:
     def _late_machines(self) -> Iterator[list[Intent]]:
         """Record the machines that appeared after their claim was given up, to delete them."""
         known = {claim.key.name for claim in self._inventory.claims}
-        for name in sorted(self._listing.names - known) if self._listing else ():
+        if not self._listing:
+            return
+        for name in sorted(self._listing.names - known):
             is_ours = self._inventory.has_issued(name)
             if is_ours and not self._view.get("nodes", "", name) and not self._data.reason(name):
                 claim = self._inventory.new_claim(name, self._now)

@@ -115,7 +115,8 @@ class MachineDataIndex:
             if any(monitor.node == name for monitor in pool.status.monitors):
                 yield "a monitor of the storage pool"
         node = self._view.get("nodes", "", name)
-        for value in (name, *sorted(node.message.metadata.labels.values() if node else ()), ""):
+        label_values = sorted(node.message.metadata.labels.values()) if node else []
+        for value in (name, *label_values, ""):
             for place, keys in self._by_value.get(value, {}).items():
                 if value == name or (node and place.term and self._selects(place, node)):
                     yield _INDEXED[min(keys).resource].format(min(keys))

@@ -54,7 +54,9 @@ def _effects(context: DiagnosisContext, operation: Operation) -> Iterator[str]:
         )
     for reason, skipped in names_by_reason.items():
         yield f"it would skip {format_names(skipped)}: {reason}"
-    for budget in context.list(eviction.RESOURCE, namespace) if operations.disrupts(spec) else ():
+    if not operations.disrupts(spec):
+        return
+    for budget in context.list(eviction.RESOURCE, namespace):
         is_spent = not eviction.allowed(budget.message)
         if is_spent and any(eviction.covers(budget.message, pod.metadata.labels) for pod in pods):
             yield f"it would wait for the disruption budget {budget.key.name}"

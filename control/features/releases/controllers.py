@@ -389,7 +389,10 @@ def _clean_up(view: ClusterView, history: Sequence[StoredRelease]) -> Decision:
     ]
     for release in history:
         is_examined = release is history[-1] and release.state.phase is ReleasePhase.FAILED
-        for resource in ("secrets", "configmaps", *(() if is_examined else ("jobs.batch",))):
+        resources = ["secrets", "configmaps"]
+        if not is_examined:
+            resources.append("jobs.batch")
+        for resource in resources:
             doomed += view.by_index(resource, "owner", release.secret.metadata.uid)
     deletions = [Intent.deletion_of(entry) for entry in doomed if entry and not entry.is_deleting]
     return Decision([WriteAction(intent) for intent in deletions[:WRITES_MAX]])

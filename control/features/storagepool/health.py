@@ -63,7 +63,9 @@ def register(rules: HealthRules) -> None:
 def _outage(context: DiagnosisContext) -> HealthProblem | None:
     """Return what stops volumes, as their users may see it."""
     entry = context.cluster.get(*pools.KEY)
-    for problem in diagnose(context, entry).problems if entry else ():
+    if not entry:
+        return None
+    for problem in diagnose(context, entry).problems:
         if problem.reason in _OUTAGES:
             cause, hint = _OUTAGES[problem.reason]
             if context.may_read(*POOL):

@@ -118,7 +118,9 @@ def _follow_spec(pool: StoragePool, status: StoragePoolStatus, now: float) -> No
 def _reported(disk: PoolDiskStatus, reports: StorageReports) -> PoolDiskStatus:
     """Return what the disk's own node says about it, which is empty if that is silent."""
     report = reports.by_node.get(disk.disk.node)
-    found = (each for each in (report.disks if report else ()) if each.uid == disk.uid)
+    if not report:
+        return PoolDiskStatus()
+    found = (each for each in report.disks if each.uid == disk.uid)
     return next(found, PoolDiskStatus())
 
 

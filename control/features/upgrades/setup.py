@@ -114,13 +114,13 @@ class UpgradesService:
             raise ApiError(Reason.CONFLICT, message)
         written = formats.in_view(manager.cache)
         newest = max(each.format for each in manager.member_list.releases())
-        for each in manager.group.members() if newest > written else ():
-            if each.release is None or each.release.format < newest:
-                state = f"runs {each.release.version}" if each.release else "does not answer"
-                message = (
-                    f"control node {each.member.name} {state}, so the data format stays {written}"
-                )
-                raise ApiError(Reason.CONFLICT, message)
+        if newest > written:
+            for each in manager.group.members():
+                if each.release is None or each.release.format < newest:
+                    state = f"runs {each.release.version}" if each.release else "does not answer"
+                    name = each.member.name
+                    message = f"control node {name} {state}, so the data format stays {written}"
+                    raise ApiError(Reason.CONFLICT, message)
         # A caller that hangs up must not interrupt the creation of the new format's objects.
         await shield(manager.format_upgrader.raise_now())
         return wire.RaiseFormatReply(format=formats.in_view(manager.cache))

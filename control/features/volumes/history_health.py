@@ -28,7 +28,9 @@ if TYPE_CHECKING:
 def diagnose_forgotten(context: DiagnosisContext) -> dict[str, Diagnosis]:
     """Report each forgotten volume as a part of the cluster, because it is no object."""
     parts: dict[str, Diagnosis] = {}
-    for entry in context.cluster.list("nodes") if context.may("list", claims.VOLUMES) else ():
+    if not context.may("list", claims.VOLUMES):
+        return parts
+    for entry in context.cluster.list("nodes"):
         if forgotten.ANNOTATION not in entry.message.metadata.annotations:
             continue
         volumes = context.cluster.by_index(claims.VOLUMES, NODE, entry.key.name)

@@ -88,7 +88,9 @@ class StateEndpoint:
         text = _SERVED.format(is_served)
         for kind in state_kinds:
             batches = await self._batches(kind, slices)
-            for family in kind.families if batches else ():
+            if not batches:
+                continue
+            for family in kind.families:
                 text += samples.header(kind, family)
                 for batch in batches:
                     text += samples.lines(kind, family, batch)

@@ -133,9 +133,10 @@ def diagnose_conversions(context: DiagnosisContext) -> dict[str, Diagnosis]:
     """Report each custom resource whose conversion webhook cannot be reached, under its name."""
     history = context.find(AdmissionHistory)
     found: dict[str, Diagnosis] = {}
-    for resource in history.probed_conversions() if history else ():
-        if entry := context.get(CRD_RESOURCE, "", resource):
-            add_conversion(context, entry, found.setdefault(resource, Diagnosis()))
+    if history:
+        for resource in history.probed_conversions():
+            if entry := context.get(CRD_RESOURCE, "", resource):
+                add_conversion(context, entry, found.setdefault(resource, Diagnosis()))
     return found
 
 
@@ -168,7 +169,9 @@ def add_origins(context: DiagnosisContext, subject: Key, diagnosis: Diagnosis) -
     Statuses and Events keep only the text of such an error, which is in Kubernetes' words.
     """
     guards = context.once(_guards_by_name)
-    for problems in (diagnosis.problems, diagnosis.inherited) if guards else ():
+    if not guards:
+        return
+    for problems in (diagnosis.problems, diagnosis.inherited):
         for index, problem in enumerate(problems):
             names = _GUARD_NAME.findall(problem.cause)
             if keys := [key for name in names for key in guards.get(name, ()) if key != subject]:
@@ -209,9 +212,11 @@ def _check_denials(
     diagnosis: Diagnosis,
 ) -> None:
     history = context.find(AdmissionHistory)
+    if not history:
+        return
     denials = [
         (streak, write)
-        for write, streak in (history.denials.items() if history else ())
+        for write, streak in history.denials.items()
         if write.guard == entry.key
         and _persists(streak)
         and context.now < streak.last_at + RETRY_S_MAX

@@ -20,8 +20,11 @@ FAILING_S = 50.0
 
 def diagnose(context: DiagnosisContext) -> dict[str, Diagnosis]:
     """Report each controller that keeps failing, unless the object in question shows that."""
-    known, found = context.find(ControllerFailures), {}
-    for name, failures in known.by_controller.items() if known else ():
+    known = context.find(ControllerFailures)
+    if not known:
+        return {}
+    found = {}
+    for name, failures in known.by_controller.items():
         lasting = [
             (failure.streak, key)
             for key, failure in failures.items()

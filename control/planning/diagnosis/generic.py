@@ -67,8 +67,9 @@ def diagnose(
             f"status describes generation {observed})",
         )
     add_warnings(context, entry, diagnosis)
-    for resource in () if context.is_brief else workloads.OWNERS:
-        diagnosis.related += context.by_index(resource, OWNER, entry.message.metadata.uid)
+    if not context.is_brief:
+        for resource in workloads.OWNERS:
+            diagnosis.related += context.by_index(resource, OWNER, entry.message.metadata.uid)
     states = [f"{reported['type']}={reported['status']}" for reported in conditions]
     if states or phase:
         diagnosis.summary = f"its status says {', '.join(states or [phase])}"
@@ -181,9 +182,11 @@ def status_of(entry: CacheEntry) -> dict[str, Any]:
 def _conditions(status: dict[str, Any]) -> list[dict[str, str]]:
     conditions = status.get("conditions")
     fields = ("type", "status", "reason", "message")
+    if not isinstance(conditions, list):
+        return []
     return [
         {name: str(condition.get(name, ""))[:TEXT_MAX] for name in fields}
-        for condition in (conditions[:CONDITIONS_MAX] if isinstance(conditions, list) else ())
+        for condition in conditions[:CONDITIONS_MAX]
         if isinstance(condition, dict)
     ]
 

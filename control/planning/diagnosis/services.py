@@ -41,9 +41,10 @@ def selected_pods(context: DiagnosisContext, entry: CacheEntry) -> Iterator[Cach
     The Nones let the caller pause a long search.
     """
     selector = dict(entry.message.spec.selector)
-    for pod in context.list("pods", entry.key.namespace) if selector else ():
-        is_selected = selects(selector, pod.labels)
-        yield pod if is_selected and readiness.pod_active(pod.message) else None
+    if selector:
+        for pod in context.list("pods", entry.key.namespace):
+            is_selected = selects(selector, pod.labels)
+            yield pod if is_selected and readiness.pod_active(pod.message) else None
 
 
 def diagnose(context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheEntry]) -> Diagnosis:
@@ -229,9 +230,10 @@ def _no_pods(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis)
     if context.is_brief and (not context.is_survey or _has_workload(context, entry)):
         return
     for resource in (workloads.DEPLOYMENTS, workloads.STATEFUL_SETS, workloads.DAEMON_SETS):
-        for owner in () if context.is_brief else context.list(resource, namespace)[:COMPARED_MAX]:
-            if selects(selector, owner.message.spec.template.metadata.labels):
-                diagnosis.related.append(owner)
+        if not context.is_brief:
+            for owner in context.list(resource, namespace)[:COMPARED_MAX]:
+                if selects(selector, owner.message.spec.template.metadata.labels):
+                    diagnosis.related.append(owner)
     pods = context.once(_distinct_pods, namespace)
     closest = max(pods, key=lambda pod: similarity(selector, pod.metadata.labels), default=None)
     if (

@@ -59,8 +59,9 @@ class CauseGraph:
             yield
             for problem in diagnosis.lasting():
                 self._problems.setdefault(ProblemKey(subject, problem.topic), []).append(problem)
-            for incident in diagnosis.shared if ProblemKey(subject) in self._problems else ():
-                holders.setdefault(incident, ProblemKey(subject))
+            if ProblemKey(subject) in self._problems:
+                for incident in diagnosis.shared:
+                    holders.setdefault(incident, ProblemKey(subject))
         own = set(self._problems)
         for subject, diagnosis in self._unwell.items():
             yield

@@ -143,6 +143,7 @@ class SuspectTracker:
                     self._update(key, None, 0.0)
                 else:
                     self._changed.add(key)
-        for changed, namespace in self._watchers.items() if namespaces else ():
-            if not namespace or namespace in namespaces or "" in namespaces:
-                changed.set()
+        if namespaces:
+            for changed, namespace in self._watchers.items():
+                if not namespace or namespace in namespaces or "" in namespaces:
+                    changed.set()

@@ -93,13 +93,14 @@ class _TreeBuilder:
             if (selector := dict(service.message.spec.selector)) and selects(selector, self._labels)
         ][:RELATED_MAX]
         routes: dict[str, list[int]] = {service.key.name: [] for service in selecting}
-        for resource, targets_of in scope.caller.rules.routes.items() if selecting else ():
-            async for route in scope.entries(resource):
-                backends, urls = targets_of(route)
-                if not backends.isdisjoint(routes) and len(self._reply.items) < RELATED_MAX:
-                    position = self._add(route.key, *self._route_health(route), (), urls)
-                    for name in backends.intersection(routes):
-                        routes[name].append(position)
+        if selecting:
+            for resource, targets_of in scope.caller.rules.routes.items():
+                async for route in scope.entries(resource):
+                    backends, urls = targets_of(route)
+                    if not backends.isdisjoint(routes) and len(self._reply.items) < RELATED_MAX:
+                        position = self._add(route.key, *self._route_health(route), (), urls)
+                        for name in backends.intersection(routes):
+                            routes[name].append(position)
         positions = []
         for service in selecting:
             await scope.slices.pause()

@@ -90,7 +90,9 @@ class HeartbeatRepeater:
                 await asyncio.sleep(INTERVAL_S)
                 await _sync_links(links, self._routes)
                 is_working = self._cpu_clock() > cpu_s and clock() < pinged_at + BUSY_S_MAX
-                for message in heartbeats(member, self._state(), links) if is_working else ():
+                if not is_working:
+                    continue
+                for message in heartbeats(member, self._state(), links):
                     # The first message opens the connection before it is needed.
                     if not (self._has_answered and links[message.to].was_used):
                         links[message.to].put(message)

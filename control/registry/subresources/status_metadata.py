@@ -34,10 +34,11 @@ def copy_metadata(new: Any, status_update: Any, kind: Kind) -> bool:
     for field in ("labels", "annotations"):
         new_values = getattr(new.metadata, field)
         sent_values = dict(getattr(status_update.metadata, field))
-        for key in _CONTROLLER_OWNED if field == "annotations" else ():
-            sent_values.pop(key, None)
-            if key in new_values:
-                sent_values[key] = new_values[key]
+        if field == "annotations":
+            for key in _CONTROLLER_OWNED:
+                sent_values.pop(key, None)
+                if key in new_values:
+                    sent_values[key] = new_values[key]
         is_protected = field == "labels" and kind.resource == "deployments.apps"
         if not is_protected and dict(new_values) != sent_values:
             new.metadata.ClearField(field)

@@ -88,7 +88,9 @@ def decode_commits(
     """
     all_commits: list[list[Change]] = []
     sub = 0
-    for count in revision_events.head.counts if revision_events.head else ():
+    if not revision_events.head:
+        return all_commits
+    for count in revision_events.head.counts:
         commit_end = revisions.to_store(revision_events.main, sub + count - 1)
         events = revision_events.objects[sub : sub + count]
         all_commits.append(

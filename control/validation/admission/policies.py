@@ -224,10 +224,11 @@ def _validate_patterns(patterns: Sequence[str], path: str, errors: FieldErrors) 
         if not pattern:
             errors.required(f"{path}[{index}]")
         resource, slash, subresource = pattern.partition("/")
-        for wider in (f"{resource}/*", f"*/{subresource}") if slash else ():
-            if wider in seen:
-                message = f"if '{wider}' is present, must not specify {pattern}"
-                errors.invalid(f"{path}[{index}]", pattern, message)
+        if slash:
+            for wider in (f"{resource}/*", f"*/{subresource}"):
+                if wider in seen:
+                    message = f"if '{wider}' is present, must not specify {pattern}"
+                    errors.invalid(f"{path}[{index}]", pattern, message)
         seen.add(pattern)
     if len(patterns) > 1 and "*/*" in patterns:
         message = "if '*/*' is present, must not specify other resources"

@@ -92,10 +92,12 @@ def imported_names_of(
     own_names = names_of(service, (), DOMAIN)
     if own_names is None:
         return None
-    name = f"{import_name(service)}.{service.metadata.namespace}"
+    name = f"{import_name(service)}.{service.metadata.namespace}.svc.{DOMAIN}"
+    if service.spec.clusterIP != HEADLESS:
+        return replace(own_names, name=name, slices=())
     hosts = (
         slice_hosts(service, endpoint_slice, f".{cluster}")
-        for endpoint_slice in (slices if service.spec.clusterIP == HEADLESS else ())
+        for endpoint_slice in slices
         if DNS_LABEL.fullmatch(cluster := source_cluster(endpoint_slice))
     )
-    return replace(own_names, name=f"{name}.svc.{DOMAIN}", slices=tuple(filter(None, hosts)))
+    return replace(own_names, name=name, slices=tuple(filter(None, hosts)))

@@ -134,7 +134,9 @@ class VolumeMover:
 
     async def _send_mounted(self, request: VolumeMoveRequest, stream: TransferStream) -> None:
         def check_unused() -> None:
-            for uid in self._context.pods_using([request.mount]) if request.final else ():
+            if not request.final:
+                return
+            for uid in self._context.pods_using([request.mount]):
                 machine = self._context.machines[uid]
                 if uid != request.mount.pod_uid and machine.lifecycle is not PodLifecycle.OVER:
                     name = machine.pod.metadata.name

@@ -80,8 +80,9 @@ def rewrite(
 
 def discard(tree: Any, *names: str) -> None:
     """Remove fields from a JSON object, which may be None or lack them."""
-    for name in names if tree else ():
-        tree.pop(name, None)
+    if tree:
+        for name in names:
+            tree.pop(name, None)
 
 
 def drop_cluster_ips(service: JsonObject) -> None:

@@ -177,8 +177,9 @@ class RouterReader:
         for name, router in routers.items():
             try:
                 variants = set(self._variants(router, labels))
-                for match in rules.parse(router.get("rule", "")) if variants else ():
-                    candidates.setdefault(match, set()).update(variants)
+                if variants:
+                    for match in rules.parse(router.get("rule", "")):
+                        candidates.setdefault(match, set()).update(variants)
             except ValueError as error:
                 raise ValueError(f'the router "{name}" cannot be served: {error}') from None
         if len(candidates) > rules.MATCHES_MAX:

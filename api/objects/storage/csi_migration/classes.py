@@ -118,7 +118,8 @@ def storage_class(original: storage.StorageClass) -> storage.StorageClass:
         if rule.zoned and name in ("zone", "zones"):
             zones = value.split(",") if name == "zones" else [value]
         else:
-            for new_key in rule.renamed.get(name, () if rule.strict else (key,)):
+            default_keys = () if rule.strict else (key,)
+            for new_key in rule.renamed.get(name, default_keys):
                 copy.parameters[new_key] = value
         if name in rule.more:
             copy.parameters.update([rule.more[name]])

@@ -94,9 +94,10 @@ def find_wrong(
         right_mode = mode & ~OTHERS_WRITE & limits.get(path, mode) | needed
         if (status.st_uid, mode) != (owner, right_mode):
             yield WrongAccess(path, status.st_uid, mode, right_mode)
-        for child in sorted(path.iterdir()) if is_directory and depth else ():
-            with contextlib.suppress(FileNotFoundError):
-                yield from visit(child, child.lstat(), depth - 1)
+        if is_directory and depth:
+            for child in sorted(path.iterdir()):
+                with contextlib.suppress(FileNotFoundError):
+                    yield from visit(child, child.lstat(), depth - 1)
 
     for tree in trees:
         with contextlib.suppress(FileNotFoundError, NotADirectoryError):

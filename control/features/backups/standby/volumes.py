@@ -231,8 +231,9 @@ class StandbyVolumes:
             if reason:
                 name = f"{pod.metadata.namespace}/{pod.metadata.name}"
                 warnings.append(f"pod {name} could not be scheduled with its volumes: {reason}")
-            for key in keys if node or required else ():
-                nodes.setdefault(key, node or min(required))
+            if node or required:
+                for key in keys:
+                    nodes.setdefault(key, node or min(required))
         for key in classes.keys() - nodes.keys():
             source = BackupVolumeStatus(node=target.old_nodes[key])
             nodes[key] = populate_steps.choose_node(self._cache, classes[key], source)

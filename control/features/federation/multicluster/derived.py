@@ -105,9 +105,11 @@ def imported_slices(
         )
     ]
     silent_slices = [item for item in slices if _source(item) in silent]
+    if not silent_slices:
+        return slices
     served = {
         port
-        for item in (slices if silent_slices else ())
+        for item in slices
         if _source(item) not in silent and any(map(is_ready, item.endpoints))
         for port in _port_keys(item)
     }

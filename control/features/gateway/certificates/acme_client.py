@@ -150,10 +150,11 @@ def ask_renewal_info(
     try:
         with _connected(network, issuer) as acme:
             base = getattr(acme.directory, "renewalInfo", "").rstrip("/")
-            for identifier in certificate_ids if base else ():
-                if abandoned.is_set():
-                    break
-                answers.append(_ask_window(network, f"{base}/{identifier}", clock()))
+            if base:
+                for identifier in certificate_ids:
+                    if abandoned.is_set():
+                        break
+                    answers.append(_ask_window(network, f"{base}/{identifier}", clock()))
     except _LIBRARY_ERRORS as error:
         rest = RenewalAnswer(None, network.retry_at, str(_failure(error, network)))
     return answers + [rest] * (len(certificate_ids) - len(answers))

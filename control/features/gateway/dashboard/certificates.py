@@ -39,7 +39,9 @@ async def list_certificates(viewer: DashboardViewer, fields: JsonFields, send: S
     users: dict[ReconcileKey, list[CertificateRequester]] = {}
     for resource in requesters.RESOURCES:
         is_readable = viewer.may("list", resource, namespace)
-        for entry in viewer.cache.list(resource, namespace) if is_readable else ():
+        if not is_readable:
+            continue
+        for entry in viewer.cache.list(resource, namespace):
             if requesters.is_served(viewer.cache, entry):
                 user = requesters.parse_tls(entry)
                 for secret in user.hosts:

@@ -248,10 +248,11 @@ class FailingRequests:
                 if owner and (parent := self._workload(namespace, f"{owner.kind}/{owner.name}")):
                     yield parent.key
         # Requests that found no pod concern the workloads that should have provided one.
-        for resource in _SERVERS if selector and "" in failure.controllers else ():
-            for entry in cluster.list(resource, namespace)[: services.COMPARED_MAX]:
-                if selects(selector, workloads.template_of(entry).metadata.labels):
-                    yield entry.key
+        if selector and "" in failure.controllers:
+            for resource in _SERVERS:
+                for entry in cluster.list(resource, namespace)[: services.COMPARED_MAX]:
+                    if selects(selector, workloads.template_of(entry).metadata.labels):
+                        yield entry.key
 
     def _workload(self, namespace: str, controller: str) -> CacheEntry | None:
         kind, _, name = controller.partition("/")

@@ -151,9 +151,10 @@ def diagnose_route(
         check_attachment(context, entry, diagnosis)
     add_route_conditions(entry, diagnosis, ("ResolvedRefs", "PartiallyInvalid"))
     _require_parents(context, entry, diagnosis)
-    for key in dict(_parents(entry)) if entry.key.resource in PORT_ROUTES else ():
-        if (parent := context.cluster.get(*key)) is not None and _is_ours(context, parent):
-            port_routes.check_precedence(context, entry, parent, diagnosis)
+    if entry.key.resource in PORT_ROUTES:
+        for key in dict(_parents(entry)):
+            if (parent := context.cluster.get(*key)) is not None and _is_ours(context, parent):
+                port_routes.check_precedence(context, entry, parent, diagnosis)
     _check_annotations(context, entry, diagnosis)
     if context.is_brief:
         return diagnosis
@@ -409,8 +410,9 @@ def _add_conditions(
 
 def check_certificates(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
     """Report the certificates of a served Gateway that are expired or are for other hosts."""
-    for listener in spec_of(entry).get("listeners", ()) if _is_ours(context, entry) else ():
-        _check_certificates(context, entry.key.namespace, listener, diagnosis)
+    if _is_ours(context, entry):
+        for listener in spec_of(entry).get("listeners", ()):
+            _check_certificates(context, entry.key.namespace, listener, diagnosis)
 
 
 def _check_certificates(

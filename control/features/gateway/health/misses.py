@@ -140,11 +140,12 @@ async def unserved_objects(
     """
     diagnosis, slices = Diagnosis(), Slices()
     entries = [entry for _, entry in await naming_objects(context, url.host)]
-    for resource in () if entries or is_routed else HOSTNAME_ROUTES:
-        for entry in context.list(resource, namespace):
-            await slices.pause()
-            if not spec_of(entry).get("hostnames"):
-                entries.append(entry)
+    if not (entries or is_routed):
+        for resource in HOSTNAME_ROUTES:
+            for entry in context.list(resource, namespace):
+                await slices.pause()
+                if not spec_of(entry).get("hostnames"):
+                    entries.append(entry)
     for entry in entries[:OBJECTS_MAX]:
         await slices.pause()
         own = Diagnosis()

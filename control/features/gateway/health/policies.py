@@ -163,7 +163,9 @@ def _endpoints(
     ]
     for entry in context.by_index(SLICES, SERVICE, f"{namespace}/{name}")[:ENDPOINTS_MAX]:
         for port in entry.message.ports:
-            for endpoint in entry.message.endpoints[:ENDPOINTS_MAX] if port.name in ports else ():
+            if port.name not in ports:
+                continue
+            for endpoint in entry.message.endpoints[:ENDPOINTS_MAX]:
                 if not names.ip(address := endpoint.addresses[0]):
                     pod = endpoint.targetRef.name
                     yield BackendEndpoint(address=address, port=port.port, pod=pod)

@@ -120,9 +120,11 @@ def _reached(
         if (frontend := result.frontend.frontend).tls == url.tls
         and url.port in (frontend.public_port, frontend.port)
     ]
+    if not url.has_address:
+        return reached
     at_address = [
         result
-        for result in (reached if url.has_address else ())
+        for result in reached
         if ip_families.canonical(url.server)
         in entrances.entrance_of(result.frontend.key).exposure(context).addresses
     ]

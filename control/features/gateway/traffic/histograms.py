@@ -119,13 +119,18 @@ class HistogramCollector:
     def add_report(self, node: str, report: Followed, now: float) -> Iterator[FinishedRequests]:
         """Yield the requests that a node's pods have finished since their previous totals."""
         uids = self._pods_by_node.get(node, ())
-        for uid in () if report.scrapes_histograms else uids:
-            for objective in self._by_pod[uid].values():
-                error = f'the agent of node "{node}" does not support histograms; upgrade it'
-                objective.pods[uid].error = error
-        for pod in report.pods if uids else ():
+        if not report.scrapes_histograms:
+            for uid in uids:
+                for objective in self._by_pod[uid].values():
+                    error = f'the agent of node "{node}" does not support histograms; upgrade it'
+                    objective.pods[uid].error = error
+        if not uids:
+            return
+        for pod in report.pods:
             uid = pod.usage.uid
-            for totals in pod.histograms if uid in uids else ():
+            if uid not in uids:
+                continue
+            for totals in pod.histograms:
                 wanted = totals.histogram
                 histogram = RequestHistogram(wanted.name, wanted.selector, wanted.errors)
                 for objective in self._by_pod[uid].values():

@@ -133,7 +133,9 @@ class ConversionSteps(NamedTuple):
         cache, move = self.cache, self.move
         if mount := self.mount_of(moved):
             # A pod that was deleted by force can go on writing until its node is detached.
-            for entry in cache.list(csi.ATTACHMENTS) if is_final else ():
+            if not is_final:
+                return ""
+            for entry in cache.list(csi.ATTACHMENTS):
                 node = entry.message.spec.nodeName
                 if attached_volume(entry.message) == moved.volumeName and node != mount[0]:
                     return f"waiting for node {node} to unmount the volume"

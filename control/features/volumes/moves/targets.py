@@ -54,7 +54,9 @@ async def choose(cache: Cache, table: NodeTable, rng: np.random.Generator, move:
                 f" volume count as unschedulable): {failure.message}"
             )
         wanted = view.table.node_of(pending.pop(0).key)
-    for pod in pending if pods else ():
+    if not pods:
+        return wanted
+    for pod in pending:
         if place_on(view, pod, wanted, rng) is None:
             reasons = _reasons(view, pod, wanted, rng)
             raise UnmovableError(f'pod "{pod.key[1]}" cannot run on node "{wanted}": {reasons}')

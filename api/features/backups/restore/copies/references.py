@@ -155,8 +155,10 @@ class NamespaceRenamer:
 
 def secret_texts(resource: str, tree: JsonObject) -> dict[str, str]:
     """Return the values of a Secret that are text, by key. Other objects have none."""
+    if resource != "secrets":
+        return {}
     texts = {}
-    for name, value in (tree.get("data") or {}).items() if resource == "secrets" else ():
+    for name, value in (tree.get("data") or {}).items():
         try:
             text = base64.b64decode(value or "").decode()
         except ValueError:

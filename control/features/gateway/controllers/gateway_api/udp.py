@@ -76,10 +76,10 @@ def _backends_by_port(
 ) -> dict[int, Sequence[WeightedBackend]]:
     """Return the backends of each UDP listener's oldest route."""
     unclaimed = {listener.key: port for port, listener in merged.udp_ports.items()}
+    if not unclaimed:
+        return {}
     routes = [
-        route
-        for parent in (merged.listeners if unclaimed else ())
-        for route in state.routes.udp_routes(view, parent)
+        route for parent in merged.listeners for route in state.routes.udp_routes(view, parent)
     ]
     backends = {}
     for entry in sorted(routes, key=seniority):

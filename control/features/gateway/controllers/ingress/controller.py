@@ -170,12 +170,14 @@ class IngressController:
         if not self._index or view.get(*frontends.SERVICE_KEY) is not None:
             self._service_error = ""
             return decision
-        new_events = [
-            event
-            for key in (self._index if self._service_error else ())
-            if (entry := view.get(INGRESSES, key.namespace, key.name))
-            for event in self._new_events(key, entry, self._rejection())
-        ]
+        new_events = []
+        if self._service_error:
+            new_events = [
+                event
+                for key in self._index
+                if (entry := view.get(INGRESSES, key.namespace, key.name))
+                for event in self._new_events(key, entry, self._rejection())
+            ]
         actions = [replace(item, on_failure=self._service_rejected) for item in decision.actions]
         return replace(decision, actions=actions, events=new_events)
 
@@ -240,7 +242,9 @@ def load_balancer_status(
         elif reason is not IngressReason.UNSUPPORTED_ANNOTATION:
             errors = dict.fromkeys(frontends.PORTS, ERROR_PREFIX + reason)
     status = IngressLoadBalancerStatus()
-    for ip, hostname in addresses or ([("", "")] if errors else []):
+    if errors and not addresses:
+        addresses = [("", "")]  # An entry without an address carries the errors.
+    for ip, hostname in addresses:
         item = status.ingress.add(ip=ip or None, hostname=hostname or None)
         for port in frontends.PORTS:
             item.ports.add(port=port, protocol="TCP", error=errors.get(port))
