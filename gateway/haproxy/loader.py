@@ -73,7 +73,7 @@ class ProxyLoader:
         ]
         self._code = digest(*templates, *self._router.values())
         self._load = 0
-        self._sockets: list[str] = []  # the files at which the running HAProxy listens
+        self._sockets: list[str] = []  # the files at which the running worker listens
         self.trust = TrustStore(directory, executable)
         self.trace_ratio: float | None = None
         self.layout: ProxyLayout | None = None
@@ -87,14 +87,15 @@ class ProxyLoader:
 
     def has_lost_socket(self) -> bool:
         """Return whether a socket's file was deleted. A reload would not create it again."""
-        return not all((self._directory / name).exists() for name in self._sockets)
+        names = (process.MASTER_SOCKET, *self._sockets)
+        return not all((self._directory / name).exists() for name in names)
 
     def _find_sockets(self) -> bool:
         """Read the sockets from the configuration, and return whether it is the worker's."""
         path = self._directory / process.CONFIG_FILE
         text = path.read_text(errors="replace") if path.exists() else ""
         is_loaded = self.admin.name in text
-        self._sockets = [process.MASTER_SOCKET, *_BOUND.findall(text)] if is_loaded else []
+        self._sockets = _BOUND.findall(text) if is_loaded else []
         return is_loaded
 
     def prepare(self) -> None:
@@ -166,7 +167,7 @@ class ProxyLoader:
         self._remove_unused_files(layout, table)
 
     async def _start_or_reload(self) -> None:
-        if process.master_pid(self._directory):
+        if process.master_pid(self._directory) and not self.has_lost_socket():
             await process.reload(self._directory, self._executable)
         else:
             self.layout = None

@@ -193,6 +193,24 @@ async def test_the_haproxy_of_a_new_release_takes_over(directory: Path) -> None:
         assert (await get(port, "a.test")).status == 200
 
 
+async def test_a_change_is_applied_just_after_the_sockets_were_deleted(directory: Path) -> None:
+    def delete(*patterns: str) -> None:
+        for path in (path for pattern in patterns for path in directory.glob(pattern)):
+            path.unlink()
+
+    port = free_port()
+    async with echo_server() as server:
+        async with agent(directory) as plane:
+            await plane.put(*frontend("http", port), backend("echo", server.port))
+            delete("*.sock")
+            await plane.put(route("a.test"))
+            assert (await get(port, "a.test")).status == 200
+        delete("*.sock", process.CONFIG_FILE)
+        async with agent(directory) as plane:
+            await plane.put(route("b.test"))
+            assert (await get(port, "b.test")).status == 200
+
+
 async def test_a_missing_haproxy_is_a_problem(directory: Path) -> None:
     async with agent(directory, "no-such-haproxy") as plane:
         await plane.put(*frontend("http", free_port()))
