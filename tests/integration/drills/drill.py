@@ -24,6 +24,8 @@ EFFECT_S = 180.0
 """How long it may take after a step until everything works, or until the next one is proposed."""
 STEPS_MAX = 12
 _POLL_S = 2.0
+_FAILED_VISITS = ("deployments.apps/default/web", "RequestsFail")
+"""This is true once the observer's own requests have failed, but it does not name the accident."""
 _NEXT_COMMAND = re.compile(r"^\s*(?:sudo )?(holdfast (?:repair|join) .*?)\s*$", re.MULTILINE)
 
 
@@ -141,7 +143,7 @@ class Drill:
         """
         self.seen, self.taken = [], []
         outcome, began = DrillOutcome.HARMLESS, time.monotonic()
-        deadline, shown = began + EFFECT_S, None
+        deadline, shown, has_site_failed = began + EFFECT_S, None, False
         while True:
             tried_at, symptoms = time.monotonic(), [] if known else self.observer.symptoms()
             reports, known = [*known] or (ask or self.reports)(), ()
@@ -154,7 +156,11 @@ class Drill:
                 say(shown := state)
             patterns = (*blames, "check/*")
             due = [item for item in reports if any(fnmatch(item.subject, p) for p in patterns)]
-            assert self.taken or due == reports, f"something healthy is blamed: {state}"
+            has_site_failed |= any(symptom.startswith("the site") for symptom in symptoms)
+            others = {(item.subject, item.reason) for item in reports if item not in due}
+            if has_site_failed:
+                others.discard(_FAILED_VISITS)
+            assert self.taken or not others, f"something healthy is blamed: {state}"
             self.seen += due
             assert self.seen or tried_at < began + REPORT_S, f"nothing is reported: {state}"
             outcome = DrillOutcome.CURED if self.taken else DrillOutcome.HEALED

@@ -64,8 +64,11 @@ def test_containerd_loses_its_state_and_the_machine_reboots_twice(single: Drill)
         until(lambda: not machines.on(FIRST), "the shutdown", WAIT_S, 0.5)
         machines.power_on(FIRST)
         until(lambda: not single.observer.symptoms(), "a working cluster", WAIT_S, 1)
-    assert not single.reports(), "a reboot is no crash"
-    single.observer.check_rows()
+    # The observer's own requests have failed during the boot, so that report is true.
+    assert {report.reason for report in single.reports()} <= {"RequestsFail"}, (
+        "a reboot is no crash"
+    )
+    single.wait_until_well()
 
 
 def test_the_cluster_forgets_a_volume(with_worker: Drill) -> None:

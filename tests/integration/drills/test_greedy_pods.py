@@ -8,14 +8,15 @@ import pytest
 
 from holdfast.api import quantity
 from holdfast.node.agent import allocatable, log_rotation
-from tests.integration.drills.drill import Drill, DrillOutcome, say
+from holdfast.node.eviction.thresholds import EvictionSettings
+from tests.integration.drills.drill import EFFECT_S, Drill, DrillOutcome, say
 from tests.integration.lifecycle.clusters import FIRST
 from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
 
 MACHINE_PIDS = 2000
-HOG = "deployments*/default/hog"
+HOG = "pods/default/hog-"
 _DEPLOYMENTS = "/apis/apps/v1/namespaces/default/deployments"
 _WAIT = "until [ -e /tmp/go ]; do sleep 0.2; done"
 
@@ -42,7 +43,8 @@ def start_hog(single: Drill):
 
     yield start
     single.observer.request("DELETE", f"{_DEPLOYMENTS}/hog")
-    single.wait_until_well()
+    # A node keeps a pressure condition, and its taint, for the transition period.
+    single.wait_until_well(EFFECT_S + EvictionSettings(()).transition_s)
 
 
 def read_pods_limit(drill: Drill, controller: str, *names: str) -> str:
@@ -61,9 +63,9 @@ def test_a_pod_takes_all_processes(single: Drill, start_hog):
         4 * allocatable.EVERY_S,
     )
     start_hog("(while :; do sleep 1000 & done); while :; do read -t 1000 line <>/dev/ptmx; done")
-    assert single.wait_for_report("PIDLimitReached").subject.endswith("/hog")
+    assert single.wait_for_report("PIDLimitReached").subject.startswith(HOG)
     assert not single.observer.symptoms()
-    assert single.recover([HOG]) is DrillOutcome.CURED
+    assert single.recover([f"{HOG}*"]) is DrillOutcome.CURED
 
 
 def test_a_pod_takes_all_memory(single: Drill, start_hog):
@@ -92,7 +94,7 @@ def test_a_pod_takes_all_memory(single: Drill, start_hog):
 
 def test_a_pod_takes_all_cpus(single: Drill, start_hog):
     start_hog("for _ in $(seq $((4 * $(nproc)))); do while :; do :; done & done; wait")
-    assert single.wait_for_report("ExcessiveCPU", 120).subject.endswith("/hog")
+    assert single.wait_for_report("ExcessiveCPU", 120).subject.startswith(HOG)
     assert not single.observer.symptoms()
     assert [report.reason for report in single.reports()] == ["ExcessiveCPU"]
 
@@ -106,6 +108,6 @@ def test_a_pod_floods_its_log(single: Drill, start_hog):
         largest = max(largest, int(usage.split()[0]))
         time.sleep(0.5)
     say(f"the logs took at most {largest >> 20} MiB")
-    assert single.wait_for_report("LogFlood").subject.endswith("/hog")
+    assert single.wait_for_report("LogFlood").subject.startswith(HOG)
     assert largest < 3 * log_rotation.FILES_MAX * log_rotation.LOG_BYTES_MAX
     assert not single.observer.symptoms()
