@@ -67,6 +67,22 @@ async def test_http_uses_the_proxy_unless_it_is_exempt(
     assert proxy.requests == [f"CONNECT {hook.address}" if policy else f"GET {hook.url}"]
 
 
+@EVERYONE
+async def test_the_scheme_selects_the_proxy(
+    proxy: LoopbackProxy,
+    policy: AddressPolicy | None,
+    tls_hook: WebhookSink,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    for name in ("http_proxy", "HTTP_PROXY"):
+        monkeypatch.delenv(name, raising=False)
+    with WebhookSink() as hook:
+        assert (await send(hook.url, policy)).is_accepted
+    assert not proxy.requests
+    assert (await send(f"https://localhost:{tls_hook.server_address[1]}/", policy)).is_accepted
+    assert len(proxy.requests) == 1
+
+
 async def test_the_proxy_opens_no_further_address_to_a_team(
     proxy: LoopbackProxy, monkeypatch: pytest.MonkeyPatch
 ) -> None:

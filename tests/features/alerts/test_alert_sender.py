@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 from apprise import plugins
+from requests import ReadTimeout
 from requests.adapters import HTTPAdapter
 
 from holdfast.control.features.alerts.process import start_sender
@@ -202,6 +203,32 @@ def test_an_alert_opens_and_closes_its_own_incident(service: WebhookSink, scheme
     assert [bool(closing.search(text)) for text in sent] == [False, True] * 2, sent
     service.code = 401
     assert not send(f"{scheme}://{rest}", notification).is_accepted
+
+
+@pytest.mark.parametrize("region", ["us", "eu"])
+@pytest.mark.parametrize("scheme", ["opsgenie", "jira"])
+def test_an_alert_is_closed_where_apprise_opened_it(
+    service: WebhookSink, monkeypatch: pytest.MonkeyPatch, scheme: str, region: str
+) -> None:
+    sent, redirect = [], HTTPAdapter.send
+
+    def record(adapter: HTTPAdapter, request: Any, **options: Any) -> Any:
+        settings = request.headers["Authorization"], options["verify"], options["timeout"]
+        sent.append((request.url, settings))
+        return redirect(adapter, request)
+
+    def time_out(*_arguments: Any, **_options: Any) -> None:
+        raise ReadTimeout from TimeoutError()
+
+    monkeypatch.setattr(HTTPAdapter, "send", record)
+    url, resolved = f"{scheme}://key?region={region}", replace(FIRING, status="resolved")
+    assert send(url).is_accepted and send(url, resolved).is_accepted
+    (address, settings), closing = sent
+    assert closing == (f"{address}/uid/close?identifierType=alias", settings)
+    service.code, service.location = 307, service.url
+    assert send(url, resolved) == SendResult(failures.http_status(307))
+    monkeypatch.setattr(HTTPAdapter, "send", time_out)
+    assert send(url, resolved) == SendResult(protocol.NO_ANSWER)
 
 
 def test_a_silent_mail_server_suggests_a_blocked_port() -> None:

@@ -5,7 +5,8 @@ sender therefore resolves and checks the name itself, and asks the proxy for a t
 address. Plain HTTP uses a tunnel too, so that the proxy interprets no header that a team wrote.
 
 Apprise offers no way to pass a session, so `install` changes requests and urllib3 for the whole
-process. Call it only in a sender.
+process. Call it only in a sender. The check of a direct connection depends on neither library: it
+is an audit hook of Python's sockets.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from __future__ import annotations
 import http.client
 import socket
 import sys
+from contextvars import ContextVar
 from dataclasses import replace
 from ipaddress import ip_address
 from typing import Any
@@ -21,7 +23,7 @@ from urllib.request import getproxies
 
 from requests.adapters import HTTPAdapter
 from requests.utils import should_bypass_proxies
-from urllib3.connection import HTTPConnection, HTTPSConnection
+from urllib3.util import connection as urllib3_connection
 
 from holdfast.api.ip_families import host_port
 from holdfast.control.features.alerts.sender import failures, restrictions
@@ -45,22 +47,25 @@ class SenderConnections:
         """Take control of all later connections of this process."""
         sys.addaudithook(self._audit)
         policy, send_request = self._policy, HTTPAdapter.send
-        connect_directly = HTTPConnection._new_conn  # noqa: SLF001
+        connect_directly = urllib3_connection.create_connection
+        # The scheme selects the proxy, but urllib3 passes only the host and port to `connect`.
+        scheme = ContextVar("scheme", default="https")
 
         def send(adapter: HTTPAdapter, request: Any, **options: Any) -> Any:
+            scheme.set(urlsplit(request.url).scheme)
             proxy = "" if policy else proxy_for(request.url)
             options["proxies"] = {"all": proxy} if proxy else {}
             return send_request(adapter, request, **options)
 
-        def connect(server: HTTPConnection) -> socket.socket:
-            scheme = "https" if isinstance(server, HTTPSConnection) else "http"
-            host = server.host.strip("[]")
-            if policy and (proxy := proxy_for(f"{scheme}://{host_port(host, server.port)}")):
-                return self._tunnel(proxy, host, server.port, policy)
-            return connect_directly(server)
+        def connect(address: tuple[str, int], *arguments: Any, **options: Any) -> socket.socket:
+            host, port = address
+            host = host.rstrip(".").strip("[]")
+            if policy and (proxy := proxy_for(f"{scheme.get()}://{host_port(host, port)}")):
+                return self._tunnel(proxy, host, port, policy)
+            return connect_directly(address, *arguments, **options)
 
         HTTPAdapter.send = send  # type: ignore[method-assign, assignment]
-        HTTPConnection._new_conn = connect  # type: ignore[method-assign, assignment]  # noqa: SLF001
+        urllib3_connection.create_connection = connect
 
     def _audit(self, event: str, arguments: tuple[Any, ...]) -> None:
         """Check each address at the moment of connecting, so that no DNS answer gets around it."""

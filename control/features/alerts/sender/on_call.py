@@ -6,6 +6,7 @@ A resolution has another title and another process, so the alert's UID takes the
 
 from __future__ import annotations
 
+from http import HTTPStatus
 from typing import Any
 
 import requests
@@ -28,6 +29,13 @@ INCIDENT_ARGUMENTS = {
     "victorops": "entity_id",
 }
 """By scheme, the plugin's argument that identifies an incident."""
+_ALERT_APIS = {
+    ("jira", "eu"): "https://api.atlassian.com/jsm/ops/integration/v2/alerts",
+    ("jira", "us"): "https://api.atlassian.com/jsm/ops/integration/v2/alerts",
+    ("opsgenie", "eu"): "https://api.eu.opsgenie.com/v2/alerts",
+    ("opsgenie", "us"): "https://api.opsgenie.com/v2/alerts",
+}
+"""By scheme and region, the address of the alerts."""
 
 
 def identify(arguments: dict[str, Any], alert: str) -> None:
@@ -47,14 +55,33 @@ def adapt(plugin: Any) -> None:
 
     plugin.mapping = {**plugin.mapping, NotifyType.INFO: plugin.mapping[NotifyType.FAILURE]}
     original = plugin.send
-    url = original.__globals__[f"{plugin.schema.upper()}_API_LOOKUP"][plugin.region_name]
 
     def send(body: str, notify_type: NotifyType, **options: Any) -> bool:
-        if notify_type != NotifyType.SUCCESS:
-            return bool(original(body, notify_type=notify_type, **options))
-        target, payload = f"{url}/{plugin.alias}/close", {"source": plugin.app_desc, "note": body}
-        fetch = plugin._fetch  # noqa: SLF001
-        is_sent, _ = fetch(requests.post, target, payload, {"identifierType": "alias"})
-        return bool(is_sent)
+        if notify_type == NotifyType.SUCCESS:
+            return _close_by_alias(plugin, body)
+        return bool(original(body, notify_type=notify_type, **options))
 
     plugin.send = send
+
+
+def _close_by_alias(plugin: Any, note: str) -> bool:
+    """Close an alert, and return whether that succeeded. `AppriseFailures` reads why it did not."""
+    url = _ALERT_APIS[plugin.schema, plugin.region_name]
+    plugin.throttle()
+    try:
+        response = requests.post(
+            f"{url}/{plugin.alias}/close",
+            params={"identifierType": "alias"},
+            json={"source": plugin.app_desc, "note": note},
+            headers={"Authorization": f"GenieKey {plugin.apikey}", "User-Agent": plugin.app_id},
+            allow_redirects=False,
+            timeout=plugin.request_timeout,
+            verify=plugin.verify_certificate,
+        )
+    except requests.RequestException:
+        plugin.logger.warning("the alert was not closed")
+        return False
+    is_closed = response.status_code in (HTTPStatus.OK, HTTPStatus.ACCEPTED)
+    if not is_closed:
+        plugin.logger.warning("the alert was not closed: error=%d", response.status_code)
+    return is_closed
