@@ -23,7 +23,6 @@ LAN = "10.89.0"
 GATEWAY = f"{LAN}.1"
 IPV6_LAN = "fd00:89::"
 """The /64 that the bridge and the nodes share if the cluster has IPv6 ranges."""
-IPV6_GATEWAY = f"{IPV6_LAN}1"
 _BRIDGE_PREFIX = "hf-"
 
 

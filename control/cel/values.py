@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Any, Protocol, TypeAlias
+from typing import Any, TypeAlias
 
 from holdfast.control.cel.errors import EvaluationError
 from holdfast.control.cel.types import (
@@ -66,12 +66,6 @@ class CelOptional:
 
 
 NOTHING = CelOptional(None, present=False)
-
-
-class ExtensionValue(Protocol):
-    """A value of a type that Kubernetes adds to CEL, such as an IP address or a quantity."""
-
-    cel_type: CelType
 
 
 class LazyObject:

@@ -74,11 +74,6 @@ async def report(
             await observe(measured)
 
 
-def check_pod(pod: core.Pod, directory: Path) -> Iterator[str]:
-    """Yield a message for each full volume that a container of the pod may write to."""
-    return (event.message for event in _events_of(pod, directory))
-
-
 def _events_of(pod: core.Pod, directory: Path) -> Iterator[AnnotatedPodEvent]:
     for volume, stats in _measure(pod, directory):
         if state := describe(stats):

@@ -16,7 +16,6 @@ from holdfast.api.describe.table import Table
 from holdfast.api.objects import requests
 from holdfast.api.rpc.v1 import usage_pb2 as wire
 
-ORDERS = ("cpu", "memory")
 UNKNOWN = "<unknown>"
 _NODE = ["NAME", "CPU(cores)", "CPU(%)", "MEMORY(bytes)", "MEMORY(%)"]
 _NODE_WIDE = ["DISK(bytes)", "DISK(%)", "RECEIVED/s", "SENT/s"]

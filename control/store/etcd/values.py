@@ -30,8 +30,6 @@ _HEAD = struct.Struct("<BqqqqH")
 _RESULTS = struct.Struct("<BqH")
 _RESULT = struct.Struct("<HI")
 
-OBJECT_HEAD_BYTES = _OBJECT.size
-
 
 class StoredObject(NamedTuple):
     """The stored form of one object."""

@@ -85,12 +85,6 @@ def matching_hostnames(host: str, *, ingress: bool) -> list[str]:
     return [host, *(wildcards[:1] if ingress else wildcards), ""] if host else [""]
 
 
-def select_frontend(table: Mapping[str, RoutingItem], port: int) -> RoutingItem | None:
-    """Return the frontend that listens on a node port."""
-    frontends = (item for item in table.values() if item.HasField("frontend"))
-    return next((item for item in frontends if item.frontend.port == port), None)
-
-
 def select_tls_host(
     table: Mapping[str, RoutingItem], frontend: RoutingItem, server_name: str
 ) -> RoutingItem | None:

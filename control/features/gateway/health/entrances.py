@@ -59,8 +59,6 @@ _ISSUER_HINT = (
 )
 _DNS01_HINT = "have an administrator check the issuer's field dns01, and its DNS provider's Secret"
 EMPTY_SECRET_HINT = "put a certificate and its key into that Secret"  # noqa: S105
-SECRET_HINTS = (_CERTIFICATE_HINT, EMPTY_SECRET_HINT)
-"""The hints of the problems with `_SECRET_REASONS`."""
 _SECRET_REASONS = (
     IngressReason.INVALID_CERTIFICATE,
     "InvalidCertificateRef",
