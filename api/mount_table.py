@@ -37,6 +37,12 @@ def mount_points() -> list[str]:
     return [mount.point for mount in read()]
 
 
+def _mounts_below(directory: Path) -> list[str]:
+    """Return the mount points inside a directory, in the order in which to unmount them."""
+    prefix = f"{directory.resolve()}/"
+    return [point for point in reversed(mount_points()) if point.startswith(prefix)]
+
+
 def locate(mounts: Sequence[MountEntry], path: Path) -> MountEntry | None:
     """Return the entry that a bind mount of a real path would have, or None in a chroot."""
     above = [mount for mount in reversed(mounts) if path.is_relative_to(mount.point)]

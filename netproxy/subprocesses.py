@@ -1,14 +1,13 @@
-"""Run a short command to its end, without blocking the event loop."""
+"""Run netproxy's commands, and remember their process IDs for the detection of drift."""
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
-import os
 import shutil
 from collections import deque
 from collections.abc import Sequence
-from subprocess import PIPE, CompletedProcess
+from subprocess import CompletedProcess
+
+from holdfast.api import _subprocesses
 
 recent_pids: deque[int] = deque(maxlen=8)
 """The process IDs of the latest commands, which identify their changes in notifications."""
@@ -21,19 +20,7 @@ async def run(argv: Sequence[str], stdin: str = "") -> CompletedProcess[str]:
     """
     # uvloop would start a process for each directory on the PATH until one succeeds.
     program = shutil.which(argv[0]) or argv[0]
-    # Use a memory file, not a pipe, because the command may exit before it has read its input.
-    with os.fdopen(os.memfd_create("stdin"), "w+b") as file:
-        file.write(stdin.encode())
-        file.seek(0)
-        child = await asyncio.create_subprocess_exec(
-            program, *argv[1:], stdin=file, stdout=PIPE, stderr=PIPE
-        )
-    recent_pids.append(child.pid)
-    try:
-        output, errors = (data.decode(errors="replace") for data in await child.communicate())
-    finally:
-        if child.returncode is None:
-            with contextlib.suppress(ProcessLookupError):
-                child.kill()
-            await child.wait()
-    return CompletedProcess(argv, child.returncode or 0, output, errors)
+    result = await _subprocesses.run_async(
+        [program, *argv[1:]], stdin=stdin, on_start=recent_pids.append
+    )
+    return CompletedProcess(argv, result.returncode, result.stdout, result.stderr)

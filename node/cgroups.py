@@ -13,12 +13,12 @@ import contextlib
 import os
 import re
 import shutil
-import subprocess
 import time
 from collections.abc import Container, Iterable
 from pathlib import Path
 from typing import NamedTuple
 
+from holdfast.api import _subprocesses
 from holdfast.node.specs import slices
 from holdfast.node.specs.limits import PERIOD_US, PodLimits
 from holdfast.runtime import traits
@@ -318,7 +318,7 @@ def _tasks_max(limit: int) -> list[str]:
 
 def _systemctl(*arguments: str) -> None:
     """Run systemctl. Raises OSError with its error message."""
-    result = subprocess.run(["systemctl", *arguments], capture_output=True, text=True, check=False)
+    result = _subprocesses.run(["systemctl", *arguments])
     if result.returncode:
         raise OSError(f"systemctl {arguments[0]} failed: {result.stderr.strip()}")
 

@@ -7,10 +7,10 @@ users of the same runtime are not affected. Every step can be repeated after an 
 from __future__ import annotations
 
 import asyncio
-import subprocess
 from pathlib import Path
 
 from holdfast.api import host_ipv6
+from holdfast.api._subprocesses import output_of
 from holdfast.node.agent import cni, sandboxes
 from holdfast.node.dependencies import NodeDependencies
 from holdfast.node.fencing import manager
@@ -66,15 +66,8 @@ async def remove_network(runtime: Runtime, directory: Path | None, bridge: str) 
 def _remove_bridge_and_rules(bridge: str) -> None:
     """Remove the bridge, if it exists, and the hostPort NAT rules."""
     # Ask the kernel with `ip`, because /sys may show the links of another network namespace.
-    if f": {bridge}: " in _run("ip", "-oneline", "link", "show", "type", "bridge"):
-        _run("ip", "link", "delete", bridge)
+    if f": {bridge}: " in output_of("ip", "-oneline", "link", "show", "type", "bridge"):
+        output_of("ip", "link", "delete", bridge)
     for tool in host_ipv6.iptables_commands():
-        if removal_rules := hostports.removal_script(_run(f"{tool}-save", "-t", "nat")):
-            _run(f"{tool}-restore", "--noflush", "-w", "5", stdin=removal_rules)
-
-
-def _run(*command: str, stdin: str = "") -> str:
-    result = subprocess.run(command, input=stdin, capture_output=True, text=True, check=False)
-    if result.returncode:
-        raise OSError(f"{command[0]} failed: {result.stderr.strip()}")
-    return result.stdout
+        if removal_rules := hostports.removal_script(output_of(f"{tool}-save", "-t", "nat")):
+            output_of(f"{tool}-restore", "--noflush", "-w", "5", stdin=removal_rules)

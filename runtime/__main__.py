@@ -13,7 +13,6 @@ import asyncio
 import ctypes
 import json
 import os
-import subprocess
 import sys
 from dataclasses import replace
 from pathlib import Path
@@ -21,7 +20,7 @@ from socket import sethostname
 
 import click
 
-from holdfast.api import host_ipv6
+from holdfast.api import _subprocesses, host_ipv6
 from holdfast.runtime import containerd, hostports, shims
 from holdfast.runtime.cri import CriRuntime
 from holdfast.runtime.interface import ContainerRuntimeError
@@ -158,7 +157,7 @@ def remove_host_ports() -> None:
 
 def _iptables(*argv: str, stdin: str = "") -> str:
     try:
-        result = subprocess.run(argv, input=stdin, capture_output=True, text=True, check=False)
+        result = _subprocesses.run(argv, stdin=stdin)
     except FileNotFoundError:
         click.echo(f"{argv[0]} was not found: install the iptables package", err=True)
         sys.exit(1)

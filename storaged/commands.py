@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import errno
 import os
 import re
-from asyncio.subprocess import DEVNULL, PIPE
 from collections.abc import Iterator
 from pathlib import Path
+from subprocess import TimeoutExpired
 
 from holdfast.api import mount_table
+from holdfast.api._subprocesses import OnInterruption, run_async
 from holdfast.api.phrases import truncate
 
 TIMEOUT_S = 30.0
@@ -54,21 +54,20 @@ async def run(
 
     A program that is cancelled or too slow is killed, but not waited for: it may be stuck in I/O.
     """
-    child = await asyncio.create_subprocess_exec(
-        *argv, stdin=DEVNULL, stdout=PIPE, stderr=PIPE, cwd=cwd, env=environment()
-    )
     try:
-        async with asyncio.timeout(timeout_s):
-            output, errors = await child.communicate()
-    except TimeoutError:
+        result = await run_async(
+            argv,
+            timeout_s=timeout_s,
+            env=environment(),
+            cwd=cwd,
+            on_interruption=OnInterruption.KILL,
+        )
+    except TimeoutExpired:
         raise EngineError(errno.ETIMEDOUT, f"{argv[0]} did not finish in {timeout_s:g} s") from None
-    finally:
-        if child.returncode is None:
-            with contextlib.suppress(ProcessLookupError):
-                child.kill()
-    if child.returncode:
-        raise EngineError(child.returncode, last_lines(errors) or f"{argv[0]} failed")
-    return output.decode(errors="replace")
+    if result.returncode:
+        reason = last_lines(result.stderr.encode()) or f"{argv[0]} failed"
+        raise EngineError(result.returncode, reason)
+    return result.stdout
 
 
 def last_lines(output: bytes) -> str:

@@ -5,14 +5,13 @@ A cluster's processes are its programs, its containerd instances and the shims o
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
-import os
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
 
+from holdfast.api._subprocesses import OnInterruption, run_async
 from holdfast.cli import program_table
 from holdfast.cli.program_table import PROGRAMS, MachineRole
 
@@ -99,12 +98,7 @@ def flag_value(words: Sequence[str], flag: str) -> str:
 
 async def run(argv: list[str], stdin: str = "") -> tuple[int, str]:
     """Run a command and return its exit code and combined output."""
-    # Use a memfd, not a pipe, because the command may exit before it has read all of its input.
-    with os.fdopen(os.memfd_create("stdin"), "w+b") as file:
-        file.write(stdin.encode())
-        file.seek(0)
-        child = await asyncio.create_subprocess_exec(
-            *argv, stdin=file, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT
-        )
-    output, _ = await child.communicate()
-    return child.returncode or 0, output.decode(errors="replace")
+    result = await run_async(
+        argv, stdin=stdin, merge_stderr=True, on_interruption=OnInterruption.LEAVE_RUNNING
+    )
+    return result.returncode, result.stdout

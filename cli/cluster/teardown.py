@@ -17,6 +17,7 @@ from pathlib import Path
 
 from holdfast.api import gateway_files, host_ipv6, podstop, storage_files
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.mount_table import _mounts_below
 from holdfast.cli.cluster import conflicts, host_state, network, plan
 from holdfast.cli.cluster.console import StopReporter, print_line
 from holdfast.cli.cluster.plan import BRIDGE, ProcessSpec
@@ -273,10 +274,10 @@ async def purge(settings: LocalClusterSettings) -> None:
     server.
     """
     directory = settings.data_dir.resolve()
-    for mount in reversed(_mounts_below(directory)):
+    for mount in _mounts_below(directory):
         await run(["umount", "--lazy", mount])
     if mounts := _mounts_below(directory):
-        message = f"{mounts[0]} is still mounted, so {directory} was not removed: unmount it first"
+        message = f"{mounts[-1]} is still mounted, so {directory} was not removed: unmount it first"
         raise ApiError(Reason.CONFLICT, message)
     for hierarchy in (CGROUPS, *CGROUPS.iterdir()):
         for group in _cgroups(settings):
@@ -285,12 +286,6 @@ async def purge(settings: LocalClusterSettings) -> None:
         for shared in (*(f"holdfast/{node}" for node in settings.node_names), "holdfast"):
             _rmdir(hierarchy / shared)  # Succeeds only for the last cluster.
     shutil.rmtree(settings.data_dir, ignore_errors=False)
-
-
-def _mounts_below(directory: Path) -> list[str]:
-    lines = Path("/proc/self/mounts").read_text().splitlines()
-    points = [line.split()[1].replace("\\040", " ") for line in lines]
-    return [point for point in points if point.startswith(f"{directory}/")]
 
 
 def _cgroups(settings: LocalClusterSettings) -> list[str]:

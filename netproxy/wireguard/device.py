@@ -24,7 +24,7 @@ from hashlib import sha256
 from pathlib import Path
 from typing import NamedTuple
 
-from holdfast.api import installed_programs, outside_programs
+from holdfast.api import _subprocesses, installed_programs, outside_programs
 from holdfast.api.objects.node_network import WIREGUARD_DEVICE_PREFIX, WIREGUARD_PORT
 from holdfast.api.outside_programs import InstalledProgram
 from holdfast.netproxy.routes import kernel, rtnetlink, sysctls, tunnel
@@ -76,14 +76,7 @@ def _wg(arguments: tuple[str, ...], stdin: str) -> str:
         raise OSError(program.error)
     try:
         # A subprocess of uvloop would get Unix sockets instead of pipes.
-        result = subprocess.run(
-            (program.path, *arguments),
-            input=stdin,
-            capture_output=True,
-            errors="replace",
-            timeout=COMMAND_S,
-            check=False,
-        )
+        result = _subprocesses.run((program.path, *arguments), stdin=stdin, timeout_s=COMMAND_S)
     except subprocess.TimeoutExpired:
         raise TimeoutError(f"wg {arguments[0]} did not finish in {COMMAND_S:.0f} s") from None
     if result.returncode:

@@ -25,7 +25,7 @@ from typing import Any
 
 import structlog
 
-from holdfast.api import ip_families
+from holdfast.api import _subprocesses, ip_families
 from holdfast.api.concurrency import wait_for_event
 from holdfast.api.netlink import notifications
 from holdfast.api.netlink.notifications import RoutingChange, RuleDeletion
@@ -236,9 +236,4 @@ def _read_ports(
 
 
 def _run(*argv: str, stdin: str = "") -> str:
-    result = subprocess.run(
-        argv, input=stdin, capture_output=True, errors="replace", timeout=COMMAND_S, check=False
-    )
-    if result.returncode:
-        raise OSError(f"{argv[0]} failed: {result.stderr.strip()}")
-    return result.stdout
+    return _subprocesses.output_of(*argv, stdin=stdin, timeout_s=COMMAND_S)

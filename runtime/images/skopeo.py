@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
+from holdfast.api import _subprocesses
 from holdfast.runtime.images.ctr import IMPORT_TIMEOUT_S
 from holdfast.runtime.interface import ContainerRuntimeError, RuntimeErrorCode
 
@@ -88,15 +89,7 @@ def _read_json(tar: tarfile.TarFile, name: str) -> Any:
 
 
 async def _skopeo(*arguments: str) -> None:
-    child = await asyncio.create_subprocess_exec(
-        "skopeo", *arguments, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT
-    )
-    try:
-        output = (await child.communicate())[0].decode(errors="replace").strip()
-    finally:
-        if child.returncode is None:
-            child.kill()
-            await child.wait()
-    if child.returncode:
-        message = f"skopeo failed: {output.rpartition('msg=')[2]}"
+    result = await _subprocesses.run_async(["skopeo", *arguments], merge_stderr=True)
+    if result.returncode:
+        message = f"skopeo failed: {result.stdout.strip().rpartition('msg=')[2]}"
         raise ContainerRuntimeError(RuntimeErrorCode.FAILED, message)

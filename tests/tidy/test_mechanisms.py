@@ -9,6 +9,12 @@ import pytest
 from tests.tidy.source import product
 
 COPIES = {
+    "api/_subprocesses.py": (
+        r"def _?run\(.*\n(?:[ )].*\n|\n){0,12}? .*(subprocess\.run|create_subprocess_exec)\("
+        r"|capture_output=True,\s+(text|errors)="
+        r'|memfd_create\("stdin"'
+    ),
+    "api/mount_table.py": r'"/proc/\S*mount(s|info)"',
     "api/atomic_files.py": r"os\.fsync\(|\btemp\w*\.(replace|rename)\(",
     "api/backoff.py": (
         r"2(\.0)? \*\* min\("
@@ -25,6 +31,16 @@ COPIES = {
 }
 """For each shared module, what a copy of its mechanism looks like."""
 EXCEPTIONS = {
+    "api/_subprocesses.py": {
+        "cli/features/images/builders.py",  # Streams the output.
+        "cli/features/machines/purge.py",  # An Ansible module, which imports nothing of Holdfast.
+        "cli/features/support/collection.py",  # Limits the output in bytes.
+        "node/features/volumes/move_rsync.py",  # Streams the data.
+    },
+    "api/mount_table.py": {
+        "cli/features/machines/purge.py",
+        "node/stats/collector.py",  # Needs the options of overlay mounts.
+    },
     "api/atomic_files.py": {
         "cli/features/backups/download.py",  # Locks its file against a second writer.
         "control/features/backups/relay/backend.py",  # Follows restic, on shared file systems.

@@ -7,6 +7,7 @@ and erases the disks of replicated volumes. Then the units, data, releases and s
 containerd, other containers and Debian packages stay.
 
 `holdfast leave` imports this file through a link, so only `main` may import Ansible.
+Ansible runs it without Holdfast's package, so it runs commands and reads mounts by itself.
 """
 
 from __future__ import annotations

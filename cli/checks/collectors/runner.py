@@ -12,6 +12,7 @@ import threading
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, TypeVar
 
+from holdfast.api import _subprocesses
 from holdfast.api.errors import ApiError
 from holdfast.cli.checks.collectors.scope import CheckScope
 from holdfast.cli.checks.results import UnknownFact
@@ -94,14 +95,7 @@ async def run_command(argv: list[str]) -> tuple[int, str]:
 
 def _run_blocking(argv: list[str]) -> tuple[int, str]:
     try:
-        result = subprocess.run(
-            argv,
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            timeout=COMMAND_S,
-            check=False,
-        )
+        result = _subprocesses.run(argv, timeout_s=COMMAND_S, merge_stderr=True)
     except subprocess.TimeoutExpired:
         raise TimeoutError from None
-    return result.returncode, result.stdout.decode(errors="replace").strip()
+    return result.returncode, result.stdout.strip()

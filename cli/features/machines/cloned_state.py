@@ -13,6 +13,7 @@ from typing import Any
 
 from holdfast.api import host_addresses, ip_families, machine_identity, names
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.mount_table import _mounts_below
 from holdfast.api.objects import conditions
 from holdfast.cli.features.machines import (
     cluster_calls,
@@ -79,7 +80,7 @@ def separate(machine: MachineSettings) -> None:
     purge.stop_programs(purge.installed_units())
     for path in (copied := sorted(p for p in layout.NODE_DIR.iterdir() if p.name not in _KEPT)):
         # A move to another file system would empty mounted volumes, and fail at a socket.
-        for point in purge.mounts_below(path, Path("/proc/self/mounts").read_text("utf-8")):
+        for point in _mounts_below(path):
             systemd.run("umount", "--lazy", point)
         for socket in filter(Path.is_socket, list(path.rglob("*"))):
             socket.unlink()

@@ -8,7 +8,6 @@ is therefore called again, and knows that, but one that has ended never is.
 from __future__ import annotations
 
 import pkgutil
-import subprocess
 import time
 import traceback
 from collections.abc import Callable, Mapping
@@ -18,7 +17,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from holdfast.api import apt
+from holdfast.api import _subprocesses, apt
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.machines.machines import REBOOT, MachineRequestPhase, UpgradeTask
 from holdfast.api.phrases import truncate
@@ -134,7 +133,7 @@ def reboot(_request: MachineRequest, attempt: ActionAttempt) -> str:
         return "the machine has rebooted"
     arguments = ["systemctl", "reboot"]
     with apt.excluded():  # An update of libc asks for the reboot before apt has finished.
-        done = subprocess.run(arguments, capture_output=True, text=True, check=False)
+        done = _subprocesses.run(arguments)
     if done.returncode > 0:  # A signal is the shutdown itself.
         raise ActionError("RebootRejected", f"systemctl reboot failed: {done.stderr.strip()}")
     time.sleep(SHUTDOWN_S)

@@ -11,12 +11,11 @@ import contextlib
 import fcntl
 import os
 import shutil
-import subprocess
 import sys
 from collections.abc import Callable, Collection, Iterator
 from pathlib import Path
 
-from holdfast.api import atomic_files, package_files
+from holdfast.api import _subprocesses, atomic_files, package_files
 from holdfast.api.package_files import MANIFEST, ReleaseError, ReleaseManifest
 from holdfast.cli.features.machines import system_packages
 
@@ -194,7 +193,7 @@ def of_process(process: Path, root: Path = ROOT) -> set[str]:
 
 
 def _run(failure: str, *command: str | Path) -> None:
-    result = subprocess.run(command, capture_output=True, text=True, errors="replace")
+    result = _subprocesses.run(command)
     if result.returncode:
         reason = result.stderr.strip().partition("\n")[0]
         raise ReleaseError(f"{failure}: {reason or f'{command[0]} was interrupted'}")

@@ -22,7 +22,7 @@ from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
-from holdfast.api import atomic_files, ready
+from holdfast.api import _subprocesses, atomic_files, ready
 from holdfast.api.atomic_files import Durability
 from holdfast.api.package_files import ReleaseError
 from holdfast.cli.features.machines import releases
@@ -63,9 +63,7 @@ def _run(*command: str, timeout_s: float = 300.0) -> str:
     """Return the output of a command. Raises ReleaseError with its last line of errors."""
     shown = " ".join(command[:3])
     try:
-        result = subprocess.run(
-            command, capture_output=True, text=True, errors="replace", timeout=timeout_s
-        )
+        result = _subprocesses.run(command, timeout_s=timeout_s)
     except subprocess.TimeoutExpired:
         raise ReleaseError(f"`{shown}` did not end within {timeout_s:g} s") from None
     except OSError as error:

@@ -7,10 +7,9 @@ itself, and `apt-get autoremove` must not take containerd away once Holdfast's p
 from __future__ import annotations
 
 import re
-import subprocess
 from collections.abc import Iterable, Mapping
 
-from holdfast.api import apt, installed_programs, outside_programs
+from holdfast.api import _subprocesses, apt, installed_programs, outside_programs
 from holdfast.api.package_files import ReleaseError, ReleaseManifest
 
 
@@ -29,7 +28,9 @@ def ensure(manifest: ReleaseManifest) -> None:
             ) from None
     providers = _providers()
     names = _names(",".join(manifest.packages))
-    _run("apt-mark", "manual", *(providers[name] for name in names if name in providers))
+    _subprocesses.run(
+        ["apt-mark", "manual", *(providers[name] for name in names if name in providers)]
+    )
 
 
 def missing(relations: Iterable[str], providers: Mapping[str, str], *, is_node: bool) -> list[str]:
@@ -44,14 +45,12 @@ def missing(relations: Iterable[str], providers: Mapping[str, str], *, is_node: 
 
 def _providers() -> dict[str, str]:
     """Return the installed package for each name that one has or provides."""
-    listing = _run("dpkg-query", "--show", "-f=${db:Status-Status},${Package},${Provides}\n")
+    listing = _subprocesses.run(
+        ["dpkg-query", "--show", "-f=${db:Status-Status},${Package},${Provides}\n"]
+    )
     rows = [row[1:] for row in map(_names, listing.stdout.splitlines()) if row[0] == "installed"]
     return {name: row[0] for row in rows for name in row} | {row[0]: row[0] for row in rows}
 
 
 def _names(relations: str) -> list[str]:
     return re.findall(r"(?:^|[,|])\s*([a-z0-9][a-z0-9.+-]*)", relations)
-
-
-def _run(*command: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True)

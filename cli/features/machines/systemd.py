@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import re
-import subprocess
 from pathlib import Path
 
+from holdfast.api import _subprocesses
 from holdfast.api.errors import ApiError, Reason
 
 START_S = 300
@@ -19,9 +19,7 @@ def is_running() -> bool:
 
 def run(*command: str) -> str:
     """Run a command that must succeed, and return its standard output."""
-    result = subprocess.run(
-        command, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace"
-    )
+    result = _subprocesses.run(command)
     if result.returncode:
         reason = (result.stderr.strip() or result.stdout.strip()).rpartition("\n")[2]
         raise ApiError(Reason.INTERNAL, f"`{' '.join(command[:3])}` failed: {reason}")

@@ -16,6 +16,7 @@ from pathlib import Path
 
 from holdfast.api import atomic_files
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.mount_table import _mounts_below
 from holdfast.cli.checks.collectors.machine import nearest_existing
 from holdfast.cli.cluster import orphans, teardown
 from holdfast.cli.cluster import settings as up_settings
@@ -129,8 +130,7 @@ def take_over(directory: Path) -> None:
 
 def _clear_node(node: Path) -> None:
     """Delete what holds the old paths and addresses. The agent creates all of it again."""
-    mounts = Path("/proc/self/mounts").read_text()
-    for point in purge.mounts_below(node.resolve() / "containerd", mounts):
+    for point in _mounts_below(node / "containerd"):
         systemd.run("umount", "--lazy", point)
     stale = [node / name for name in ("containerd", "credentials", "join-token")]
     links = filter(Path.is_symlink, node.glob("pods/*/volumes/persistentVolumeClaim/*"))
