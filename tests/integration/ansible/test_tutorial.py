@@ -59,6 +59,7 @@ def after_tutorial(tmp_path, suite):
     with contextlib.ExitStack() as stack:
         stack.callback(shutil.rmtree, tmp_path)
         machines = stack.enter_context(sets.booted(control=3, same=True, suite=suite, storage=True))
+        machines.set_cpu_weight(3 * len(machines.members))  # Each runs several busy programs.
         packages.offer_build_inputs(machines)
         addresses = [member.address for member in machines.members]
         own_address = f"{addresses[0].rpartition('.')[0]}.1"
