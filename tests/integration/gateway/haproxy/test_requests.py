@@ -402,6 +402,16 @@ async def test_a_burst_of_log_lines_is_complete_and_long_ones_are_cut(site: Site
     assert max(map(len, lines)) <= 1024
 
 
+async def test_no_log_line_is_lost_between_two_agents(site: Site) -> None:
+    await site.plane.put(route("restart.test", {"status": 404}))
+    lines: list[bytes] = []
+    for path in ("/first", "/second", "/third"):
+        await site.get("restart.test", path)
+        with receive_lines(site.directory / LOG_SOCKET, lines.extend):
+            await until(lambda: any(path.encode() in line for line in lines))  # noqa: B023
+    assert sum(b" restart.test " in line for line in lines) == 3
+
+
 async def test_challenges_come_before_routes(site: Site) -> None:
     challenge = {"hostname": "acme.test", "token": "t-1", "key_authorization": "t-1.key"}
     path = "/.well-known/acme-challenge/t-1"
