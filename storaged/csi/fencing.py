@@ -72,7 +72,8 @@ async def wait_for_disks(admin: CephUser) -> None:
     async def update(number: int) -> None:
         with contextlib.suppress(EngineError):
             await admin.ask_disk(number, "get_latest_osdmap")
-            if json.loads(await admin.ask_disk(number, "status"))["newest_map"] >= epoch:
+            status = json.loads(await admin.ask_disk(number, "status"))
+            if int(status["newest_map"]) >= epoch:  # Ceph 20 prints it as a string.
                 behind.remove(number)
 
     while behind := behind & {osd["osd"] for osd in osd_map["osds"] if osd["up"]}:
