@@ -152,14 +152,19 @@ class ContentEngine:
                 try:
                     self._running = await self._start()
                 except OSError as error:
-                    message = f"{STORE_UNUSABLE}{self.directory}: {error.strerror}"
-                    raise ApiError(Reason.INTERNAL, message) from None
+                    raise self._unusable(error.strerror) from None
         try:
             yield self._running[1]
         except grpc.aio.AioRpcError as error:
             if error.code() is grpc.StatusCode.NOT_FOUND:
                 raise ApiError(Reason.NOT_FOUND, NO_SUCH_BLOB) from None
-            raise ApiError(Reason.INTERNAL, f"the image store failed: {error.details()}") from None
+            if error.code() is grpc.StatusCode.UNIMPLEMENTED:
+                self._running = None  # containerd runs on without the plugins that failed to load.
+                raise self._unusable("containerd cannot open its files there") from None
+            raise self._unusable(error.details()) from None
+
+    def _unusable(self, cause: str | None) -> ApiError:
+        return ApiError(Reason.INTERNAL, f"{STORE_UNUSABLE}{self.directory}: {cause}")
 
     async def _start(self) -> tuple[asyncio.subprocess.Process, GrpcChannel]:
         program = await asyncio.to_thread(installed_programs.find, outside_programs.CONTAINERD)
@@ -194,7 +199,7 @@ class ContentEngine:
                         await channel.connect()
                         return child, channel
                     await asyncio.sleep(0.05)
-        raise ApiError(Reason.INTERNAL, f"the image store does not start: see {log_path}")
+        raise self._unusable(f"containerd does not start; see {log_path.name} there")
 
 
 class UploadWriter:

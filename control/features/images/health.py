@@ -28,10 +28,13 @@ def diagnose(_context: DiagnosisContext, entry: CacheEntry, _pods: object) -> Di
     diagnosis = Diagnosis(summary=f"{image} is on {', '.join(status.copies) or 'no control node'}")
     if not status.message:
         diagnosis.progress = "" if status.copies else "its layers are being copied or restored"
-    elif not status.copies and status.message.startswith(images.STORE_UNUSABLE):
-        step = RecoveryStep("as root on each control node, repair it", ("holdfast repair",))
+    elif not status.copies and images.STORE_UNUSABLE in status.message:
+        steps = [
+            RecoveryStep("as root on each control node, repair it", ("holdfast repair",)),
+            RecoveryStep("if that does not help, rename the directory, and push again", ()),
+        ]
         cause = f"no node can pull {image}: {status.message}"
-        diagnosis.report("ImageStoreUnusable", cause, steps=[step])
+        diagnosis.report("ImageStoreUnusable", cause, steps=steps)
     elif not status.copies:
         cause = f"no node can pull {image}: {status.message}"
         diagnosis.report("ImageLost", cause, steps=_steps_for_lost(entry))

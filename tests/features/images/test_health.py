@@ -16,6 +16,7 @@ from holdfast.control.features.images.health import diagnose
     [
         ("it is missing on control-1", "ImageLost", True),
         (f"{images.STORE_UNUSABLE}/images: Permission denied", "ImageStoreUnusable", False),
+        (f"control-2: {images.STORE_UNUSABLE}/images: I/O error", "ImageStoreUnusable", False),
     ],
 )
 def test_only_a_lost_image_may_be_given_up(message: str, reason: str, may_erase: bool) -> None:
