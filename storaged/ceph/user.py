@@ -70,6 +70,12 @@ class CephUser:
         command = json.dumps({"prefix": prefix, "format": "json"}).encode()
         return await asyncio.to_thread((await self._connect()).send, command, b"", number)
 
+    async def ask_manager(self, prefix: str, /, **arguments: object) -> bytes:
+        """Send the active manager a command that the monitors do not forward. Return its output."""
+        name = (await self.query("mgr stat"))["active_name"]
+        command = json.dumps({"prefix": prefix, "format": "json", **arguments}).encode()
+        return await asyncio.to_thread((await self._connect()).send, command, b"", name.encode())
+
     async def log_in(self) -> None:
         """Connect to the monitors, unless that was done."""
         await self._connect()
@@ -122,13 +128,16 @@ class _Connection:
         )
         _check(library.rados_connect(self._handle))
 
-    def send(self, command: bytes, data: bytes, osd: int | None = None) -> bytes:
+    def send(self, command: bytes, data: bytes, target: int | bytes | None = None) -> bytes:
+        """Send to the monitors, unless `target` is an OSD's number or a manager's name."""
         library = _librados()
         buffers = [(c_void_p(), c_size_t()) for _ in ("output", "message")]
-        call = library.rados_mon_command if osd is None else library.rados_osd_command
+        call = library.rados_mon_command if target is None else library.rados_osd_command
+        if isinstance(target, bytes):
+            call = library.rados_mgr_command_target
         result = call(
             self._handle,
-            *(() if osd is None else (osd,)),
+            *(() if target is None else (target,)),
             *(byref(c_char_p(command)), c_size_t(1), data, c_size_t(len(data))),
             *(byref(part) for buffer in buffers for part in buffer),
         )

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING
+import json
+from typing import TYPE_CHECKING, Any
 
 import structlog
 
@@ -53,7 +54,23 @@ async def _ask_manager(admin: CephUser, assignment: StorageAssignment, state: Ce
                 await admin.send("osd ok-to-stop", ids=numbers)
             state.ok_to_stop.add(node)
     if SLOW_PING in state.status["health"]["checks"]:
-        state.osd_stats = (await admin.query("pg dump", dumpcontents=["osds"]))["osd_stats"]
+        state.osd_stats = await _heartbeat_times(admin)
+
+
+async def _heartbeat_times(admin: CephUser) -> list[Any]:
+    """Return rows like those of `pg dump osds`, from which newer releases omit these times."""
+    rows: list[Any] = (await admin.query("pg dump", dumpcontents=["osds"]))["osd_stats"]
+    if any("network_ping_times" in row for row in rows):
+        return rows
+    # The OSDs have this command too, but print their maximum as the minimum.
+    links = json.loads(await admin.ask_manager("dump_osd_network", value=0))["entries"]
+    return [
+        {
+            "osd": link["from osd"],
+            "network_ping_times": [{"osd": link["to osd"], "interfaces": [link]}],
+        }
+        for link in links
+    ]
 
 
 async def act(admin: CephUser, assignment: StorageAssignment, state: CephState) -> None:

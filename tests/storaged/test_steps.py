@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import json
+from unittest.mock import AsyncMock
+
 import pytest
 
 from holdfast.api.features.storagepool import keys
 from holdfast.api.rpc.v1.storage_reports_pb2 import StorageAssignment
-from holdfast.storaged.pool import steps
+from holdfast.storaged.pool import operator, steps
 from holdfast.storaged.pool.state import CephState, describe
 
 TIB = 1 << 40
@@ -141,6 +144,17 @@ def test_a_network_is_slow_only_while_all_heartbeats_are(fastest_ms, is_up, coun
     peer = {"osd": 1, "interfaces": [{"min": {"1min": fastest_ms}}]}
     state.osd_stats = [{"osd": 0, "network_ping_times": [peer]}]
     state.osd_map["osds"][1]["up"] = is_up
+    assert len(describe(state, assignment()).data.warnings) == count
+
+
+@pytest.mark.parametrize(("fastest_ms", "count"), [(600, 1), (2, 0)])
+async def test_the_manager_has_the_heartbeat_times_that_ceph_20_omits(fastest_ms, count):
+    state, check = settled(), {"muted": False, "summary": {"message": "Slow OSD heartbeats"}}
+    state.status["health"]["checks"] = {"OSD_SLOW_PING_TIME_BACK": check}
+    admin, link = AsyncMock(), {"from osd": 0, "to osd": 1, "min": {"1min": fastest_ms}}
+    admin.query.return_value = {"osd_stats": [{"osd": 0}]}
+    admin.ask_manager.return_value = json.dumps({"entries": [link]}).encode()
+    state.osd_stats = await operator._heartbeat_times(admin)
     assert len(describe(state, assignment()).data.warnings) == count
 
 
