@@ -65,6 +65,7 @@ from holdfast.node.streams.dial import TicketDialer
 from holdfast.node.streams.termination_log import TerminationMessages
 from holdfast.node.timers import TimerHeap
 from holdfast.node.uplink import peers
+from holdfast.node.uplink._seen_revision import SeenRevision
 from holdfast.node.uplink.link import StartupMilestones, Uplink, UplinkHandlers
 from holdfast.node.uplink.recorder import REAL_NODE_SCALE, NodeEventRecorder
 from holdfast.node.uplink.session import SessionHooks
@@ -176,6 +177,7 @@ class NodeAgent:
         self._volume_auditor = VolumeAuditor(
             node_info.name, deps.node_context.data, timers.now, self._expect_volumes
         )
+        self._seen_revision = SeenRevision.load(deps.node_context.data)
 
     def _expect_volumes(self) -> None:
         if self.uplink is not None:
@@ -302,6 +304,7 @@ class NodeAgent:
                 group.create_task(self._proxy_monitor.run())
                 group.create_task(self._repairer.run())
                 group.create_task(self.effects.run())
+                group.create_task(self._seen_revision.save_changes(self._deps.node_context.data))
                 group.create_task(self.eviction.run())
                 group.create_task(self._deps.drivers.registry.run())
                 group.create_task(self._devices.run())
@@ -358,6 +361,7 @@ class NodeAgent:
             searches_logs=True,
             refresh=self._refresh_credentials,
             stateful_pods=self._stateful_pods,
+            seen_revision=self._seen_revision,
         )
         limit_size = partial(pvc.limit_size, data=self._deps.node_context.data)
         remove = partial(reclaim.remove_volume, self._deps, self._parts.volume_tasks)

@@ -39,6 +39,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.grpc_status import has_status, parse_status
 from holdfast.api.rpc.v1 import sessions_pb2, sessions_pb2_grpc
 from holdfast.api.rpc.v1.usage_pb2 import Follow
+from holdfast.node.uplink._seen_revision import SeenRevision
 
 WELCOME_TIMEOUT_S = 10.0
 WRITTEN_TIMEOUT_S = 30.0
@@ -120,6 +121,8 @@ class SessionHooks:
     """Starts to replace credentials during a rotation, and returns whether that is done."""
     stateful_pods: Callable[[], list[str] | None] = lambda: None
     """Returns the UIDs of the StatefulSets' pods that may run here, or None if that is unknown."""
+    seen_revision: SeenRevision | None = None
+    """Keeps the leader's revision for longer than this session does."""
 
 
 class UplinkSession:
@@ -167,7 +170,7 @@ class UplinkSession:
         # message arrives or the stream ends.
         self._written: asyncio.Future[sessions_pb2.Written] | None = None
         self._probes = TaskSet()
-        self._seen_revision = 0  # The leader's revision in its latest ack.
+        self._seen_revision = self._hooks.seen_revision or SeenRevision()
         self._lists_stateful_pods = False
         self._leader_checks_policies = False
         self._check_number = 0
@@ -437,7 +440,7 @@ class UplinkSession:
                 is_hollow=not self._hooks.searches_logs,
                 local_address=local_address,
                 is_same_machine=identity.is_same_machine,
-                seen_revision=self._seen_revision,
+                seen_revision=self._seen_revision.get(self._client.cluster_id),
             )
             self._sent_at = loop.time()
             await stream.write(sessions_pb2.NodeMessage(hello=hello))
@@ -489,7 +492,7 @@ class UplinkSession:
         if message.HasField("written"):
             self._resolve_batch(message.written)
         elif message.HasField("echo"):
-            self._seen_revision = message.echo.revision
+            self._seen_revision.set(self._client.cluster_id, message.echo.revision)
             self._resolve_ack(message.echo.sequence, message.echo)
         elif message.HasField("policy_result"):
             self._report_policies(message.policy_result.status)

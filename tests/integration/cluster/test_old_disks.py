@@ -117,6 +117,20 @@ def test_nodes_follow_the_only_control_node_back_in_time(tmp_path: Path) -> None
         until(lambda: not notice(lab), "the notice has ended")
 
 
+def test_a_restarted_agent_is_still_a_witness(tmp_path: Path) -> None:
+    with cluster() as lab:
+        lab.holdfast("up", "--detach")
+        take_snapshot(lab, "control-1", tmp_path)
+        revision = "--output=jsonpath={.metadata.resourceVersion}"
+        lost = int(lab.holdfast("create", "configmap", "lost", revision))
+        (record,) = until(lambda: [*lab.data_dir.glob("nodes/*/seen-revision.json")], "a record")
+        until(lambda: json.loads(record.read_text())[1] >= lost, "the node has saved the revision")
+        lab.holdfast("down")
+        put_back(lab, "control-1", tmp_path)
+        lab.holdfast("up", "--detach")
+        until(lambda: notice(lab), "it is reported")
+
+
 def test_three_members_from_different_moments_agree_again(tmp_path: Path) -> None:
     with cluster() as lab:
         lab.holdfast("up", "--detach", "--control", "3", "--runtime", "hollow", "--nodes", "1")
