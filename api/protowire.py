@@ -12,6 +12,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import Any
 
 from google.protobuf.descriptor import FieldDescriptor
@@ -19,6 +20,7 @@ from google.protobuf.descriptor import FieldDescriptor
 VARINT, FIXED64, LENGTH, FIXED32 = 0, 1, 2, 5
 _FIXED_BYTES = {FIXED64: 8, FIXED32: 4}
 _VARINT_BITS = 64
+_CONTINUED_DIGITS = tuple(bytes((digit | 0x80,)) for digit in range(0x80))
 _WIRE_TYPES: dict[int, int] = {
     FieldDescriptor.TYPE_STRING: LENGTH,
     FieldDescriptor.TYPE_BYTES: LENGTH,
@@ -51,12 +53,11 @@ def encode_varint(number: int) -> bytes:
     """Encode a non-negative integer as a varint."""
     if number <= 0x7F:
         return bytes((number,))
-    digits = bytearray()
-    while number > 0x7F:
-        digits.append(number & 0x7F | 0x80)
-        number >>= 7
-    digits.append(number)
-    return bytes(digits)
+    return _CONTINUED_DIGITS[number & 0x7F] + _encode_upper_digits(number >> 7)
+
+
+_encode_upper_digits = lru_cache(maxsize=256)(encode_varint)
+"""Revisions have many digits, and successive ones share all but the lowest."""
 
 
 def read_varint(data: bytes, at: int) -> tuple[int, int]:

@@ -47,7 +47,7 @@ def normalize(message: Message, data: bytes | None = None) -> None:
     if data is None:
         data = message.SerializeToString()
     has_empties = 0 in data and _holds_empties(data, 0, len(data), _tags(message.DESCRIPTOR))
-    if has_empties or ZERO_QUANTITY in data:
+    if has_empties or data.find(ZERO_QUANTITY) >= 0:
         _clear(message)
 
 

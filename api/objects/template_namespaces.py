@@ -13,6 +13,7 @@ from typing import Any, Protocol
 
 TEMPLATES_FOR = "holdfast.dev/templates-for"
 """The label of a template namespace. Its value is the namespace that the members use."""
+_LABEL_BYTES = TEMPLATES_FOR.encode()
 KINDS: Mapping[str, str] = {
     "deployments.apps": "Deployment",
     "statefulsets.apps": "StatefulSet",
@@ -49,7 +50,8 @@ def target_namespace(view: ObjectGetter, namespace: str) -> str:
     """Return the namespace for which `namespace` holds templates, or "" if it holds none."""
     entry = view.get("namespaces", "", namespace)
     # This runs for every write, and searching the stored bytes is cheaper than reading the labels.
-    if entry is None or TEMPLATES_FOR.encode() not in entry.data:
+    # `in` would first try the label as an integer, and discard an exception.
+    if entry is None or entry.data.find(_LABEL_BYTES) < 0:
         return ""
     return str(entry.message.metadata.labels.get(TEMPLATES_FOR, ""))
 

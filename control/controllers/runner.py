@@ -220,6 +220,11 @@ class ControllerRunner:
     def _dispatch(self, resource: str, updates: Sequence[CacheUpdate]) -> None:
         now, view, routes = self._clock(), self._cache, self._routes[resource]
         may_be_templates = resource in template_namespaces.KINDS or resource == kinds.CUSTOM
+        if may_be_templates and len(updates) > 1:  # Most batches have only one namespace.
+            namespaces = {update.entry.key.namespace for update in updates}
+            may_be_templates = any(
+                template_namespaces.target_namespace(view, name) for name in namespaces
+            )
         for update in updates:
             entry = update.new or update.old
             is_template = (
