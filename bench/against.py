@@ -62,25 +62,37 @@ def shared_names(commit: str, names: Sequence[str], *, are_required: bool) -> li
 
 def compare(commit: str, names: Sequence[str], arguments: Sequence[str], rounds: int) -> int:
     """Print a table for each benchmark. Return 1 if one failed in either tree, and otherwise 0."""
+    failures = 0
+    for name in names:
+        theirs, ours, has_failed = measure(commit, name, arguments, rounds)
+        failures += has_failed
+        print(f"\n{report(commit[:7], theirs, ours)}\n", flush=True)
+    return int(failures > 0)
+
+
+def measure(
+    commit: str, name: str, arguments: Sequence[str], rounds: int
+) -> tuple[list[Measurement], list[Measurement], bool]:
+    """Return a benchmark's results in the commit and in this tree, and whether any run failed."""
     has_failed = False
     with checkout(commit) as folder:
-        if _PORTABLE in names:
-            shutil.copy(ROOT / f"bench/{_PORTABLE}.py", folder / "bench")
+        if name == _PORTABLE:
+            for module in (_PORTABLE, "lockstep"):
+                shutil.copy(ROOT / f"bench/{module}.py", folder / "bench")
         trees = {
             commit[:7]: (folder, str(folder / ".venv/bin/python")),
             "this tree": (ROOT, sys.executable),
         }
-        for name in names:
-            measured: dict[str, list[Measurement]] = {label: [] for label in trees}
-            for label in turns(*trees, rounds):
-                print(f"running {name} in {label}", file=sys.stderr, flush=True)
-                code, measurements = _run(*trees[label], name, arguments)
-                measured[label] += measurements
-                if code:
-                    has_failed = True
-                    print(f"{name} exited with code {code} in {label}", file=sys.stderr)
-            print(f"\n{report(commit[:7], *measured.values())}\n", flush=True)
-    return int(has_failed)
+        measured: dict[str, list[Measurement]] = {label: [] for label in trees}
+        for label in turns(*trees, rounds):
+            print(f"running {name} in {label}", file=sys.stderr, flush=True)
+            code, measurements = _run(*trees[label], name, arguments)
+            measured[label] += measurements
+            if code:
+                has_failed = True
+                print(f"{name} exited with code {code} in {label}", file=sys.stderr)
+    theirs, ours = measured.values()
+    return theirs, ours, has_failed
 
 
 def turns(first: str, second: str, rounds: int) -> list[str]:

@@ -1,7 +1,8 @@
 """Count the instructions of a pod start, a create, a watch delivery and a gateway request.
 
 It needs root and valgrind. The counts are those of the control node or of HAProxy in user space,
-which runs about fifty times slower meanwhile. Its timers count too, so use an idle machine.
+which runs about fifty times slower meanwhile. The control node and its hollow nodes run in
+`lockstep`, so that the counts do not depend on the machine's speed or load.
 
 `--against` runs this same file in the other commit, so use only helpers that 5717ef38 has.
 """
@@ -14,39 +15,34 @@ import contextlib
 import os
 import re
 import shutil
+import socket
 import subprocess
 import sys
 import tempfile
-import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Awaitable, Iterator, Sequence
+from functools import partial
+from http.client import HTTPConnection
 from pathlib import Path
 
 import orjson
 import uvloop
 
 from bench import cluster, density, gateway, gateway_objects, gateway_servers, https, rest
-from bench.gateway_clients import run_wrk, wait_for
+from bench.gateway_clients import ADDRESS, wait_for
 from bench.https import Server, connected, request
-from bench.peers.control_planes import call
+from bench.lockstep import Lockstep
 from bench.programs import enter_new_network_namespace, run_ip
 from bench.results import emit
-from holdfast.api import gateway_files, installed_programs, kubeconfig
-from holdfast.api.client import Client
+from holdfast.api import codec, gateway_files, installed_programs
 
 PARTS = ("pod", "create", "watch", "gateway")
 NODES, PODS, CREATES, WATCHERS, CHANGES = 20, 400, 960, 200, 20
-START_S = 600
-CONTROL_NODE = """
-import runpy, sys
-sys.argv[0] = "holdfast"
-from holdfast.control.loop_lag import LoopLag
-LoopLag.start = lambda _: None
-runpy.run_module("holdfast.control", run_name="__main__")
-"""
-"""Under callgrind every step is a stall, and reporting those would be a sixth of the count.
-
-A program with another name would get the wrappers that accept the arguments of earlier releases.
-"""
+WATCHERS_AT_ONCE = 20
+REQUESTS = 1000
+START_S = 4
+"""The virtual time in which the control node, or the nodes, become ready."""
+SETTLE_S = 2
+"""The virtual time for work that follows an operation, such as Events and the change history."""
 NO_STRING_INSTRUCTIONS = ":".join(
     f"glibc.cpu.x86_rep_{name}_threshold=0x7fffffff" for name in ("movsb", "stosb")
 )
@@ -63,12 +59,13 @@ class Callgrind:
             ["valgrind", *options, f"--callgrind-out-file={folder}/out", *argv],
             cwd=cwd,
             env={**os.environ, "PYTHONHASHSEED": "0", "GLIBC_TUNABLES": NO_STRING_INSTRUCTIONS},
+            stdin=subprocess.PIPE,
             stdout=subprocess.DEVNULL,
         )
 
     def close(self) -> None:
         self.process.kill()
-        self.process.wait()
+        self.process.communicate()
 
     def start(self) -> None:
         """Start counting from zero."""
@@ -90,80 +87,121 @@ class Callgrind:
         )
 
 
-async def count_creates(control: Callgrind, server: Server) -> None:
-    sent = [request("POST", rest.MAPS, rest.config_map(f"map-{n}")) for n in range(2 * CREATES)]
-    async with connected(server, rest.CONNECTIONS) as connections:
-        await rest.send_all(connections, sent[:CREATES])
-        control.start()
-        await rest.send_all(connections, sent[CREATES:])
-        control.report("create", CREATES)
+class CountedControlNode:
+    """Counts the operations of a control node, each after a warm-up with the same load."""
 
+    def __init__(self, callgrind: Callgrind, lockstep: Lockstep, server: Server) -> None:
+        self._callgrind = callgrind
+        self._lockstep = lockstep
+        self._server = server
+        self._resources = contextlib.AsyncExitStack()
 
-async def count_watches(control: Callgrind, server: Server) -> None:
-    call(server, "POST", rest.MAPS, rest.config_map("watched"))
-    watch = request("GET", f"{rest.MAPS}?watch=1&fieldSelector=metadata.name%3Dwatched")
-    events: asyncio.Queue[bytes] = asyncio.Queue()
-    async with contextlib.AsyncExitStack() as stack:
-        for _ in range(WATCHERS):
-            (watcher,) = await stack.enter_async_context(connected(server, 1))
-            watcher.send(watch, https.lines(events.put_nowait))
-            await events.get()
-        (writer,) = await stack.enter_async_context(connected(server, 1))
-        for number in range(-CHANGES, CHANGES):
-            if number == 0:
-                control.start()
-            body = rest.config_map("watched", change=str(number))
-            await writer.send(request("PUT", f"{rest.MAPS}/watched", body))
-            for _ in range(WATCHERS):
-                await events.get()
-        control.report("watch", CHANGES * WATCHERS)
+    async def count(self, parts: Sequence[str], node_arguments: Sequence[str]) -> None:
+        await self._lockstep.complete(self._wait_until_listening())
+        await self._lockstep.advance(START_S)
+        for name, part in (
+            ("create", self._count_creates),
+            ("watch", self._count_watches),
+            ("pod", partial(self._count_pods, node_arguments)),
+        ):
+            if name in parts:
+                async with self._resources:
+                    await part()
 
+    async def _wait_until_listening(self) -> None:
+        while True:
+            with contextlib.suppress(ConnectionRefusedError):
+                socket.create_connection(("127.0.0.1", self._server.port)).close()
+                return
+            await asyncio.sleep(0)
 
-async def count_pods(control: Callgrind, config: Path) -> None:
-    async with Client.connect(kubeconfig.load((config,))) as client:
-        await client.create("deployments.apps", density.deployment(2 * NODES), "default")
-        await density.await_running(client, 2 * NODES)
-        await asyncio.sleep(5)
-        control.start()
-        patch = orjson.dumps({"spec": {"replicas": 2 * NODES + PODS}})
-        await client.patch("deployments.apps", "density", "default", "merge", patch)
-        await density.await_running(client, 2 * NODES + PODS)
-        control.report("pod", PODS)
+    async def _connect(self, count: int) -> list[https.Connection]:
+        opening = self._resources.enter_async_context(connected(self._server, count))
+        return await self._lockstep.complete(opening)
+
+    async def _measure(
+        self, name: str, operations: int, warm_up: Awaitable[None], work: Awaitable[None]
+    ) -> None:
+        await self._lockstep.complete(warm_up)
+        await self._lockstep.advance(SETTLE_S)
+        self._callgrind.start()
+        await self._lockstep.complete(work)
+        await self._lockstep.advance(SETTLE_S)
+        self._callgrind.report(name, operations)
+
+    async def _count_creates(self) -> None:
+        maps = (rest.config_map(f"map-{number}") for number in range(2 * CREATES))
+        sent = [request("POST", rest.MAPS, body) for body in maps]
+        send = partial(rest.send_all, await self._connect(rest.CONNECTIONS))
+        await self._measure("create", CREATES, send(sent[:CREATES]), send(sent[CREATES:]))
+
+    async def _count_watches(self) -> None:
+        complete, (writer,) = self._lockstep.complete, await self._connect(1)
+        await complete(writer.send(request("POST", rest.MAPS, rest.config_map("watched"))))
+        watch = request("GET", f"{rest.MAPS}?watch=1&fieldSelector=metadata.name%3Dwatched")
+        events: asyncio.Queue[bytes] = asyncio.Queue()
+        for _ in range(WATCHERS // WATCHERS_AT_ONCE):
+            for watcher in await self._connect(WATCHERS_AT_ONCE):
+                watcher.send(watch, https.lines(events.put_nowait))
+            await complete(asyncio.gather(*(events.get() for _ in range(WATCHERS_AT_ONCE))))
+
+        async def change(prefix: str) -> None:
+            for number in range(CHANGES):
+                body = rest.config_map("watched", change=f"{prefix}{number}")
+                await writer.send(request("PUT", f"{rest.MAPS}/watched", body))
+                for _ in range(WATCHERS):
+                    await events.get()
+
+        await self._measure("watch", CHANGES * WATCHERS, change("a"), change("b"))
+
+    async def _count_pods(self, node_arguments: Sequence[str]) -> None:
+        argv = self._lockstep.command("holdfast.node", node_arguments)
+        self._lockstep.processes.append(self._resources.enter_context(_running(argv)))
+        await self._lockstep.advance(START_S)
+        writer, watcher = await self._connect(2)
+        events: asyncio.Queue[bytes] = asyncio.Queue()
+        watcher.send(request("GET", f"{rest.PODS_PATH}?watch=1"), https.lines(events.put_nowait))
+        body = codec.to_json_bytes(density.deployment(0))
+        await self._lockstep.complete(writer.send(request("POST", rest.DEPLOYMENTS, body)))
+        running: set[str] = set()
+
+        async def scale(replicas: int) -> None:
+            patch = orjson.dumps({"spec": {"replicas": replicas}})
+            await writer.send(request("PATCH", f"{rest.DEPLOYMENTS}/density", patch))
+            while len(running) < replicas:
+                pod = orjson.loads(await events.get())["object"]
+                if pod["status"]["phase"] == "Running":
+                    running.add(pod["metadata"]["name"])
+
+        await self._measure("pod", PODS, scale(2 * NODES), scale(2 * NODES + PODS))
 
 
 @contextlib.contextmanager
-def _running(argv: Sequence[str]) -> Iterator[None]:
-    with subprocess.Popen(argv, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
+def _running(argv: Sequence[str]) -> Iterator[subprocess.Popen[bytes]]:
+    with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL) as process:
         try:
-            yield
+            yield process
         finally:
             process.kill()
 
 
 def count_control_node(parts: Sequence[str], folder: Path) -> None:
     """Create a cluster at full speed, and restart its control node under callgrind."""
+    os.environ["HOLDFAST_API_WORKERS"] = "0"  # Their work would not be counted.
     with cluster.hollow(NODES) as local:
         server = Server(*rest.admin(local.kubeconfig), local.process("control"))
-        argv, nodes = server.process.cmdline(), local.process("node").cmdline()
+        control_arguments, node_arguments = (
+            [*local.process(program).cmdline()[3:], "--log-level=error"]
+            for program in ("control", "node")
+        )
         down = sys.executable, "-m", "holdfast.cli.main", "down", f"--data-dir={local.data_dir}"
         subprocess.run(down, check=True, stdout=sys.stderr)
-        argv[1:3] = "-c", CONTROL_NODE
-        argv += ["--log-level=error", "--node-monitor-grace-period=3600"]
+        lockstep = Lockstep()
+        argv = lockstep.command("holdfast.control", control_arguments)
+        argv.append("--node-monitor-grace-period=3600")
         with contextlib.closing(Callgrind(argv, folder)) as control:
-            for _ in range(START_S):
-                time.sleep(1)
-                if control.process.poll() is not None:
-                    raise SystemExit("the control node has exited")
-                with contextlib.suppress(LookupError):
-                    if local.metrics()["holdfast_leads"][""]:
-                        break
-            if "create" in parts:
-                uvloop.run(count_creates(control, server))
-            if "watch" in parts:
-                uvloop.run(count_watches(control, server))
-            if "pod" in parts:
-                with _running(nodes):
-                    uvloop.run(count_pods(control, local.kubeconfig))
+            lockstep.processes.append(control.process)
+            uvloop.run(CountedControlNode(control, lockstep, server).count(parts, node_arguments))
 
 
 async def count_gateway(scratch: Path, folder: Path) -> None:
@@ -192,9 +230,21 @@ async def count_gateway(scratch: Path, folder: Path) -> None:
         async with await asyncio.start_unix_server(discard, directory / "requests.sock"):
             with contextlib.closing(Callgrind(argv, folder, directory)) as haproxy:
                 await wait_for(port, host)
+                await asyncio.to_thread(_count_requests, haproxy, port, host)
+
+
+def _count_requests(haproxy: Callgrind, port: int, host: str) -> None:
+    """Send one request at a time, because the machine's speed would decide the size of batches."""
+    with contextlib.closing(HTTPConnection(ADDRESS, port, timeout=60)) as connection:
+        for number in range(-REQUESTS // 10, REQUESTS):
+            if number == 0:
                 haproxy.start()
-                requests, _ = await asyncio.to_thread(run_wrk, port, host, 15)
-                haproxy.report("gateway", requests)
+            connection.request("GET", "/", headers={"Host": host})
+            response = connection.getresponse()
+            response.read()
+            if response.status != 200:
+                raise SystemExit(f"the gateway responded with status {response.status}")
+        haproxy.report("gateway", REQUESTS)
 
 
 def main() -> None:
@@ -202,8 +252,8 @@ def main() -> None:
     parser.add_argument("--only", action="append", choices=PARTS, help="may be repeated")
     parser.add_argument("--profiles", type=Path, metavar="DIR", help="keep callgrind's files here")
     options = parser.parse_args()
-    if not (shutil.which("valgrind") and shutil.which("wrk")):
-        raise SystemExit("this benchmark needs the Debian packages valgrind and wrk")
+    if not shutil.which("valgrind"):
+        raise SystemExit("this benchmark needs the Debian package valgrind")
     enter_new_network_namespace()
     run_ip("link set lo up", *(f"address add {ip}/32 dev lo" for ip in gateway_servers.BACKENDS))
     with tempfile.TemporaryDirectory(prefix="hf-bench-") as scratch:

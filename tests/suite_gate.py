@@ -11,7 +11,7 @@ import shlex
 from collections.abc import Sequence
 
 from tests.released.commits import RELEASES
-from tests.suites import E2E_GROUP, SUITES, LongSuite
+from tests.suites import COMPARE_INSTRUCTIONS, E2E_GROUP, SUITES, LongSuite
 
 MINUTES_MAX = 180
 SHORT = ":short"
@@ -54,6 +54,12 @@ GATE = (
             "bin/sim --quiet --federation --seeds {seed}0..{seed}9",
             "python -m tests.features.nodepools.simulation {seed}00 {seed}99",
         ),
+    ),
+    _short(
+        "instructions",
+        4,
+        "one round of instruction counts beside the last release's",
+        commands=(COMPARE_INSTRUCTIONS,),
     ),
     _short(
         "conformance",

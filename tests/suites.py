@@ -14,6 +14,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from tests.released.commits import RELEASES
+
 ROOT = Path(__file__).parents[1]
 MACHINE_PACKAGES = (
     "debootstrap:debootstrap",
@@ -37,6 +39,8 @@ CEPH_PACKAGES = (
 """What replicated volumes need on a host whose kernel has no Ceph clients."""
 E2E_GROUP = "python -m tests.clients.conformance --group"
 """The command that runs one group of Kubernetes' e2e tests. The group's name follows it."""
+COMPARE_INSTRUCTIONS = f"python -m bench.gate {RELEASES[-1]}"
+"""The command that fails if an operation takes more instructions than in the last release."""
 _WIREGUARD = "tests/integration/netproxy/test_wireguard.py"
 
 
@@ -184,6 +188,13 @@ SUITES = (
         7,
         "bugs planted in the code, each of which the simulation must find",
         commands=("bin/sim --mutants",),
+    ),
+    LongSuite(
+        "instructions",
+        12,
+        "instruction counts beside the last release's, as medians of three rounds",
+        commands=(f"{COMPARE_INSTRUCTIONS} --rounds=3",),
+        packages=("valgrind:valgrind", "/usr/sbin/haproxy:haproxy"),
     ),
     LongSuite(
         "convergence",
