@@ -29,6 +29,8 @@ _CONTROL_DIR = f"{DATA}/control"
 _HAS_STORE = rf" {DATA}(/control)? "
 _CLAIM = "/api/v1/namespaces/default/persistentvolumeclaims/data-db-0"
 _PERSISTENT = "/api/v1/persistentvolumes"
+_WITNESS_S = 5.0
+"""How much newer than the cluster's state a node's disk must be to show a rewind."""
 _COPY = "/var/tmp/earlier"
 _TAKE = f"""
 mkdir -p {_COPY}
@@ -207,6 +209,7 @@ def _restore_disks(drill: Drill, order: Sequence[str], rows: set[int]) -> None:
         drill.cluster.holdfast("member", "transfer", FIRST)
     for name in order:
         if name == WORKER:
+            time.sleep(_WITNESS_S)
             rows.update(drill.observer.rows)
         drill.cluster.machines.take_snapshot(name)
         taken_at = time.time()
