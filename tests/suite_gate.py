@@ -129,10 +129,12 @@ GATE = (
     ),
     _short(
         "lifecycle",
-        7,
-        "the package on three machines: init, join, an upgrade and its rollback",
+        14,
+        "the package on three machines: upgrades, also from the last release, and their rollbacks",
         tests=(
             "lifecycle/test_upgrades.py::test_an_upgrade_outlives_terminal_and_leader_and_rolls_back",
+            "lifecycle/test_upgrades.py"
+            "::test_the_last_release_is_upgraded_rolled_back_and_upgraded_for_good",
         ),
     ),
     _short(

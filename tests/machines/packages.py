@@ -12,6 +12,7 @@ import os
 import re
 import shutil
 import subprocess
+import sys
 import tempfile
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -21,6 +22,7 @@ from typing import TYPE_CHECKING
 from bundle import debs
 from bundle.package import assembly, deb, haproxy, layers, mirrors
 from holdfast.api import package_files
+from tests.integration.versions import builds
 from tests.machines import images
 
 if TYPE_CHECKING:
@@ -65,6 +67,18 @@ def variant(label: str, broken: bool = False, data_format: int | None = None) ->
         for old in sorted(_BUILDS.iterdir(), key=os.path.getmtime)[:-BUILDS_MAX]:
             old.unlink()
     return path
+
+
+def released(commit: str) -> Path:
+    """Return the package of a released commit, which that commit's own builder makes."""
+    folder = layers.CACHE / f"released-{commit}"
+    if not any(folder.glob("*.deb")):
+        with tempfile.TemporaryDirectory() as scratch:
+            source = builds.released(Path(scratch), commit)
+            command = [sys.executable, "-m", "bundle.package", "--fast", f"--out={folder}"]
+            subprocess.run(command, cwd=scratch, env=source.environment, check=True)
+    (package,) = folder.glob("*.deb")
+    return package
 
 
 def copy(machines: Machines, name: str, package: Path) -> str:

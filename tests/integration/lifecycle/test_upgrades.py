@@ -1,12 +1,13 @@
 """`holdfast upgrade` on machines that were installed from the package.
 
-The shared cluster ends on the release that it had. What cannot be undone runs on a second cluster,
-which has one control node and one node.
+The shared cluster ends on the release that it had. What cannot be undone runs on a cluster of its
+own.
 """
 
 from __future__ import annotations
 
 import contextlib
+import os
 import re
 import subprocess
 import time
@@ -16,9 +17,11 @@ from pathlib import Path
 import pytest
 
 from holdfast.api import package_files, release
+from tests.integration.lifecycle import applications
 from tests.integration.lifecycle.applications import ApplicationUsers, under_load
 from tests.integration.lifecycle.clusters import COMMAND_S, FIRST, InstalledCluster
 from tests.machines import packages, sets
+from tests.released.commits import RELEASES
 from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
@@ -207,3 +210,27 @@ def test_a_single_control_node_survives_each_failure_and_finishes(
         assert f"data format {release.KNOWN + 1}" in cluster.holdfast("upgrade", "finish")
         assert "Finished" in cluster.holdfast("upgrade", "status", "--watch")
         assert "can no longer be rolled back" in cluster.refused("upgrade", "rollback")
+
+
+def test_the_last_release_is_upgraded_rolled_back_and_upgraded_for_good() -> None:
+    """HOLDFAST_PACKAGE names a package to use instead of this checkout's, such as a release's."""
+    old = packages.released(RELEASES[-1])
+    new = Path(os.environ.get("HOLDFAST_PACKAGE") or packages.build())
+    with sets.booted(3, same=True, prepared=True) as machines:
+        cluster = InstalledCluster(machines)
+        packages.install(machines, cluster.names, old)
+        cluster.create()
+        applications.deploy_database(cluster)
+        applications.deploy_web(cluster)
+        upgrade = cluster.upgrade_to(new)
+        with undisturbed(cluster):
+            cluster.holdfast(*upgrade)
+            assert releases(cluster) == {package_files.read(new).release}
+            assert "RolledBack" in cluster.holdfast("upgrade", "rollback")
+            assert releases(cluster) == {package_files.read(old).release}
+
+            wait_for_machines(cluster)
+            cluster.holdfast(*upgrade)
+            assert f"data format {release.KNOWN}" in cluster.holdfast("upgrade", "finish")
+            assert releases(cluster) == {package_files.read(new).release}
+        assert "no problems found" in cluster.holdfast("why", "-A").lower()
