@@ -26,6 +26,10 @@ STEPS_MAX = 12
 _POLL_S = 2.0
 _FAILED_VISITS = ("deployments.apps/default/web", "RequestsFail")
 """This is true once the observer's own requests have failed, but it does not name the accident."""
+_EMPTY_VOLUME = re.compile(
+    r"(start with an empty one): (holdfast annotate pvc data-later-.*?=true)"
+)
+"""The operator accepts this only for a volume that is younger than the restored disk."""
 _NEXT_COMMAND = re.compile(r"^\s*(?:sudo )?(holdfast (?:repair|join) .*?)\s*$", re.MULTILINE)
 
 
@@ -236,12 +240,14 @@ def about_machine(name: str) -> tuple[str, ...]:
 
 def _from_why(row: dict) -> ProblemReport:
     problem, listed = row["problem"], row["problem"]["object"]
-    steps = (
+    steps = [
         RecoveryStep(
             s["text"], tuple(s.get("lines", ())), s.get("machine", ""), s.get("erases", "")
         )
         for s in problem.get("steps", ())
-    )
+    ]
+    if offer := _EMPTY_VOLUME.search(row["cause"]):
+        steps.append(RecoveryStep(offer[1], (offer[2],)))
     subject = "/".join(listed[part] for part in ("resource", "namespace", "name") if part in listed)
     return ProblemReport(subject, problem["reason"], row["cause"], tuple(steps))
 

@@ -124,6 +124,14 @@ class ClusterObserver:
         assert "deletionTimestamp" not in metadata, "it is still terminating"
         assert volume_users.count(self.cluster.machines), "no process has its volume"
 
+    def check_stateful_sets(self) -> None:
+        """Assert that every StatefulSet has a ready pod."""
+        items = self.request("GET", "/apis/apps/v1/namespaces/default/statefulsets")["items"]
+        down = [
+            item["metadata"]["name"] for item in items if not item["status"].get("readyReplicas")
+        ]
+        assert not down, f"{', '.join(down)} has no ready pod"
+
     def add_route(self, machine: str) -> None:
         """Assert that a machine's gateway serves a new Ingress, and so follows the cluster."""
         name, deadline = f"observer-{time.time_ns()}", time.monotonic() + ROUTE_S

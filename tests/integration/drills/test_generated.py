@@ -72,7 +72,9 @@ def operated(kind: str, request: pytest.FixtureRequest) -> Drill:
     gateway = inventory.MACHINE if is_replicated else FIRST
     drill.observer.checks["a new route"] = partial(drill.observer.add_route, gateway)
     drill.observer.checks["the database's pod"] = drill.observer.check_database_pod
-    if is_replicated and OPERATORS[kind].generate is not earlier_copies.of_disks:
+    if OPERATORS[kind].generate is earlier_copies.of_disks:
+        drill.observer.checks["the later applications"] = drill.observer.check_stateful_sets
+    elif is_replicated:
         drill.observer.nodes = [inventory.MACHINE]
     drill.is_reusable = not OPERATORS[kind].leaves_traces
     return drill
