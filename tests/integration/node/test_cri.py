@@ -109,6 +109,16 @@ def _targets(folder: Path) -> set[Path]:
     return targets
 
 
+@pytest.mark.parametrize(("prefix", "ids"), [((), ["a"]), (("unshare", "--pid", "--fork"), [])])
+def test_the_shims_of_a_nested_containerd_are_not_listed(tmp_path, prefix, ids):
+    (program := tmp_path / shims.PROGRAM).symlink_to("/bin/sh")
+    socket, pipe = tmp_path / "containerd.sock", subprocess.PIPE
+    argv = [*prefix, program, "-c", "echo; read line", "-address", socket, "-id", "a"]
+    with subprocess.Popen(argv, stdin=pipe, stdout=pipe) as process:
+        assert process.stdout.readline()
+        assert [shim.id for shim in shims.list_shims(socket)] == ids
+
+
 async def test_a_shim_unknown_to_containerd_is_killed(machine):
     socket = machine.containerd.socket
     orphan = await asyncio.to_thread(leave_shim, machine.directory, socket)
