@@ -24,6 +24,8 @@ from collections.abc import Container
 from dataclasses import dataclass
 from pathlib import Path
 
+from holdfast.runtime import _pid_namespaces
+
 PROGRAM = "containerd-shim-runc-v2"
 CLEANING_S = 10.0
 """How long containerd gets to clean up by itself after an abandoned call."""
@@ -88,16 +90,13 @@ def kill_orphans(
 
 
 def list_shims(address: Path) -> list[Shim]:
-    """Return the shims of the containerd on this socket.
-
-    A containerd in a container, as with kind or LXC, has the same path for a socket of its own.
-    """
+    """Return the shims of the containerd on this socket."""
     shims = []
     for folder in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):  # The process has exited.
             words = (folder / "cmdline").read_bytes().decode(errors="replace").split("\0")
             is_shim = Path(words[0]).name == PROGRAM and str(address) in words and "-id" in words
-            if is_shim and _pid_namespaces(folder) == _pid_namespaces(Path("/proc/self")):
+            if is_shim and not _pid_namespaces.is_nested(int(folder.name)):
                 pid = int(folder.name)
                 sandbox_id = words[words.index("-id") + 1]
                 bundle = folder / "cwd"
@@ -105,12 +104,6 @@ def list_shims(address: Path) -> list[Shim]:
                 deserted = is_deleted and not _children(pid)
                 shims.append(Shim(pid, sandbox_id, _log_directory(bundle), started(pid), deserted))
     return shims
-
-
-def _pid_namespaces(process: Path) -> int:
-    """Return in how many PID namespaces a process has an ID. Raises OSError."""
-    status = (process / "status").read_bytes()
-    return len(status.partition(b"\nNSpid:")[2].partition(b"\n")[0].split())
 
 
 def orphan_cutoff(address: Path, begun_s: float = math.inf, cleaning_s: float = CLEANING_S) -> int:

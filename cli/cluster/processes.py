@@ -14,6 +14,7 @@ from pathlib import Path
 from holdfast.api._subprocesses import OnInterruption, run_async
 from holdfast.cli import program_table
 from holdfast.cli.program_table import PROGRAMS, MachineRole
+from holdfast.runtime import _pid_namespaces
 
 NODE_PROGRAMS = program_table.names_with_role(MachineRole.NODE)
 CONTROL = program_table.CONTROL.name
@@ -45,10 +46,10 @@ class RunningProcess:
 
 
 def list_running() -> Iterator[RunningProcess]:
-    """Yield every running process that belongs to a cluster."""
+    """Yield every running process that belongs to a cluster, except those in containers."""
     for pid, words in command_lines():
         with contextlib.suppress(OSError):  # The process has just exited.
-            if identified := identify(words):
+            if (identified := identify(words)) and not _pid_namespaces.is_nested(pid):
                 yield RunningProcess(pid, *identified, network_of(str(pid)), words)
 
 
