@@ -220,6 +220,7 @@ class Pleg:
             for cgroup in cgroups
             if _is_orphaned(cgroup, unchanged.get(cgroup.uid), containers, sandboxes)
         ]
+        listed_ids = {listed.id for listed in containers}
         for uid, expected in before.items():
             sandbox = sandboxes.get(expected.sandbox_id)
             if expected.sandbox_state is SandboxState.READY and (
@@ -228,7 +229,11 @@ class Pleg:
                 self._deliver(uid, events.SandboxExited(expected.sandbox_id))
             for name, stage, container_id in expected.containers:
                 if stage is ContainerStage.RUNNING and container_id not in running:
+                    is_lost = container_id in self._deps.cgroups.processes(uid).keys() - listed_ids
                     await self._deliver_exit_status(container_id, ContainerOwner(uid, name))
+                    if is_lost:
+                        # The runtime keeps the sandbox's resolv.conf beside the lost record.
+                        self._deliver(uid, events.SandboxExited(expected.sandbox_id))
         await self._stop_duplicates([listed for listed in containers if listed.id in running])
         await self._remove_duplicate_sandboxes(sandboxes.values())
         with _isolate_failure("runtime resources"):

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -255,4 +256,36 @@ async def lost_state_and_agent(world: ScenarioCluster) -> None:
     await lost_state(world, restart_agent=True)
 
 
-SCENARIOS = (crashes, adoption, mistakes, away, lost_state, lost_state_and_agent)
+async def lost_sandbox_files(world: ScenarioCluster) -> None:
+    """If containerd loses its records of containers, they restart with their resolv.conf."""
+    dns = {"dnsPolicy": "None", "dnsConfig": {"nameservers": ["127.0.0.53"]}}
+    await world.create(
+        pod("web", container(script=f"cat /etc/resolv.conf; echo end; {SLEEP}"), **dns)
+    )
+    await world.wait_for_pod("web", ready, "ready")
+    directory = world.directory / "containerd"
+    os.kill(world.containerd_pid(), signal.SIGKILL)
+    shutil.rmtree(directory / "root/io.containerd.grpc.v1.cri")
+    world.spawn("containerd", *containerd.command(directory / "config.toml"))
+    again = await world.wait_for_pod(
+        "web", lambda p: ready(p) and first_container(p).restartCount, "restarted"
+    )
+
+    async def has_printed() -> bool:
+        return " end\n" in world.log(again, attempt=1)
+
+    await until(has_printed, "the second run's output")
+    assert "127.0.0.53" in world.log(again, attempt=1), "it has lost its resolv.conf"
+    await world.client.delete("pods", "web", "default")
+    await world.wait_deleted("web")
+
+
+SCENARIOS = (
+    crashes,
+    adoption,
+    mistakes,
+    away,
+    lost_state,
+    lost_state_and_agent,
+    lost_sandbox_files,
+)

@@ -21,6 +21,7 @@ DISRUPTIVE = (
     "going",
     "leashed",
     "leaving",
+    "lost_sandbox_files",
     "lost_state",
     "lost_state_and_agent",
     "network_repair",
@@ -33,6 +34,7 @@ DISRUPTIVE = (
 - "going": the host shuts down.
 - "leashed": the agent is killed, and a fenced pod stops when the lease expires.
 - "leaving": the agent runs with `--cleanup`.
+- "lost_sandbox_files": containerd restarts without the files of its CRI plugin.
 - "lost_state": containerd restarts without its state directory.
 - "lost_state_and_agent": the agent restarts too.
 - "network_repair": packet rules and the bridge are removed.
