@@ -1,7 +1,7 @@
 """Rerun the simulation seeds that once failed (seeds.txt), and check that runs are repeatable.
 
 The simulations are called tiers. "rewinds" restores control nodes from old disks,
- "core" runs only the Raft core and the store's state
+"core" runs only the Raft core and the store's state
 machine, "whole" runs complete control nodes, "nodes" runs workloads on failing nodes, and
 "federation" runs Placements in partitioned clusters. A run's `digest` is the hash of its trace.
 """
@@ -75,8 +75,9 @@ def test_whole_regression_seed(seed: int) -> None:
 
 @pytest.mark.integration
 @pytest.mark.timeout(600)
-def test_clients_converge_after_members_are_restored_from_old_disks() -> None:
-    result = _sim("--rewinds", "--seeds", "1..4", "--quiet")
+@pytest.mark.parametrize("seeds", ["1..4", *(f"{seed}..{seed}" for seed in _seeds("rewinds"))])
+def test_clients_converge_after_members_are_restored_from_old_disks(seeds: str) -> None:
+    result = _sim("--rewinds", "--seeds", seeds, "--quiet")
     assert result.returncode == 0, result.stdout
 
 

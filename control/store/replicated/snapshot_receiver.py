@@ -115,7 +115,14 @@ class SnapshotReceiver:
     async def _keep_diverged_state(self, message: RaftMessage, new: StoreState) -> None:
         """Copy the database if it has changes that the new state's history lacks."""
         revision = self._store.state.position.revision
-        is_lost = self._is_diverged(message) or epochs.gap_with(epochs.gaps(new.row), revision)
+        assert message.snapshot
+        # A new leader may send its snapshot before it has begun the epoch that shows the gap.
+        is_later = message.snapshot.index > self._store.log.applied
+        is_lost = (
+            self._is_diverged(message)
+            or epochs.gap_with(epochs.gaps(new.row), revision)
+            or (is_later and new.position.revision < revision)
+        )
         if is_lost and self._copied_revision != revision:
             path = await self._store.disk.keep_copy(revision)
             self._copied_revision = revision
