@@ -10,6 +10,7 @@ from holdfast.api import codec
 from holdfast.api.crd import definitions
 from holdfast.api.features.volumes import snapshots
 from holdfast.api.objects.storage import claims
+from holdfast.node.volumemanager import ledger
 from tests.integration.drivers.scenarios import (
     claim,
     claim_source,
@@ -80,7 +81,7 @@ async def builtin(world: ScenarioCluster) -> None:
         await world.client.delete(claims.CLAIMS, name, "default")
 
     async def is_empty() -> bool:
-        return not any((world.node_directory / "volumes").iterdir())
+        return all(path.name == ledger.FILE for path in world.node_directory.glob("volumes/*"))
 
     await until(is_empty, "the node to have no volumes")
 

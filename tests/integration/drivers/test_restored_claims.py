@@ -13,6 +13,7 @@ import pytest
 from tests.integration.drivers import add_ons
 from tests.integration.drivers.scenarios import pod_with_claim
 from tests.machines.light.clusters import HOLDFAST, cluster
+from tests.machines.light.journals import volume_directories
 from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
@@ -37,7 +38,7 @@ def test_a_pod_waits_until_the_loss_of_its_volume_is_accepted() -> None:
             "the pod to report its missing volume",
         )
         until(lambda: "accept-data-loss=true" in lab.holdfast("events"), "an Event with the remedy")
-        assert not [*lab.data_dir.glob("nodes/*/volumes/*")]
+        assert not volume_directories(lab)
         lab.holdfast("annotate", "pvc", "data", "holdfast.dev/accept-data-loss=true")
         read = (HOLDFAST, "exec", "db", "--", "cat", "/data/file")
         until(lambda: lab.attempt(*read).stdout == "kept\n", "the pod to start anew", 90)

@@ -9,6 +9,7 @@ import json
 from pathlib import Path
 from typing import Any
 
+from holdfast.node.volumemanager import ledger
 from tests.machines.light.clusters import Cluster
 from tests.waiting import until
 
@@ -74,8 +75,9 @@ def ready_pod(lab: Cluster) -> Any:
 
 
 def volume_directories(lab: Cluster) -> list[Path]:
-    """Return all that the nodes have in their directories of volumes."""
-    return sorted(lab.data_dir.glob("nodes/*/volumes/*"))
+    """Return all that the nodes have in their directories of volumes, except the ledger."""
+    paths = lab.data_dir.glob("nodes/*/volumes/*")
+    return sorted(path for path in paths if ledger.FILE not in path.name)
 
 
 def starts_and_stops(directory: Path) -> list[tuple[str, float]]:
