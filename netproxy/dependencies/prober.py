@@ -132,7 +132,8 @@ class DependencyProber:
         self.obstacle = await self._prepare_device(node)
         self._choose_peers(node)
         known = {target.failure: target for target in self._targets(node)}
-        probes, before = misses.next_round(known), misses.failures()
+        before = misses.failures()  # `next_round` ends the failures whose target is gone.
+        probes = misses.next_round(known)
         results = await asyncio.gather(*(self._probe(known[probe]) for probe in probes))
         for probe, result in zip(probes, results, strict=True):
             misses.record(probe, result)

@@ -44,6 +44,7 @@ class ProbedNodes:
             else ("10.99.0.", "10.244.{}.", "10.96.0.")
         )
         self.pod = f"{self.pods.format(1)}2"
+        self.probed = {"n1": [ProbedPod(self.pod, (("", 8089, 8080), ("", 8090, 9)))]}
         self.iptables = "ip6tables" if is_ipv6 else "iptables"
         self.programs: dict[str, Program] = {}
 
@@ -82,10 +83,9 @@ class ProbedNodes:
 
     def failing(self, name: str) -> str:
         """Send the pods as the agent does, and return the kinds of probe that fail."""
-        pods = [ProbedPod(self.pod, (("", 8089, 8080), ("", 8090, 9)))] if name == "n1" else []
         with socket.socket(socket.AF_UNIX) as agent:
             agent.connect(str(self.directory / name / "credentials" / network_probes.SOCKET))
-            agent.sendall(network_probes.encode_pods(pods))
+            agent.sendall(network_probes.encode_pods(self.probed.get(name, [])))
             agent.shutdown(socket.SHUT_WR)
             assert agent.recv(1)
         *_, last = {"failing": []}, *self.programs[name].log_entries("network probes changed")
@@ -155,3 +155,5 @@ def test_faults_are_found(nodes: ProbedNodes, request: pytest.FixtureRequest) ->
         server.close()
     nodes.shell("ip link set pods down")
     nodes.expect("gateway pods", "gateway")
+    nodes.probed.clear()  # A failure also ends when its target is gone.
+    nodes.expect("gateway", "gateway")
