@@ -104,16 +104,17 @@ def payload_size(entries: Iterable[RaftEntry]) -> int:
     return sum([len(entry.data) for entry in entries])
 
 
-def limit_size(entries: Sequence[RaftEntry], max_bytes: int) -> Sequence[RaftEntry]:
+def limit_size(entries: Iterable[RaftEntry], max_bytes: int) -> Sequence[RaftEntry]:
     """Return the longest prefix whose encoded size fits in `max_bytes`, but at least one entry."""
-    if max_bytes >= NO_LIMIT or len(entries) < 2:
-        return entries
-    size = 0
-    for count, entry in enumerate(entries):
-        size += entry.size
-        if size > max_bytes and count:
-            return entries[:count]
-    return entries
+    if max_bytes >= NO_LIMIT:
+        return list(entries)
+    taken: list[RaftEntry] = []
+    for entry in entries:
+        max_bytes -= entry.size
+        if max_bytes < 0 and taken:
+            break
+        taken.append(entry)
+    return taken
 
 
 class HardState(NamedTuple):

@@ -75,120 +75,116 @@ class LogStorage(Protocol):
 
 
 class MemoryStorage:
-    """An in-memory `LogStorage`. `entries` returns the stored entries without copying them."""
+    """An in-memory `LogStorage`: a range of indexes, and the entry of each index in that range.
 
-    __slots__ = ("_entries", "_hard_state", "_offset", "_offset_term", "_snapshot")
+    Every change first narrows the range to what it keeps. The entry before the range, which is
+    called the anchor, is remembered only by its term.
+    """
+
+    __slots__ = ("_anchor_term", "_at", "_hard_state", "_indexes", "_snapshot")
 
     def __init__(self) -> None:
+        self._indexes = range(1, 1)
+        self._at: dict[int, RaftEntry] = {}
+        self._anchor_term = 0
         self._hard_state = HardState()
         self._snapshot = RaftSnapshot()
-        self._entries: list[RaftEntry] = []  # [i] has index _offset + 1 + i
-        self._offset = 0  # index and term of the entry before the first retained one
-        self._offset_term = 0
-
-    def initial_state(self) -> tuple[HardState, ConfState]:
-        """Return the hard state and the configuration of the latest snapshot."""
-        return self._hard_state, self._snapshot.conf_state
-
-    def entries(self, lo: int, hi: int, max_bytes: int) -> Sequence[RaftEntry]:
-        """See LogStorage."""
-        if lo <= self._offset:
-            raise CompactedError
-        if hi > self.last_index() + 1:
-            raise RaftPanic(f"entries up to {hi} asked of a log that ends at {self.last_index()}")
-        if not self._entries:
-            raise UnavailableError
-        start = self._offset + 1
-        return limit_size(self._entries[lo - start : hi - start], max_bytes)
-
-    def term(self, index: int) -> int:
-        """See LogStorage."""
-        position = index - self._offset - 1
-        if position < 0:
-            if position == -1:
-                return self._offset_term
-            raise CompactedError
-        if position >= len(self._entries):
-            raise UnavailableError
-        return self._entries[position].term
-
-    def last_index(self) -> int:
-        """See LogStorage."""
-        return self._offset + len(self._entries)
 
     def first_index(self) -> int:
         """See LogStorage."""
-        return self._offset + 1
+        return self._indexes.start
+
+    def last_index(self) -> int:
+        """See LogStorage."""
+        return self._indexes.stop - 1
+
+    def term(self, index: int) -> int:
+        """See LogStorage."""
+        if index in self._at:
+            return self._at[index].term
+        if index == self._indexes.start - 1:
+            return self._anchor_term
+        raise CompactedError if index < self._indexes.start else UnavailableError
+
+    def entries(self, lo: int, hi: int, max_bytes: int) -> Sequence[RaftEntry]:
+        """See LogStorage. The entries are not copied, and only those that fit are looked at."""
+        if lo < self._indexes.start:
+            raise CompactedError
+        self._require_reached(hi - 1)
+        if not self._indexes:
+            raise UnavailableError
+        return limit_size(map(self._at.__getitem__, range(lo, hi)), max_bytes)
+
+    def append(self, entries: Sequence[RaftEntry]) -> None:
+        """Make the log end with these consecutive entries, apart from any that were compacted."""
+        start = self._indexes.start
+        added = {entry.index: entry for entry in entries if entry.index >= start}
+        if added:
+            first = next(iter(added))
+            self._require_reached(first - 1)
+            self._keep(range(start, first))
+            self._at.update(added)
+            self._indexes = range(start, start + len(self._at))
+
+    def compact(self, index: int) -> None:
+        """Make `index`, which the caller must have applied, the anchor.
+
+        Raises:
+            CompactedError: The anchor is already there or beyond.
+        """
+        self._require_reached(index)
+        if index not in self._at:
+            raise CompactedError
+        self._anchor_term = self._at[index].term
+        self._keep(range(index + 1, self._indexes.stop))
 
     def snapshot(self) -> RaftSnapshot:
         """Return the latest created or applied snapshot, or an empty one if there is none."""
         return self._snapshot
-
-    def set_hard_state(self, state: HardState) -> None:
-        """Store the hard state."""
-        self._hard_state = state
-
-    def apply_snapshot(self, snapshot: RaftSnapshot) -> None:
-        """Replace the whole log with `snapshot`.
-
-        Raises:
-            SnapshotOutOfDateError: The current snapshot is at least as new.
-        """
-        if self._snapshot.index != 0 and self._snapshot.index >= snapshot.index:
-            raise SnapshotOutOfDateError
-        self._snapshot = snapshot
-        self._entries = []
-        self._offset, self._offset_term = snapshot.index, snapshot.term
 
     def create_snapshot(
         self, index: int, conf_state: ConfState | None, data: bytes
     ) -> RaftSnapshot:
         """Create a snapshot of `data` at `index`, without compacting the log.
 
-        `conf_state` is the configuration at that index, or None to keep that of the previous
-        snapshot.
+        `conf_state` is the configuration at that index, or None if it has not changed.
 
         Raises:
             SnapshotOutOfDateError: The current snapshot is at least as new.
         """
+        self._require_reached(index)
         if index <= self._snapshot.index:
             raise SnapshotOutOfDateError
-        if index > self.last_index():
-            raise RaftPanic(f"snapshot at {index} of a log that ends at {self.last_index()}")
-        if conf_state is None:
-            conf_state = self._snapshot.conf_state
-        self._snapshot = RaftSnapshot(index, self.term(index), conf_state, data)
+        members = self._snapshot.conf_state if conf_state is None else conf_state
+        self._snapshot = RaftSnapshot(index, self.term(index), members, data)
         return self._snapshot
 
-    def compact(self, index: int) -> None:
-        """Discard the entries up to and including `index`, which the caller must have applied.
+    def apply_snapshot(self, snapshot: RaftSnapshot) -> None:
+        """Empty the log, and make the position of `snapshot` the anchor.
 
         Raises:
-            CompactedError: They are already compacted.
+            SnapshotOutOfDateError: The current snapshot is at least as new.
         """
-        if index <= self._offset:
-            raise CompactedError
-        if index > self.last_index():
-            raise RaftPanic(f"compact to {index} of a log that ends at {self.last_index()}")
-        self._offset_term = self.term(index)
-        del self._entries[: index - self._offset]
-        self._offset = index
+        if self._snapshot.index >= max(snapshot.index, 1):
+            raise SnapshotOutOfDateError
+        self._keep(range(snapshot.index + 1, snapshot.index + 1))
+        self._snapshot, self._anchor_term = snapshot, snapshot.term
 
-    def append(self, entries: Sequence[RaftEntry]) -> None:
-        """Append consecutive `entries`, overwriting existing ones from the first index on.
+    def initial_state(self) -> tuple[HardState, ConfState]:
+        """Return the hard state and the configuration of the latest snapshot."""
+        return self._hard_state, self._snapshot.conf_state
 
-        Entries at or before the compacted index are skipped.
-        """
-        if not entries:
-            return
-        position = entries[0].index - self._offset - 1
-        if position < 0:
-            entries = entries[-position:]
-            if not entries:
-                return
-            position = 0
-        if position > len(self._entries):
-            raise RaftPanic(
-                f"append at {entries[0].index} to a log that ends at {self.last_index()}"
-            )
-        self._entries[position:] = entries
+    def set_hard_state(self, state: HardState) -> None:
+        """Store the hard state."""
+        self._hard_state = state
+
+    def _keep(self, kept: range) -> None:
+        """Drop the entries on both sides of a range, which has no index without an entry."""
+        start, stop = self._indexes.start, self._indexes.stop
+        for index in (*range(start, min(kept.start, stop)), *range(max(kept.stop, start), stop)):
+            del self._at[index]
+        self._indexes = kept
+
+    def _require_reached(self, index: int) -> None:
+        if index >= self._indexes.stop:
+            raise RaftPanic(f"the log ends at {self.last_index()}, before entry {index}")

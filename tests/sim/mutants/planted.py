@@ -121,8 +121,8 @@ MUTANTS = (
         (
             Edit(
                 "control/raft/storage.py",
-                "        self._entries[position:] = entries\n",
-                "        self._entries[position : position + len(entries)] = entries\n",
+                "            self._keep(range(start, first))\n",
+                "",
             ),
         ),
     ),
