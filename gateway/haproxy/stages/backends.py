@@ -64,9 +64,8 @@ FALSE_END = """\
 HAProxy 3.0.11 takes a response for complete if an interim one is still in its buffer.
 """
 
-SET_TIMEOUT = (
-    f"    http-request set-timeout server {route.TIMEOUT} if {{ {route.TIMEOUT} -m len 1: }}\n"
-)
+SET_TIMEOUT = f"    http-request set-timeout server {route.TIMEOUT}\n"
+"""This does nothing if the field is empty."""
 
 _COMPRESSED_TYPES = (
     "text/html text/css text/plain text/javascript text/xml text/csv text/markdown "
@@ -96,11 +95,12 @@ _HTTP = f"""\
     acl whole internal.htx.has_eom
     # It would keep that buffer for as long as the stream lasts.
     acl event_stream req.fhdr(accept) -m str text/event-stream
+{SET_TIMEOUT}\
+    http-request allow if {{ var(txn.ordinary) -m found }}
     http-request set-var(txn.once) bool(1) unless idempotent whole !event_stream
     http-request disable-l7-retry if once
     http-request set-var(txn.connection_key) rand if once
     http-request add-header connection close if once !upgrade
-{SET_TIMEOUT}\
     # Only for upgrades, because a response that ends with its connection is a tunnel too.
     http-request set-timeout tunnel 1h if upgrade
 """

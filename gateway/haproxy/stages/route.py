@@ -3,9 +3,11 @@
 Pure module: no I/O, clock or randomness.
 """
 
-TRACE, SLOT, TARGET, HOST, TIMEOUT, COLLECTED_MAX, BODY_MAX, ORIGIN, HSTS = (
-    f"var(txn.route),field({number},|)" for number in range(1, 10)
+TRACE, SLOT, TARGET, HOST, TIMEOUT, COLLECTED_MAX, BODY_MAX, ORIGIN = (
+    f"var(txn.route),field({number},|)" for number in range(1, 9)
 )
+HSTS = "var(txn.route),field(-2,|)"
+"""Counted from the end, because each response reads it and each skipped byte costs time."""
 
 LATE_MARK = "~"
 """Begins the log lines of a replaced worker, for replaced_log.py."""

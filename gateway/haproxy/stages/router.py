@@ -1,7 +1,7 @@
 """The frontend that chooses the backend of each HTTP request, and logs it.
 
-A request whose result is in the map of shortcuts.lua runs no Lua. Every rule here costs time on
-every request, so a condition begins with the term that is false for an ordinary one.
+A request whose result is in the map of shortcuts.lua runs no Lua. A rule costs time even if its
+condition is false, so an ordinary request (`_ordinary_rules`) leaves before most of them.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -11,6 +11,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
 
+from holdfast.gateway.haproxy.pool import COMPRESSING, HTTP
 from holdfast.gateway.haproxy.stages import backends, edge, relays, route
 
 if TYPE_CHECKING:
@@ -25,13 +26,16 @@ _DRAWS = 1_000_000
 _SMALL_BODY_BYTES = 12 << 10
 """A body that fits into one buffer beside the largest headers, and needs no collector."""
 
-_STRICT_SYNTAX = r"""
-    acl http1 fc_http_major eq 1
-    acl valid_headers req.hdrs -m reg '^(?:[\w!#-\x27*+.^`|~-]++: [^\x00\r\n]*+\r\n)*+\r\n\z'
+_HEADER_LINE = r"[\w!#-\x27*+.^`|~-]++: [^\x00\r\n]*+\r\n"
+_SIMPLE_PATH = r"(?:/(?![/.])[^/%\\?#]*+)++"
+"""A path that needs no normalization."""
+
+_STRICT_SYNTAX = rf"""
+    acl valid_headers req.hdrs -m reg '^(?:{_HEADER_LINE})*+\r\n\z'
     acl origin_form url -m beg /
     acl same_authority 'url,field(3,/),field(1,?),lower,strcmp(req.host)' eq 0
-    http-request deny deny_status 400 if { url -m sub '#' } || METH_CONNECT http1
-    http-request deny deny_status 400 if http1 !valid_headers || !{ req.ver 1.0 1.1 } http1
+    http-request deny deny_status 400 if has_fragment || METH_CONNECT http1
+    http-request deny deny_status 400 if http1 !valid_headers || !{{ req.ver 1.0 1.1 }} http1
     http-request set-var(req.host) req.fhdr(host),lower if !origin_form http1
     http-request deny deny_status 400 if !origin_form http1 !same_authority
 """
@@ -47,10 +51,19 @@ _CERTIFICATE = (
 )
 """The variable that client_certificates.lua describes."""
 _OWN_HEADERS = (
-    "^(?:forwarded|proxy|x-real-ip|x-forwarded-(?:for|host|proto|port|scheme|ssl)"
-    "|ssl-client-(?:verify|cert|subject-dn|issuer-dn)|x-holdfast-client)$"
+    "forwarded|proxy|x-real-ip|x-forwarded-(?:for|host|proto|port|scheme|ssl)"
+    "|ssl-client-(?:verify|cert|subject-dn|issuer-dn)|x-holdfast-client"
 ).replace("-", "[-_]")
 """The headers that no client may set. CGI takes "_" for "-", and "proxy" for HTTP_PROXY."""
+_TRACE_HEADERS = "traceparent", "b3", "x-b3-traceid"
+_SPECIAL_HEADERS = "|".join(
+    (_OWN_HEADERS, *_TRACE_HEADERS, "x-request-id|content-length|transfer-encoding|expect|upgrade")
+)
+"""The headers that a request rule of the router or of a slot reads, apart from `accept`."""
+_ORDINARY_HEADERS = (
+    r"(?s)^(?=.{0,8192}+\z)"
+    rf"(?:(?!(?:{_SPECIAL_HEADERS}):|accept: text/event-stream){_HEADER_LINE})*+\r\n\z"
+)
 
 _ERROR_PAGES = "".join(
     f"    http-error status {status} content-type text/plain hdr cache-control no-store"
@@ -110,20 +123,28 @@ frontend http{port} from http_frontend
 {no_delay}\
 {_log_lines(client)}\
 {_ERROR_PAGES}\
+    unique-id-format %[var(proc.trace_prefix)]{_RANDOM_ID}
 {client.rule}\
     tcp-request session set-var-fmt(sess.name) %[ssl_fc_sni,url_enc]%[fc_pp_authority,url_enc]
     acl relayed so_name relayed
+    acl http1 fc_http_major eq 1
     acl complete internal.htx.has_eom
+    acl has_body req.body_len gt 0
+    acl has_fragment url -m sub '#'
+    acl simple_path path -m reg '^{_SIMPLE_PATH}$'
+    acl is_drawn var(txn.is_drawn) -m found
     acl routed var(txn.route) -m found
     acl passed_on var(txn.next_stage) -m found
+{_client_rules(options)}\
+{_ordinary_rules(options, client)}\
 .if version_atleast(3.0)
     # This counts only while a request is incomplete, or the client does not read its response.
     timeout client 60s
     acl grpc req.fhdr(content-type) -m beg application/grpc
     http-request set-timeout client 1h if !complete grpc || relayed
 .endif
-{_client_rules(options)}\
 {_lookup_rules(options, client)}\
+    http-request del-header '^(?:{_OWN_HEADERS})$' -m reg
 {_forwarding_headers(client)}\
     http-request allow if passed_on
 {_trace_rules()}\
@@ -155,25 +176,56 @@ def _log_lines(client: _ClientFormats) -> str:
 """
 
 
-def _lookup_rules(options: RouterOptions, client: _ClientFormats) -> str:
-    """Return the rules that set txn.route, and txn.next_stage for a request that is relayed."""
-    summary = (
+def _summary(options: RouterOptions, client: _ClientFormats, trace_headers: Iterable[str]) -> str:
+    """Return the format of txn.request, which lookup.lua describes."""
+    fields = (
         str(options.port),
         f"{client.scheme}:{client.port}",
         "%[method]",
         "%[var(sess.name)]" if options.tls else "",
         "%[req.fhdr(host)]",
-        "%[req.fhdr(traceparent)]%[req.fhdr(b3)]%[req.fhdr(x-b3-traceid)]",
+        "".join(f"%[req.fhdr({name})]" for name in trace_headers),
         "%[path]",
-        "",
     )
-    summary_format = "\\n".join(summary)
+    return '"' + "".join(f"{field}\\n" for field in fields) + '"'
+
+
+def _ordinary_rules(options: RouterOptions, client: _ClientFormats) -> str:
+    """Return all the request rules that an ordinary request needs.
+
+    That is a valid GET or HEAD that needs no Lua, and has no body, no span and no header that a
+    later rule would act on. One expression checks all headers, instead of a search for each.
+    """
+    common = "METH_GET ordinary_headers" + (" !is_drawn" if options.trace_ratio else "")
+    over_http1 = f"{{ req.ver 1.1 }} simple_target {common}"
+    over_http2 = f"!http1 complete !has_body simple_path !has_fragment {common}"
+    summary = _summary(options, client, ())
+    return f"""\
+    acl simple_target url -m reg '^{_SIMPLE_PATH}(?:[?][^#]*+)?$'
+    acl ordinary_headers req.hdrs -m reg '{_ORDINARY_HEADERS}'
+    acl is_decided var(txn.route) -m beg |{HTTP} |{COMPRESSING} |redirect
+    acl ordinary var(txn.ordinary) -m found
+{_draw_rule(options.trace_ratio)}\
+    http-request set-var-fmt(txn.request) {summary} if {over_http1} || {over_http2}
+    http-request set-var(txn.route) var(txn.request),map_beg({SHORTCUTS_FILE})
+    http-request set-var(txn.ordinary) bool(1) if is_decided !{{ stopping }}
+{_forwarding_headers(client, " if ordinary")}\
+{_new_trace_rules("ordinary")}\
+    http-request add-header x-request-id %ID if ordinary
+    http-request track-sc0 {route.TARGET} table in_flight if ordinary
+    http-request allow if ordinary
+"""
+
+
+def _lookup_rules(options: RouterOptions, client: _ClientFormats) -> str:
+    """Return the rules that set txn.route, and txn.next_stage for a request that is relayed."""
+    claim = "    http-request set-var(txn.claimed_scheme) req.hdr(x-forwarded-proto,1)\n"
     to_collector = f"set-var(txn.next_stage) str(to_collector{options.port})"
     return f"""\
-    acl simple_path path -m reg '^(?:/(?![/.])[^/%\\\\]*+)++$'
     acl small_body var(txn.length) -m int le {_SMALL_BODY_BYTES}
     acl collectable {route.COLLECTED_MAX},sub(txn.length) -m int ge 0
-    http-request set-var-fmt(txn.request) "{summary_format}"
+{"" if options.tls else claim}\
+    http-request set-var-fmt(txn.request) {_summary(options, client, _TRACE_HEADERS)}
 {_STRICT_SYNTAX}
     http-request set-var(txn.length) req.hdr_val(content-length)
     http-request wait-for-body time 60s if !complete small_body
@@ -193,7 +245,6 @@ def _serving_rules(header_bytes_max: int) -> str:
     acl needs_lua {route.SLOT} -m str serve
     acl needs_lua var(txn.has_large_headers) -m found
     acl limited {route.BODY_MAX} -m len 1:
-    acl has_body req.body_len gt 0
     acl fits {route.BODY_MAX},sub(txn.length) -m int ge 0
     acl expects req.fhdr(expect) -m found
     http-request set-var(txn.has_large_headers) bool(1) if large large_headers
@@ -209,7 +260,7 @@ def _serving_rules(header_bytes_max: int) -> str:
 def _response_rules() -> str:
     return f"""\
     acl stream status 101
-    acl stream res.fhdr(content-type) -m beg text/event-stream application/grpc
+    acl stream res.fhdr(content-type,1) -m beg text/event-stream application/grpc
     acl hsts {route.HSTS} -m len 1:
     acl has_hsts res.fhdr(strict-transport-security) -m found
     acl has_page var(txn.page_type) -m found
@@ -248,36 +299,50 @@ def _client_rules(options: RouterOptions) -> str:
     rules += (f"set-var(txn.{key}) req.fhdr({name}) if relayed" for key, name in relayed.items())
     if options.trusts_proxies:
         rules.append("set-src var(txn.client)")
-    if not options.tls:
-        rules.append("set-var(txn.claimed_scheme) req.hdr(x-forwarded-proto,1)")
     return "".join(f"    http-request {rule}\n" for rule in rules)
 
 
-def _forwarding_headers(client: _ClientFormats) -> str:
+def _forwarding_headers(client: _ClientFormats, condition: str = "") -> str:
     """Return the rules that tell a backend about the client."""
     return f"""\
-    http-request del-header '{_OWN_HEADERS}' -m reg
-    http-request add-header x-forwarded-for {client.address}
-    http-request add-header x-real-ip {client.address}
-    http-request add-header x-forwarded-host %[req.fhdr(host)]
-    http-request add-header x-forwarded-proto {client.scheme}
-    http-request add-header x-forwarded-port {client.port}
+    http-request add-header x-forwarded-for {client.address}{condition}
+    http-request add-header x-real-ip {client.address}{condition}
+    http-request add-header x-forwarded-host %[req.fhdr(host)]{condition}
+    http-request add-header x-forwarded-proto {client.scheme}{condition}
+    http-request add-header x-forwarded-port {client.port}{condition}
+"""
+
+
+def _new_trace_rules(acl: str) -> str:
+    """Return the rules that start a trace with the request's unique ID, and tell a backend.
+
+    `%ID` is empty until `unique-id` has been fetched. It is cheaper, because it is not escaped.
+    """
+    span = "%[unique-id,bytes(16)]"
+    return f"""\
+    http-request set-var(txn.trace) unique-id if {acl}
+    http-request add-header traceparent 00-%ID-{span}-01 if {acl}
+    http-request add-header b3 %ID-{span} if {acl}
 """
 
 
 def _trace_rules() -> str:
-    """Return the rules that set txn.trace, and tell a backend about it."""
-    trace, span = "%[var(txn.trace)]", "%[var(txn.trace),bytes(16)]"
+    """Return the rules that continue or start a trace, and give a request an ID."""
     return f"""\
     acl new_trace var(txn.route) -m beg |
     acl has_id req.fhdr(x-request-id) -m len 1:
     http-request set-var(txn.trace) {route.TRACE} unless new_trace
-    http-request set-var-fmt(txn.trace) %[var(proc.trace_prefix)]{_RANDOM_ID} if new_trace
-    http-request set-header x-request-id {trace} if new_trace !has_id
-    http-request set-header x-request-id {_RANDOM_ID}{_RANDOM_ID} if !new_trace !has_id
-    http-request add-header traceparent 00-{trace}-{span}-01 if new_trace
-    http-request add-header b3 {trace}-{span} if new_trace
+{_new_trace_rules("new_trace")}\
+    http-request set-header x-request-id %[unique-id] unless has_id
 """
+
+
+def _draw_rule(ratio: float | None) -> str:
+    """Return the rule that chooses the requests to trace, among those that are not traced yet."""
+    if not ratio:
+        return ""
+    is_drawn = f"rand({_DRAWS}) -m int lt {round(ratio * _DRAWS)}"
+    return f"    http-request set-var(txn.is_drawn) bool(1) if {{ {is_drawn} }}\n"
 
 
 def _span_rules(ratio: float | None, scheme: str) -> str:
@@ -289,7 +354,6 @@ def _span_rules(ratio: float | None, scheme: str) -> str:
     return f"""\
     acl has_parent {header} -m reg '^00-(?!0{{32}})[0-9a-f]{{32}}-(?!0{{16}})[0-9a-f]{{16}}-..$'
     acl is_sampled {header} -m reg '[13579bdf]$'
-    acl is_drawn rand({_DRAWS}) -m int lt {round(ratio * _DRAWS)}
     acl has_span var(txn.span) -m found
     http-request set-var-fmt(txn.span) {span_ids} if !new_trace is_sampled has_parent
     http-request set-var-fmt(txn.span) {span_ids} if !new_trace !is_sampled is_drawn has_parent
