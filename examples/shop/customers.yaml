@@ -21,8 +21,8 @@ spec:
               trap 'exit 0' TERM
               while sleep 0.3; do
                 for customer in 1 2 3 4; do
-                  printf 'GET / HTTP/1.0\r\nHost: shop.example\r\n\r\n' |
-                    nc -w 5 holdfast-ingress.kube-system 80 | sed -n 1p &
+                  timeout 5 wget -qSO /dev/null --header 'Host: shop.example' \
+                    http://holdfast-ingress.kube-system/ 2>&1 | sed -n '1s/^ *//p' &
                 done
                 wait
               done
