@@ -14,10 +14,15 @@ from collections.abc import Callable
 from tests.sim.whole.member import Member
 from tests.sim.whole.network import LinkQuality
 from tests.sim.whole.operator import Operator
+from tests.sim.whole.plan import SAFETY_S
 from tests.sim.whole.stage import Stage
 
 LEADER_EVERY_S = 7.0
 """The mean interval between the faults that target the leader."""
+FAULTS_MIN = 20
+"""The fewest faults that make a run conclusive."""
+CATCH_UP_EVERY_S = 0.25
+"""The interval between the last faults of a run that would otherwise have too few."""
 CLIENTS = tuple(range(-9, 0))
 """The network addresses of the clients, which are negative."""
 
@@ -68,9 +73,11 @@ class Faults:
         if self._healed:
             return
         self._inject(self._rng.choice(self._stage.plan.faults))
-        self._stage.world.after(
-            self._rng.expovariate(1 / self._stage.plan.fault_s), self._inject_next
-        )
+        wait_s = self._rng.expovariate(1 / self._stage.plan.fault_s)
+        if (missing := FAULTS_MIN - self._stage.counts["fault"]) > 0:
+            latest_at = SAFETY_S - missing * CATCH_UP_EVERY_S
+            wait_s = min(wait_s, max(0.0, latest_at - self._stage.world.now))
+        self._stage.world.after(wait_s, self._inject_next)
 
     def _disturb(self) -> None:
         """Inject a fault that targets the leader."""

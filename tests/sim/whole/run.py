@@ -25,7 +25,7 @@ from tests.sim.streams import Streams
 from tests.sim.violations import Checker
 from tests.sim.whole import controller
 from tests.sim.whole.clients import KEYS, THINGS, Client
-from tests.sim.whole.faults import Faults
+from tests.sim.whole.faults import FAULTS_MIN, Faults
 from tests.sim.whole.member import Member
 from tests.sim.whole.network import Network
 from tests.sim.whole.plan import LIVENESS_S, SAFETY_S, draw
@@ -34,8 +34,8 @@ from tests.sim.whole.stage import Stage
 from tests.sim.whole.watchers import WatchClient
 from tests.sim.whole.world import World
 
-OPERATIONS_MIN, FAULTS_MIN, CHANGES_MIN = 300, 20, 3
-"""The fewest operations, faults and leader changes that make a run conclusive."""
+OPERATIONS_MIN, CHANGES_MIN = 300, 3
+"""The fewest operations and leader changes that make a run conclusive."""
 CLIENTS = 5
 STOP_S = 9.0
 """How long the members have to shut down."""

@@ -11,12 +11,13 @@ callback at the other end of a link; `whole=True` keeps the order, as TCP does.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.control.cache import EventBatch
 from tests.sim.history import Page, Seen, Watch
 from tests.sim.whole.member import Member
+from tests.sim.whole.plan import SAFETY_S
 from tests.sim.whole.stage import Stage
 from tests.sim.whole.world import Host
 
@@ -37,13 +38,14 @@ class WatchClient:
         self._resource = resource
         self._rng = stage.world.streams[f"watcher {number}"]
         self._slow_s = 0.8 if stage.plan.slow_watchers and self._rng.random() < 0.5 else 0.0
+        self._refusing: set[int] = set()  # the members that have refused a connection
         self.reached = 0  # the revision after which the next connection resumes
         self.terminating = False
 
     async def run(self) -> None:
         """Watch and reconnect until stopped."""
         while not self.terminating:
-            member = self._rng.choice(self._started_member_ids())
+            member = self._choose_member()
             watch = self._stage.history.connect(self._resource, self.reached, member)
             if self.reached:
                 self._stage.counts["watch resumed"] += 1
@@ -58,8 +60,16 @@ class WatchClient:
                 stream.close(member)
             await asyncio.sleep(0.05 + self._rng.random() * 0.3)
 
-    def _started_member_ids(self) -> Sequence[int]:
-        return [ident for ident, member in self._members.items() if member.starts]
+    def _choose_member(self) -> int:
+        """Return a random member, which may have been removed from the cluster.
+
+        Once the faults have ended, try each member before trying one again. Otherwise a series of
+        draws of removed members would fail the liveness check of a healthy cluster.
+        """
+        started = [ident for ident, member in self._members.items() if member.starts]
+        if self._stage.world.now < SAFETY_S or self._refusing.issuperset(started):
+            self._refusing.clear()
+        return self._rng.choice([ident for ident in started if ident not in self._refusing])
 
     def _record_error(self, error: ApiError, watch: Watch) -> None:
         if error.reason == Reason.EXPIRED:
@@ -68,6 +78,8 @@ class WatchClient:
             self.reached = 0
         elif error.reason == Reason.TIMEOUT:
             self._stage.counts["watch at a future revision"] += 1
+        else:
+            self._refusing.add(watch.member)
 
     async def _receive_pages(self, stream: Stream, watch: Watch) -> None:
         silence_s = max(2.0, TIMEOUT_BOOKMARKS * self._stage.plan.bookmark_s)
