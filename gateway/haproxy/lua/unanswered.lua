@@ -45,6 +45,7 @@ function unanswered.discard(txn)
     act.wake_time(FLUSH_POLL_MS)
     return act.YIELD
   end
+  txn:set_var("txn.is_discarded", 1)
   return act.INVALID
 end
 

@@ -31,6 +31,24 @@ _LOG_LOST_REQUEST = """\
 That pass logs nothing if it has reused the pod's connection, as unanswered.lua explains.
 """
 
+_MARK_DISCARDED = """\
+    http-after-response del-header x-holdfast-discarded
+    http-after-response set-header x-holdfast-discarded 1 if { var(txn.is_discarded) -m found }
+"""
+_LOG_DISCARDED = """\
+    acl is_discarded var(txn.is_discarded) -m found
+    acl is_discarded res.fhdr(x-holdfast-discarded) -m found
+.if version_atleast(3.0)
+    http-after-response set-log-level info if is_discarded
+.endif
+    http-after-response del-header x-holdfast-discarded
+"""
+"""Logs the 502 with which the collector or the first pass has replaced the second pass's response.
+
+`backends.FALSE_END` can apply at each of the three. HTTP/2 between them would avoid that, but
+HAProxy 3.0.11 crashes if the collector speaks it.
+"""
+
 
 def binds(port: int, private: str) -> str:
     """Return the router's sockets for relayed requests."""
@@ -59,6 +77,7 @@ backend to_collector{port} from internal
 {_RELAY}
     http-request wait-for-body time 60s at-least 1
     http-request set-log-level silent if {{ req.body_len gt 0 }}
+{_LOG_DISCARDED}\
     server next unix@collector{port}.sock {_WITH_CLIENT} pool-max-conn 0
 
 listen collector{port} from http_frontend
@@ -68,5 +87,6 @@ listen collector{port} from http_frontend
     timeout server 24d
     filter lua.collect_body
 {backends.FALSE_END}\
+{_MARK_DISCARDED}\
     server next {router} pool-max-conn 0
 """

@@ -161,14 +161,23 @@ class Comparison(NamedTuple):
         ours = self.ours
         if any(d.excuses_log and d.applies(self.case, ours, self.theirs) for d in DIFFERENCES):
             return
-        if len(self.log) != 1:
-            yield f"the log has {'several lines' if self.log else 'no line'}"
-        elif ours.has_failed and not self.log[0].is_failed:
+        log = self._log_without_replaced_response()
+        if len(log) != 1:
+            yield f"the log has {'several lines' if log else 'no line'}"
+        elif ours.has_failed and not log[0].is_failed:
             yield "a failure is not counted"
-        elif self.log[0].is_failed and not ours.has_failed and ours.ending != "damaged":
+        elif log[0].is_failed and not ours.has_failed and ours.ending != "damaged":
             yield f"counted as failed, but the visitor saw {ours.saw}"
-        elif ours.ending == "whole" and self.log[0].status != str(ours.status):
+        elif ours.ending == "whole" and log[0].status != str(ours.status):
             yield f"logged with another status than {ours.status}"
+
+    def _log_without_replaced_response(self) -> list[LoggedRequest]:
+        """Omit the pod's 200 if a collected upload got 502 because of an interim response."""
+        is_collected = self.case.body.endswith("large")
+        has_both = sorted(line.status for line in self.log) == ["200", "502"]
+        if is_collected and self.case.pod.moment in ("100", "103") and has_both:
+            return [line for line in self.log if line.status == "502"]
+        return self.log
 
     def facts(self) -> dict[str, object]:
         log = "+".join(f"{line.status}:{line.termination}" for line in self.log) or "-"

@@ -45,6 +45,13 @@ async def test_like_nginx(change: str, request: pytest.FixtureRequest) -> None:
         pytest.fail(f"{problems}\nTo run one case again: {command}", pytrace=False)
 
 
+@pytest.mark.usefixtures("many_descriptors")
+async def test_a_502_after_an_interim_response_to_a_collected_upload_is_counted() -> None:
+    """It takes a race between threads, which a few in a hundred of these requests lose."""
+    cases = choose("agent-replaced", "/answer@10[03]/.*/slow-large/", 200, seed=1)
+    assert not report(await compare(cases))
+
+
 def test_the_manual_has_each_difference() -> None:
     page = (ROOT / "docs/reference/gateway.md").read_text()
     section = " ".join(page.partition("# Differences from nginx\n")[2].partition("\n#")[0].split())
