@@ -66,6 +66,8 @@ class Client:
         """Perform random operations until stopped."""
         while not self.terminating:
             await asyncio.sleep(self._rng.expovariate(1 / self._think_s()))
+            if self.terminating:
+                return
             chance = self._rng.random()
             if chance < 0.42:
                 await self.write(self._draw_writes())

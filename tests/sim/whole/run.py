@@ -126,6 +126,8 @@ class Simulation:
                 self.stage.terminating = True
                 for client in self.clients:
                     client.terminating = True
+            if second == end - 1.0:
+                self._compare_checksums()
             second += 1.0
         if not violations:
             self._record_final_revisions()
@@ -144,6 +146,17 @@ class Simulation:
                     f"member {member_id} is at revision {revision} of {newest} while writes "
                     "continue",
                 )
+
+    def _compare_checksums(self) -> None:
+        """Start the leader's last comparison now, or its timer could append one just at the end."""
+
+        async def compare(member: Member) -> None:
+            if member.leads and member.engine and member.engine._components:
+                member.engine._components._verify()
+
+        for member in self.members.values():
+            if member.host:
+                self.stage.world.spawn(member.host, compare(member))
 
     async def _sweep(self) -> None:
         """Write every key once."""
