@@ -17,8 +17,8 @@ from bench.gateway import INGRESSES, NAMESPACE, SLICES, GatewayRig, running_gate
 from bench.gateway_clients import WAIT_S, wait_for
 from bench.gateway_servers import BACKEND_PORT, BACKENDS, NGINX_PORT, running
 from holdfast.api.errors import Reason, tolerating
+from holdfast.api.features.compose.sites import Site, manifests
 from holdfast.api.features.gateway.gateway import CLASS_NAME, INGRESS_SERVICE, SETTINGS_NAMESPACE
-from holdfast.cli.features.images.site import Site, manifests
 
 HOST = "shop.test"
 _CADDY_PORT = 8085
