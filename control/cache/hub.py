@@ -74,6 +74,7 @@ class WatchHub:
         self._last_round_revision = 0  # the revision at the fan-out's start or latest round
         self._busy_rounds = 0  # the rounds of this fan-out that were preceded by a new commit
         self._watchers: dict[CacheWatcher, None] = {}
+        self._closed = False
         # The filters of the open watchers, by selection and `latest_only`.
         self._filters = WeakValueDictionary[tuple[WatchSelection, bool], WatchFilter]()
         cache.subscribe_to_commits(self._publish)
@@ -112,6 +113,8 @@ class WatchHub:
             self, watch_filter, after or self.ring.revision, initial, latest_only, async_filter
         )
         self._watchers[watcher] = None
+        if self._closed:
+            watcher.close()
         return watcher
 
     @property
@@ -120,7 +123,8 @@ class WatchHub:
         return len(self._watchers)
 
     def close(self) -> None:
-        """Close every watch and stop the bookmark timer."""
+        """Close every watch, also those that start later, and stop the bookmark timer."""
+        self._closed = True
         self._timer.cancel()
         self.end_watches()
 

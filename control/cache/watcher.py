@@ -291,6 +291,8 @@ class CacheWatcher:
                 async with asyncio.timeout(REVISION_WAIT_S):
                     await engine.barrier()
                 is_current = True
+            if self._closed:  # The store may have been closed too.
+                raise _closed()
         if self._cursor > engine.revision and not is_current:
             raise _not_reached(self._cursor, engine.revision)
         if epochs.is_lost(epochs.gaps(engine.row), engine.revision, self._cursor):

@@ -305,6 +305,13 @@ async def test_closing_ends_a_watch(store: CachedStore) -> None:
     assert store.hub.watchers == 0
 
 
+async def test_a_closed_hub_keeps_no_new_watch_open(store: CachedStore) -> None:
+    store.hub.close()
+    with pytest.raises(ApiError) as raised:
+        await store.hub.watch("pods").next()
+    assert (raised.value.reason, store.hub.watchers) == (Reason.UNAVAILABLE, 0)
+
+
 async def test_watchers_are_woken_in_bounded_groups_per_loop_iteration(store: CachedStore) -> None:
     watches = [store.hub.watch("pods") for _ in range(200)]
     for watch in watches:
