@@ -12,7 +12,6 @@ import json
 import math
 import os
 import shutil
-import socket
 import subprocess
 import tempfile
 import urllib.parse
@@ -21,6 +20,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from bench.slo_load import SentRequest
+from tests.ports import free_port
 from tests.waiting import until
 
 
@@ -75,8 +75,7 @@ def _open_metrics(
 @contextlib.contextmanager
 def _server(binary: Path, directory: Path) -> Iterator[str]:
     """Run Prometheus without targets on the database in a directory, and yield its URL."""
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        address = f"127.0.0.1:{listener.getsockname()[1]}"
+    address = f"127.0.0.1:{free_port()}"
     (directory / "prometheus.yml").write_text("{}")
     flags = ("--config.file=prometheus.yml", "--storage.tsdb.path=data", "--log.level=error")
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import json
 import signal
-import socket
 import subprocess
 import sys
 import uuid
@@ -18,15 +17,7 @@ from pathlib import Path
 from bench.members import certificates
 from bench.members.member import GROUP
 from bench.members.tls import CA, CLIENT
-
-
-def free_ports(count: int) -> list[int]:
-    """Return `count` unused loopback ports."""
-    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    ports = [sock.getsockname()[1] for sock in sockets]
-    for sock in sockets:
-        sock.close()
-    return ports
+from tests.ports import free_ports
 
 
 class Processes:

@@ -26,8 +26,8 @@ from bench import cluster, rest
 from bench.https import Server
 from bench.programs import cpu_s
 from holdfast.api.tls import keys
-from tests.integration.store.etcd_servers import free_ports
 from tests.kubernetes.rest import programs
+from tests.ports import free_ports
 
 START_TIMEOUT_S = 300
 QUIET_CORES = 0.2

@@ -9,10 +9,9 @@ from __future__ import annotations
 import contextlib
 import os
 import signal
-import socket
 import subprocess
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -21,11 +20,13 @@ import yaml
 from click.testing import CliRunner
 
 from holdfast.cli.main import cli
+from tests.ports import free_port
 from tests.waiting import eventually, until
 
 START_TIMEOUT_S = 40.0
 STOP_TIMEOUT_S = 10.0
 NODES = ("node-0", "node-1")
+_LOG_SHOWN_CHARS = 4000
 
 
 @dataclass(frozen=True)
@@ -113,7 +114,7 @@ def cluster(
     `control` holds additional flags for the control node. The cluster's processes are killed if the
     test process dies.
     """
-    instance = Cluster(directory / "admin.kubeconfig", _free_port())
+    instance = Cluster(directory / "admin.kubeconfig", free_port())
     nodes = directory / "nodes"
     nodes.mkdir()
     token = nodes / "join-token"
@@ -121,15 +122,12 @@ def cluster(
         start = partial(_start, stack, directory, environment)
         flags = ["--data-dir", str(directory / "control"), "--port", str(instance.port)]
         flags += ["--kubeconfig", str(instance.kubeconfig), *control]
-        start("control", *flags)
-        until(instance.kubeconfig.exists, "the control node serves")
+        start("control", flags, instance.kubeconfig.exists)
         token.write_text(instance.run("token", "create"))
         flags = ["--hollow", str(len(NODES)), "--name", "node", "--hollow-speed", "20"]
         flags += ["--dir", str(nodes), "--join-file", str(token)]
-        start("node", *flags, "--server", f"127.0.0.1:{instance.port + 1}")
-        until(
-            lambda: instance.run("get", "nodes").count(" Ready ") == len(NODES), "nodes are Ready"
-        )
+        flags += ["--server", f"127.0.0.1:{instance.port + 1}"]
+        start("node", flags, lambda: instance.run("get", "nodes").count(" Ready ") == len(NODES))
         yield instance
 
 
@@ -138,12 +136,21 @@ def _start(
     directory: Path,
     environment: Mapping[str, str] | None,
     program: str,
-    *flags: str,
+    flags: Sequence[str],
+    is_ready: Callable[[], bool],
 ) -> None:
-    with (directory / f"{program}.log").open("wb") as log:
+    """Start a program, and wait until it is ready. If it never is, the failure shows its log."""
+    path = directory / f"{program}.log"
+    with path.open("wb") as log:
         argv = ["setpriv", "--pdeathsig", "KILL", sys.executable, "-m", f"holdfast.{program}"]
         child = subprocess.Popen([*argv, *flags], stdout=log, stderr=log, env=environment)
     stack.callback(_stop, child)
+    try:
+        until(lambda: child.poll() is not None or is_ready(), f"holdfast {program} is ready")
+        assert child.poll() is None, f"holdfast {program} exited with {child.returncode}"
+    except BaseException as failure:  # The failure of pytest-timeout is not an Exception.
+        failure.add_note(path.read_text(errors="replace")[-_LOG_SHOWN_CHARS:])
+        raise
 
 
 def _stop(child: subprocess.Popen[bytes]) -> None:
@@ -154,16 +161,3 @@ def _stop(child: subprocess.Popen[bytes]) -> None:
     except subprocess.TimeoutExpired:
         child.kill()
         child.wait()
-
-
-def _free_port() -> int:
-    """Return a free port P for a control node, which also listens on P-1, P+1 and P+3."""
-    while True:
-        with contextlib.ExitStack() as stack:
-            first, *others = (stack.enter_context(socket.socket()) for _ in range(4))
-            first.bind(("127.0.0.1", 0))
-            port = int(first.getsockname()[1])
-            with contextlib.suppress(OSError, OverflowError):
-                for offset, other in zip((-1, 1, 3), others, strict=True):
-                    other.bind(("127.0.0.1", port + offset))
-                return port

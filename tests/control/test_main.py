@@ -19,7 +19,7 @@ from holdfast.control.config import ControlConfig
 from holdfast.control.main import ControlNode
 from holdfast.control.manager import Component
 from holdfast.control.rpc.server import ListenError
-from tests.node.test_fleet import free_port
+from tests.ports import free_port
 
 NOTICES = """
 apiVersion: apiextensions.k8s.io/v1

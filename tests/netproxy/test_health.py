@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import copy
 import json
-import socket
 
 import pytest
 
@@ -14,14 +13,13 @@ from holdfast.netproxy.cluster_state import ENDPOINT_SLICES, SERVICES, ProxyStat
 from holdfast.netproxy.dns.zone import DnsZone
 from holdfast.netproxy.health import HealthCheckPort, HealthCheckServer, build_response
 from tests.netproxy.builders import endpoints, service
+from tests.ports import free_port
 
 
 @pytest.fixture
 def port(monkeypatch: pytest.MonkeyPatch) -> int:
     monkeypatch.setattr(health, "EVERY_ADDRESS", "127.0.0.1")
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
+    return free_port()
 
 
 async def _ask(port: int, method: bytes = b"GET") -> bytes:

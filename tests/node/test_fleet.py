@@ -6,8 +6,6 @@ Hollow nodes simulate their containers, as in Kubemark.
 from __future__ import annotations
 
 import asyncio
-import random
-import socket
 from contextlib import AsyncExitStack
 
 import grpc
@@ -28,23 +26,10 @@ from holdfast.node import main
 from holdfast.node.config import NodeConfig
 from holdfast.runtime.hollow import HollowTimings
 from tests.async_waiting import until
+from tests.ports import free_port
 
 NODES = 3
 PODS = 6
-
-
-def free_port():
-    """Return a port P such that P, P + 1 and P + 3 are free. A control node uses all three."""
-    for _ in range(50):
-        port = random.randrange(20_000, 32_000)
-        with socket.socket() as first, socket.socket() as second, socket.socket() as third:
-            try:
-                for probe, number in ((first, port), (second, port + 1), (third, port + 3)):
-                    probe.bind(("127.0.0.1", number))
-            except OSError:
-                continue
-            return port
-    raise AssertionError("found no free ports for a control node")
 
 
 @pytest.fixture

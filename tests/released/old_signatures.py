@@ -34,7 +34,7 @@ from holdfast.control.rpc.federation import FederationService
 from holdfast.control.rpc.services import NAMES, Parts, handlers
 from holdfast.netproxy.dns.records import Record, RecordType, names_of
 from holdfast.netproxy.dns.zone import Zone
-from tests.node.test_fleet import free_port
+from tests.ports import free_port
 
 DIRECTORY = Path(sys.argv[1])
 OLD_PARTS = (

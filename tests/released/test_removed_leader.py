@@ -11,7 +11,7 @@ from holdfast.api.client import Client
 from holdfast.control.config import ControlConfig
 from holdfast.control.main import ControlNode
 from holdfast.control.manager import Component
-from tests.node.test_fleet import free_port
+from tests.ports import free_port
 
 
 class ControlNodeWithOldLeader(ControlNode):

@@ -22,7 +22,7 @@ from holdfast.control.store.commands import ANY, Commit, Key, StoreWrite
 from tests.async_waiting import until
 from tests.control.controllers.world import World
 from tests.features.changes.histories import DAY_S, DEV, config_map, deployment, recording
-from tests.node.test_fleet import free_port
+from tests.ports import free_port
 
 BUSY = Identity("busy", (ADMINS,))
 

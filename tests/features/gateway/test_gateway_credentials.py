@@ -22,7 +22,7 @@ from holdfast.control.config import ControlConfig
 from holdfast.control.main import ControlNode
 from holdfast.node.features.gateway.credentials import GatewayCredentialsKeeper
 from tests.async_waiting import until
-from tests.node.test_fleet import free_port
+from tests.ports import free_port
 
 
 @pytest.fixture

@@ -23,7 +23,7 @@ from holdfast.node import main
 from holdfast.node.config import NodeConfig
 from holdfast.runtime.hollow import HollowTimings
 from tests.async_waiting import until
-from tests.node.test_fleet import free_port
+from tests.ports import free_port
 
 
 def new_config(directory: Path, **settings: Any) -> ControlConfig:

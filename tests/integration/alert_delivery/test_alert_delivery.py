@@ -18,8 +18,9 @@ import pytest
 from holdfast.control.features.alerts.courier import TAKEOVER_S
 from tests.alert_sinks import MailSink, WebhookSink
 from tests.cli.commands.test_alerts import declare_receiver
-from tests.cli.harness import Cluster, _free_port
+from tests.cli.harness import Cluster
 from tests.integration.store.etcd_servers import EtcdServers
+from tests.ports import free_port
 from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(800)]
@@ -37,7 +38,7 @@ class ControlProcesses:
 
     def start(self, name: str, *flags: str) -> Cluster:
         home = self.directory / name
-        cluster = self._clusters.setdefault(name, Cluster(home / "kubeconfig", _free_port()))
+        cluster = self._clusters.setdefault(name, Cluster(home / "kubeconfig", free_port()))
         cluster.kubeconfig.unlink(missing_ok=True)
         argv = ["setpriv", "--pdeathsig", "KILL", sys.executable, "-m", "holdfast.control", *flags]
         argv += [f"--name={name}", f"--data-dir={home}/control", f"--port={cluster.port}"]
@@ -160,7 +161,7 @@ def test_failing_receivers_and_a_restored_copy(processes: ControlProcesses) -> N
         restore = admin.process("backup", "restore", file, f"--data-dir={processes.directory}/copy")
         output = restore.communicate()
         assert restore.returncode == 0, output
-        sent, metrics_port = len(hook.requests), _free_port()
+        sent, metrics_port = len(hook.requests), free_port()
         copy = processes.start("copy", f"--metrics-port={metrics_port}")
         copy.eventually("paused", "alerts", "receivers")
         assert "it is paused" in copy.attempt("why", "-A").out

@@ -22,7 +22,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
 from holdfast.api.tls import keys
-from tests.integration.store.etcd_servers import free_ports
+from tests.ports import free_ports
 from tests.waiting import until
 
 ZONE = "example.test"

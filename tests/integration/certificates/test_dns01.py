@@ -21,7 +21,7 @@ from tests.features.gateway.controllers.gateway_api.cluster import terminating
 from tests.features.gateway.controllers.ingress.cluster import ingress, secret
 from tests.integration.certificates import servers
 from tests.integration.certificates.servers import ZONE, AcmeServer, NameServer
-from tests.integration.store.etcd_servers import free_ports
+from tests.ports import free_ports
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

@@ -19,7 +19,7 @@ from tests.features.gateway.certificates.cluster import ACME, certificate_world
 from tests.integration.certificates import servers
 from tests.integration.certificates.servers import AcmeServer, NameServer
 from tests.integration.certificates.test_dns01 import SHOP, ZONES, DnsLab
-from tests.integration.store.etcd_servers import free_ports
+from tests.ports import free_ports
 
 pytestmark = [
     pytest.mark.integration,

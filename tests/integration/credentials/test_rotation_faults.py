@@ -37,7 +37,7 @@ from tests.integration.store.etcd_servers import EtcdServers
 from tests.integration.versions import builds
 from tests.integration.versions.builds import CURRENT
 from tests.integration.versions.cluster import cluster
-from tests.node.test_fleet import free_port
+from tests.ports import free_port
 from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]

@@ -12,7 +12,7 @@ from typing import NamedTuple
 from minio.credentials import AssumeRoleProvider
 
 from tests.clients import conda
-from tests.integration.store.etcd_servers import free_ports
+from tests.ports import free_ports
 from tests.waiting import until
 
 S3_CREDENTIALS = {"AWS_ACCESS_KEY_ID": b"tester", "AWS_SECRET_ACCESS_KEY": b"s3-secret-of-the-test"}

@@ -21,7 +21,7 @@ from tests.cli import objects
 from tests.cli.advice import follow_advice
 from tests.cli.commands.test_namespace_users import BINDING
 from tests.cli.harness import Cluster, cluster
-from tests.integration.store.etcd_servers import free_ports
+from tests.ports import free_ports
 from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]

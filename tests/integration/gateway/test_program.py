@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import random
-import socket
 import subprocess
 import sys
 import time
@@ -24,6 +23,7 @@ from holdfast.control.access.listeners import ServerCertificate
 from tests.async_waiting import until
 from tests.gateway.leader import ScriptedLeader, ScriptedStream, frontends, scripted_leader
 from tests.machines.light.clusters import haproxy_pids
+from tests.ports import free_port
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
 
@@ -47,8 +47,7 @@ class GatewayLab:
 
     async def serving(self) -> tuple[asyncio.subprocess.Process, ScriptedStream]:
         """Start a gateway, and return once it has applied a table with one frontend."""
-        with socket.create_server(("127.0.0.1", 0)) as probe:
-            port = probe.getsockname()[1]
+        port = free_port()
         process = await self.start()
         stream = await self.leader.streams.get()
         await stream.send(frontends(1, port, complete=True))

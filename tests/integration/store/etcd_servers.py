@@ -5,16 +5,15 @@ The binary is Debian's, or a recent release built from its Go module.
 
 from __future__ import annotations
 
-import contextlib
 import os
-import random
 import signal
-import socket
 import subprocess
 import tempfile
 import threading
 from collections.abc import Sequence
 from pathlib import Path
+
+from tests.ports import free_ports
 
 CURRENT = "v3.6.9"
 """The etcd release that `build_recent_etcd` builds."""
@@ -32,22 +31,6 @@ READY = "serving client traffic"
 """The log message with which etcd reports that it is ready."""
 READY_S = 90.0
 """How long to wait for that log message."""
-PORTS = range(10_000, 20_000)
-
-
-def free_ports(count: int) -> list[int]:
-    """Return `count` ports that are not in use.
-
-    They are below the kernel's ephemeral range, so that no other socket is given one of them before
-    etcd listens, or while a member restarts.
-    """
-    ports: list[int] = []
-    for port in random.SystemRandom().sample(PORTS, 100 * count):
-        with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
-            ports.append(port)
-        if len(ports) == count:
-            return ports
-    raise AssertionError(f"found no {count} free ports")
 
 
 def build_recent_etcd() -> Path:

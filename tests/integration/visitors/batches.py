@@ -15,7 +15,7 @@ from pathlib import Path
 
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem
 from tests.async_waiting import until
-from tests.integration.gateway.haproxy.harness import backend, free_port, frontend, get, to
+from tests.integration.gateway.haproxy.harness import backend, frontend, get, to
 from tests.integration.visitors.cases import Case
 from tests.integration.visitors.clients import Visitor
 from tests.integration.visitors.comparison import Comparison
@@ -28,6 +28,7 @@ from tests.integration.visitors.proxies import (
     site_route,
 )
 from tests.integration.visitors.visits import WARM_UP_PATH, Visit
+from tests.ports import free_port
 
 _THREADS = (1, 4)
 _CASES_MAX = 100

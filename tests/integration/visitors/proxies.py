@@ -22,13 +22,13 @@ from tests.integration.gateway.haproxy.harness import (
     RunningPlane,
     backend,
     certificate,
-    free_port,
     frontend,
     route,
     to,
 )
 from tests.integration.visitors.pods import ScriptedPod
 from tests.integration.visitors.visits import WARM_UP_PATH
+from tests.ports import free_port
 
 _CERTIFICATE = certificate("site", "*.site.localhost")
 _NGINX = """

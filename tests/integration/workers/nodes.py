@@ -25,7 +25,7 @@ from holdfast.api.tls import keys
 from holdfast.api.transport.tls_contexts import load
 from holdfast.control.access.ca import open_ca
 from tests.cli.harness import Cluster
-from tests.integration.store.etcd_servers import free_ports
+from tests.ports import free_ports
 from tests.waiting import until
 
 WAIT_S = 240.0

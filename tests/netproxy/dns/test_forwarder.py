@@ -16,14 +16,9 @@ from holdfast.netproxy.dns.forwarder import DnsForwarder
 from holdfast.netproxy.dns.server import DnsServer
 from holdfast.netproxy.dns.upstream import SOCKET_QUERIES_MAX, SOCKETS, UpstreamResolver
 from tests.netproxy.builders import service
-from tests.netproxy.dns.test_server import (
-    HOST,
-    FakeUpstream,
-    example_answer,
-    fake_upstream,
-    free_port,
-)
+from tests.netproxy.dns.test_server import HOST, FakeUpstream, example_answer, fake_upstream
 from tests.netproxy.dns.zones import example_state
+from tests.ports import free_port
 
 ADDRESSES = ("93.184.216.34",)
 

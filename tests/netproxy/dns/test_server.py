@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import socket
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 
 import dns.asyncquery
 import dns.flags
@@ -20,21 +19,10 @@ from holdfast.netproxy.dns.server import DnsServer
 from holdfast.netproxy.dns.upstream import UpstreamResolver
 from tests.netproxy.builders import endpoints, service
 from tests.netproxy.dns.zones import example_state
+from tests.ports import free_port
 
 HOST = "127.0.0.1"
 WEB = "web.default.svc.cluster.local"
-
-
-def free_port() -> int:
-    """Return a port that is free for both UDP and TCP."""
-    for _ in range(50):
-        with socket.socket() as tcp, socket.socket(type=socket.SOCK_DGRAM) as udp:
-            tcp.bind((HOST, 0))
-            port: int = tcp.getsockname()[1]
-            with suppress(OSError):  # Another process may have this port for UDP.
-                udp.bind((HOST, port))
-                return port
-    raise AssertionError("found no port that is free for both UDP and TCP")
 
 
 class DnsHarness:

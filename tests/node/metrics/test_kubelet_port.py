@@ -34,7 +34,8 @@ from holdfast.node.timers import SteadyClock, TimerHeap
 from holdfast.node.uplink.link import StartupMilestones
 from holdfast.runtime.hollow import HollowMachine, HollowTimings, consecutive_addresses
 from tests.async_waiting import until
-from tests.node.test_fleet import free_port, pod, ready
+from tests.node.test_fleet import pod, ready
+from tests.ports import free_port
 
 
 class ScrapedCluster:
@@ -120,8 +121,7 @@ async def cancel(task):
 
 @pytest.fixture
 async def cluster(tmp_path):
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        rest_port = probe.getsockname()[1]
+    rest_port = free_port()
     config = ControlConfig(
         tmp_path / "control", port=free_port(), rest_port=rest_port, kubeconfig=tmp_path / "config"
     )

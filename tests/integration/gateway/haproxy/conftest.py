@@ -8,14 +8,9 @@ import pytest
 import pytest_asyncio
 
 from holdfast.gateway.haproxy.plane import stop
-from tests.integration.gateway.haproxy.harness import (
-    agent,
-    backend,
-    echo_server,
-    free_port,
-    frontend,
-)
+from tests.integration.gateway.haproxy.harness import agent, backend, echo_server, frontend
 from tests.integration.gateway.haproxy.shared import Site
+from tests.ports import free_port
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")

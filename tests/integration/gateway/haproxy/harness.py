@@ -6,9 +6,6 @@ import asyncio
 import contextlib
 import datetime
 import json
-import os
-import random
-import socket
 import ssl
 from collections import deque
 from collections.abc import AsyncIterator, Sequence
@@ -24,20 +21,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from holdfast.api.features.gateway.routing.keys import backend_key
 from holdfast.api.rpc.v1.gateways_pb2 import BackendReference, RoutingItem, RoutingUpdate
 from holdfast.gateway.haproxy.plane import HaproxyDataPlane
-from holdfast.gateway.haproxy.process import bind_error
-
-_used_ports: set[int] = set()
-
-
-def free_port() -> int:
-    """Return a port that neither the kernel, the tests of etcd nor another xdist worker assigns."""
-    worker = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
-    workers = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
-    while True:
-        port = random.SystemRandom().randrange(20000 + worker, 30000, workers)
-        if port not in _used_ports and not bind_error(socket.AF_INET, port):
-            _used_ports.add(port)
-            return port
+from tests.ports import free_port
 
 
 def reference(service: str, protocol: str = "HTTP1") -> BackendReference:

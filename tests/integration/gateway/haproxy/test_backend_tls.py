@@ -18,13 +18,13 @@ from tests.integration.gateway.haproxy.harness import (
     agent,
     backend,
     echo_server,
-    free_port,
     frontend,
     get,
     route,
 )
 from tests.integration.gateway.haproxy.pki import Issued
 from tests.integration.gateway.haproxy.shared import Site
+from tests.ports import free_port
 
 pytestmark = [pytest.mark.integration, pytest.mark.asyncio(loop_scope="module")]
 

@@ -19,6 +19,7 @@ from holdfast.gateway.metrics.receiver import receive_lines
 from tests.async_waiting import until
 from tests.integration.gateway.haproxy import harness
 from tests.integration.gateway.haproxy.harness import backend, connect, frontend, get, route
+from tests.ports import free_port
 
 pytestmark = pytest.mark.integration
 
@@ -61,7 +62,7 @@ async def test_a_canary_gets_its_share(tmp_path: Path) -> None:
         stack.push_async_callback(stop, tmp_path)
         old, new = [(await stack.enter_async_context(harness.echo_server())).port for _ in "ab"]
         broken = await stack.enter_async_context(scripted_server(asyncio.Event()))
-        port, sticky = harness.free_port(), route("sticky.test", {"affinity": {"name": "pod"}})
+        port, sticky = free_port(), route("sticky.test", {"affinity": {"name": "pod"}})
         async with harness.agent(tmp_path) as plane:
             await plane.put(*frontend("http", port), route("a.test"), sticky, backend("echo", old))
             assert await count_ports(port, "a.test", 3) == {old: 3}  # This adds a shortcut.
@@ -93,7 +94,7 @@ async def test_streams_are_not_slow_and_broken_responses_fail(tmp_path: Path) ->
         plane = await stack.enter_async_context(harness.agent(tmp_path))
         lines: list[bytes] = []
         stack.enter_context(receive_lines(tmp_path / LOG_SOCKET, lines.extend))
-        port = harness.free_port()
+        port = free_port()
         await plane.put(*frontend("http", port), route("a.test"), backend("echo", server))
         for path in ("/half", "/reset", "/events"):
             reader, writer = await asyncio.open_connection("127.0.0.1", port)

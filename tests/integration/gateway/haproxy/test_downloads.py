@@ -12,8 +12,9 @@ from h2.settings import SettingCodes
 
 from holdfast.gateway.haproxy.directory import send_command
 from tests.async_waiting import until
-from tests.integration.gateway.haproxy.harness import backend, curl, free_port, frontend, route, to
+from tests.integration.gateway.haproxy.harness import backend, curl, frontend, route, to
 from tests.integration.gateway.haproxy.test_mirrors import mirror
+from tests.ports import free_port
 
 pytestmark = [pytest.mark.integration, pytest.mark.asyncio(loop_scope="module")]
 

@@ -24,12 +24,12 @@ from tests.integration.gateway.haproxy.harness import (
     certificate,
     connect,
     echo_server,
-    free_port,
     frontend,
     get,
     route,
     to,
 )
+from tests.ports import free_port
 
 pytestmark = pytest.mark.integration
 

@@ -12,16 +12,10 @@ import grpc
 import pytest
 
 from tests.async_waiting import until
-from tests.integration.gateway.haproxy.harness import (
-    backend,
-    echo_server,
-    free_port,
-    reference,
-    route,
-    to,
-)
+from tests.integration.gateway.haproxy.harness import backend, echo_server, reference, route, to
 from tests.integration.gateway.haproxy.shared import Site
 from tests.integration.gateway.haproxy.test_nginx import lenient_server, send
+from tests.ports import free_port
 
 pytestmark = [pytest.mark.integration, pytest.mark.asyncio(loop_scope="module")]
 

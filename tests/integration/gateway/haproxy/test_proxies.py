@@ -22,7 +22,6 @@ from tests.integration.gateway.haproxy.harness import (
     backend,
     connect,
     echo_server,
-    free_port,
     reference,
     route,
     server_context,
@@ -31,6 +30,7 @@ from tests.integration.gateway.haproxy.harness import (
 from tests.integration.gateway.haproxy.shared import Site
 from tests.integration.gateway.haproxy.test_nginx import lenient_server
 from tests.integration.gateway.haproxy.test_tls import tls_host
+from tests.ports import free_port
 
 pytestmark = [pytest.mark.integration, pytest.mark.asyncio(loop_scope="module")]
 

@@ -24,13 +24,13 @@ from tests.integration.gateway.haproxy.harness import (
     backend,
     connect,
     echo_server,
-    free_port,
     frontend,
     reference,
     route,
     to,
 )
 from tests.integration.gateway.haproxy.shared import Site
+from tests.ports import free_port
 
 pytestmark = [pytest.mark.integration, pytest.mark.asyncio(loop_scope="module")]
 

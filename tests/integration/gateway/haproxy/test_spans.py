@@ -17,11 +17,11 @@ from tests.integration.gateway.haproxy.harness import (
     agent,
     backend,
     echo_server,
-    free_port,
     frontend,
     get,
     route,
 )
+from tests.ports import free_port
 
 pytestmark = pytest.mark.integration
 

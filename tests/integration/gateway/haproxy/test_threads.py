@@ -17,11 +17,11 @@ from tests.integration.gateway.haproxy.harness import (
     backend,
     connect,
     echo_server,
-    free_port,
     frontend,
     route,
 )
 from tests.integration.gateway.haproxy.test_mirrors import mirror
+from tests.ports import free_port
 
 pytestmark = pytest.mark.integration
 

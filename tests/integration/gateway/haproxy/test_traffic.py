@@ -29,6 +29,7 @@ from tests.async_waiting import until
 from tests.features.gateway.traffic import traffic_leader
 from tests.integration.gateway.haproxy import harness
 from tests.integration.gateway.haproxy.harness import backend, frontend, get, route
+from tests.ports import free_port
 
 pytestmark = pytest.mark.integration
 
@@ -57,7 +58,7 @@ async def test_requests_are_reported_while_held_in_flight_and_finished(tmp_path:
         plane = await stack.enter_async_context(harness.agent(tmp_path / "plane"))
         reporter = TrafficReporter(plane, tmp_path / "plane" / LOG_SOCKET)
         leader.tasks += map(asyncio.create_task, (reporter.run(), reporter.serve(client)))
-        port, item = harness.free_port(), route("shop.test")
+        port, item = free_port(), route("shop.test")
         await plane.put(*frontend("http", port), item, backend("echo", holds=True))
         await until(monitor.gateways)
 
@@ -87,7 +88,7 @@ async def test_a_request_without_a_response_waits_but_a_websocket_does_not(tmp_p
         stack.push_async_callback(stop, tmp_path / "plane")
         echo = await stack.enter_async_context(harness.echo_server())
         plane = await stack.enter_async_context(harness.agent(tmp_path / "plane"))
-        port = harness.free_port()
+        port = free_port()
         await plane.put(*frontend("http", port), route("shop.test"), backend("echo", echo.port))
         session = await stack.enter_async_context(
             aiohttp.ClientSession(headers={"host": "shop.test"})

@@ -20,13 +20,13 @@ from tests.integration.gateway.haproxy.harness import (
     connect,
     curl,
     echo_server,
-    free_port,
     frontend,
     route,
     server_context,
     to,
 )
 from tests.integration.gateway.haproxy.test_mirrors import mirror
+from tests.ports import free_port
 
 pytestmark = [pytest.mark.integration, pytest.mark.asyncio(loop_scope="module")]
 

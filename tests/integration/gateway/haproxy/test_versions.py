@@ -25,8 +25,9 @@ from holdfast.gateway.haproxy.directory import HaproxyError, send_command
 from holdfast.gateway.haproxy.plane import stop
 from tests.async_waiting import until
 from tests.integration.gateway.haproxy import harness
-from tests.integration.gateway.haproxy.harness import agent, connect, free_port, frontend
+from tests.integration.gateway.haproxy.harness import agent, connect, frontend
 from tests.machines.light.clusters import haproxy_pids
+from tests.ports import free_port
 from tests.released import commits
 
 OWN, INCLUDED = Path("/usr/sbin/haproxy"), Path(sys.prefix, "libexec/haproxy")
