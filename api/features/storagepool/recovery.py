@@ -41,6 +41,16 @@ async def unknown_volumes(client: Client, handles: Sequence[str]) -> list[PoolUn
     return [listed[handle] for handle in dict.fromkeys(handles)]
 
 
+async def pending_status(client: Client, handles: Sequence[str]) -> list[str]:
+    """Return a `Pending` result for the handles that the pool's status still calls unknown.
+
+    The status follows an adoption or a discard after a few seconds. Until then, the commands that
+    `why` proposes contain the handle, and would be refused.
+    """
+    listed = {item.handle for item in (await get_pool(client)).status.unknownVolumes}
+    return [f"{handle} is still listed as unknown" for handle in handles if handle in listed]
+
+
 async def adopt(
     client: Client, item: PoolUnknownVolume, namespace: str, name: str = ""
 ) -> tuple[str, Pending]:

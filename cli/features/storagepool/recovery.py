@@ -56,6 +56,7 @@ async def adopt(
         title, pending = await recovery.adopt(client, item, namespace, name or "")
         await change.wait(pending)
         click.echo(f"{item.handle} is now {title}")
+    await change.wait(lambda: recovery.pending_status(client, handles))
 
 
 @click.command()
@@ -73,6 +74,7 @@ async def discard(
     for item in items:
         await change.wait(await recovery.discard(client, item))
         click.echo(f"{item.handle} erased")
+    await change.wait(lambda: recovery.pending_status(client, handles))
 
 
 @click.command()

@@ -119,6 +119,7 @@ def test_an_older_backup_file_is_restored(pool: Drill) -> None:
     unknown = {item["claim"]: item["handle"] for item in pool_status(cluster)["unknownVolumes"]}
     unwanted = unknown["default/unwanted"], unknown["default/data-db-0"]
     pool.type(FIRST, f"holdfast storage discard {' '.join(unwanted)}")
+    assert not {item["handle"] for item in pool_status(cluster)["unknownVolumes"]} & {*unwanted}
     assert pool.wait_for_report("VolumeMissing").subject.endswith("/deleted")
     cluster.holdfast("delete", "pvc/deleted")
     assert pool.recover([POOL, "*/db"]) is DrillOutcome.CURED
