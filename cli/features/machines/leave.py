@@ -6,8 +6,10 @@ it go, because that takes the machine's credentials.
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import os
+import time
 from typing import Any
 
 import click
@@ -37,6 +39,9 @@ from holdfast.cli.session import ClusterTarget
 
 _REPLY_S = 60
 """How long the cluster may take for what follows the drain."""
+_SILENCE_S = 15
+"""How long a dead machine's Node may still be Ready: a new leader waits 10 s for its agent."""
+_POLL_S = 0.5
 
 
 @click.command("leave")
@@ -199,9 +204,7 @@ async def remove_control(
 
 async def remove_dead(client: Client, endpoint: Endpoint, name: str, request: LeaveRequest) -> None:
     """Remove a machine that does not respond. Its pods start elsewhere. Raises ApiError."""
-    if await _is_running(client, endpoint, name, "--dead"):
-        message = f"{name} is running: run `holdfast leave` on it, or turn it off first"
-        raise ApiError(Reason.CONFLICT, message)
+    await _wait_until_silent(client, endpoint, name, min(_SILENCE_S, request.timeout_s))
     await _check_lost_data(client, name, request)
     await _remove(client, endpoint, name)
 
@@ -213,6 +216,18 @@ async def check_removal(
     is_running = await _is_running(client, endpoint, name, "--check")
     await _check_quorum(client, endpoint, name)
     await (removal.check_node if is_running else _check_lost_data)(client, name, request)
+
+
+async def _wait_until_silent(client: Client, endpoint: Endpoint, name: str, most_s: int) -> None:
+    deadline, has_reported = time.monotonic() + most_s, False
+    while await _is_running(client, endpoint, name, "--dead"):
+        if time.monotonic() >= deadline:
+            message = f"{name} is running: run `holdfast leave` on it, or turn it off first"
+            raise ApiError(Reason.CONFLICT, message)
+        if not has_reported:
+            report(f"waiting up to {most_s} s for the cluster to notice that {name} is off")
+            has_reported = True
+        await asyncio.sleep(_POLL_S)
 
 
 async def _is_running(client: Client, endpoint: Endpoint, name: str, flag: str) -> bool:

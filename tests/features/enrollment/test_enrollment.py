@@ -112,6 +112,13 @@ def test_only_a_dead_machine_is_removed_from_afar(own: Cluster, admin: Endpoint)
     assert not asyncio.run(bootstrap.is_accepted(node, time.time()))
 
 
+def test_a_dead_machine_is_removed_before_its_silence_has_been_noticed(own: Cluster) -> None:
+    status = {"conditions": [{"type": "Ready", "status": "True"}]}
+    node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "off"}, "status": status}
+    own.run("create", "-f", "-", stdin=json.dumps(node))
+    assert "off was removed" in own.run("leave", "--dead", "off")
+
+
 def test_a_check_refuses_like_a_removal_and_changes_nothing(own: Cluster) -> None:
     silent_node(own, "checked")
     problems = {"checked": "holds the data", "control-1": "last control", "other": "no machine"}
