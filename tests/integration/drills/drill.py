@@ -24,8 +24,11 @@ EFFECT_S = 180.0
 """How long it may take after a step until everything works, or until the next one is proposed."""
 STEPS_MAX = 12
 _POLL_S = 2.0
-_FAILED_VISITS = ("deployments.apps/default/web", "RequestsFail")
-"""This is true once the observer's own requests have failed, but it does not name the accident."""
+_FAILED_VISITS = {
+    "the site": ("deployments.apps/default/web", "RequestsFail"),
+    "the wiki": ("deployments.apps/default/wiki", "RequestsFail"),
+}
+"""A report is true once that check of the observer has failed, but it names no accident."""
 _EMPTY_VOLUME = re.compile(
     r"(start with an empty one): (holdfast annotate pvc data-later-.*?=true)"
 )
@@ -147,7 +150,7 @@ class Drill:
         """
         self.seen, self.taken = [], []
         outcome, began = DrillOutcome.HARMLESS, time.monotonic()
-        deadline, shown, has_site_failed = began + EFFECT_S, None, False
+        deadline, shown, failed_visits = began + EFFECT_S, None, set()
         while True:
             tried_at, symptoms = time.monotonic(), [] if known else self.observer.symptoms()
             reports, known = [*known] or (ask or self.reports)(), ()
@@ -160,10 +163,11 @@ class Drill:
                 say(shown := state)
             patterns = (*blames, "check/*")
             due = [item for item in reports if any(fnmatch(item.subject, p) for p in patterns)]
-            has_site_failed |= any(symptom.startswith("the site") for symptom in symptoms)
+            for check, report in _FAILED_VISITS.items():
+                if any(symptom.startswith(check) for symptom in symptoms):
+                    failed_visits.add(report)
             others = {(item.subject, item.reason) for item in reports if item not in due}
-            if has_site_failed:
-                others.discard(_FAILED_VISITS)
+            others -= failed_visits
             assert self.taken or not others, f"something healthy is blamed: {state}"
             self.seen += due
             assert self.seen or tried_at < began + REPORT_S, f"nothing is reported: {state}"
