@@ -15,6 +15,9 @@ from holdfast.api import release
 from holdfast.api.outside_programs import RUNTIME_MINIMUM, is_old_runtime
 from holdfast.api.recovery_steps import Precondition, RecoveryStep, repair_step, shell_line
 
+REMOVED = "this control node was removed from the cluster: use another one"
+"""The message with which a removed member rejects every request."""
+
 
 class VoterCount(NamedTuple):
     """How many control nodes vote, and how many of those answer."""

@@ -15,13 +15,13 @@ import structlog
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity
+from holdfast.api.member_rules import REMOVED
 from holdfast.control.access import RequestCredentials
 from holdfast.control.store.engine import Engine, StoreError
 
 WAIT_S = 1.0
 """How long a request waits for this control node to catch up before it is rejected."""
 RETRY_S = 0.1
-REMOVED = "this control node was removed from the cluster: use another one"
 BEHIND = (
     "this control node has not caught up with the others yet (is a majority of them running?): "
     "try again, or use another one"

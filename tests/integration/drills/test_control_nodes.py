@@ -22,6 +22,17 @@ systemctl stop holdfast-control
 dd if=/dev/urandom of={STORE} bs=4096 seek=1 count=64 conv=notrunc
 systemctl start --no-block holdfast-control
 """
+CORRUPT_AFTER_COPY = f"""
+systemctl stop holdfast-control
+cp --archive /var/lib/holdfast/control /root/control
+{CORRUPT}
+"""
+PUT_COPY_BACK = """
+systemctl stop holdfast-control
+rm -r /var/lib/holdfast/control
+mv /root/control /var/lib/holdfast/control
+systemctl start holdfast-control
+"""
 DELETE_TOMBSTONE = f"""
 import sqlite3
 with sqlite3.connect("{STORE}") as store:
@@ -130,6 +141,27 @@ def test_a_members_store_is_corrupt(drill: Drill) -> None:
     assert drill.recover(about_machine("control-3")) is DrillOutcome.CURED
     assert len(member_ids(drill)) == 3 and len(member_ids(drill) - members) == 1
     cluster.run("control-3", "sh", "-c", f"ls /var/lib/holdfast/set-aside/*{STORE}")
+
+
+def test_the_data_of_a_replaced_member_is_put_back(drill: Drill) -> None:
+    cluster, blames = drill.cluster, about_machine("control-3")
+    cluster.run("control-3", "sh", "-ec", CORRUPT_AFTER_COPY)
+    assert drill.recover(blames) is DrillOutcome.CURED
+    members = member_ids(drill)
+    cluster.run("control-3", "sh", "-ec", PUT_COPY_BACK)
+    drill.wait_for_report("ControlNodeDown")
+    assert "earlier member" in cluster.holdfast("repair", "--dry-run", on="control-3")
+    assert drill.recover(blames) is DrillOutcome.CURED
+    assert len(member_ids(drill)) == 3 and len(member_ids(drill) - members) == 1
+    assert cluster.holdfast("repair", on="control-3") == "Nothing needs repair.\n"
+
+
+def test_repair_does_not_undo_the_removal_of_a_member(drill: Drill) -> None:
+    drill.is_reusable, cluster = False, drill.cluster
+    cluster.holdfast("member", "remove", "control-3")
+    advice = cluster.refused("repair", "--yes", on="control-3")
+    assert "was removed from the cluster" in advice
+    assert len(member_ids(drill)) == 2
 
 
 def test_a_deleted_object_is_back_in_a_members_store(drill: Drill) -> None:

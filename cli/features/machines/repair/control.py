@@ -37,6 +37,7 @@ from holdfast.cli.features.machines.settings import MachineSettings
 _CA, _KEY = (layout.CONTROL_DIR / "authority" / name for name in ("ca.pem", "ca.key"))
 _RESCUED = layout.DATA / "rescued.backup"
 _TOKEN_S = 600
+_REFILL = "set the control node's data aside, and refill it from the others as a new member"
 _FROM_BACKUP = RecoveryStep(
     "if no control node has the data, give this command a file of `backup save` with --from-backup",
     (),
@@ -53,6 +54,22 @@ def find(machine: MachineSettings, options: RepairOptions) -> Iterator[Repair]:
         yield Repair(f"{_CA} is missing or empty", "copy it from the machine's credentials", write)
     elif problem := _damage(machine):
         yield replace(_choose(machine, options, problem), is_exclusive=True)
+
+
+def find_earlier_member(machine: MachineSettings) -> Repair | None:
+    """Find that the data is that of a removed member, whose successor ran on this machine.
+
+    A successor at another address may be healthy, so it is left alone.
+    """
+    own = ip_families.host_port(machine.address, machine.port)
+    with contextlib.suppress(ApiError):
+        if contact.reports_removal(machine):
+            others = _other_members(machine, RepairOptions())
+            for member in contact.members_at(others.addresses):
+                if member.name == machine.name and own in member.endpoints:
+                    problem = "the control node's data is that of an earlier member"
+                    return Repair(problem, _REFILL, partial(_refill, machine, others))
+    return None
 
 
 def _known_ca() -> bytes:
@@ -72,9 +89,8 @@ def _damage(machine: MachineSettings) -> str:
 
 def _choose(machine: MachineSettings, options: RepairOptions, problem: str) -> Repair:
     """Return the repair that loses the least."""
-    refill = "set the control node's data aside, and refill it from the others as a new member"
     if options.token:
-        return Repair(problem, refill, partial(_join, machine, options.token))
+        return Repair(problem, _REFILL, partial(_join, machine, options.token))
     try:
         others = _other_members(machine, options)
     except ApiError:
@@ -85,7 +101,7 @@ def _choose(machine: MachineSettings, options: RepairOptions, problem: str) -> R
         advice = [RecoveryStep(text, commands, needs=needs)]
     else:
         if others.addresses and contact.members_at(others.addresses):
-            return Repair(problem, refill, partial(_refill, machine, others))
+            return Repair(problem, _REFILL, partial(_refill, machine, others))
         if not others.addresses and not options.backup and contact.is_serving(machine):
             action = "save the state that the running control node still has, and restore that"
             return Repair(problem, action, partial(_rescue, machine))

@@ -25,7 +25,7 @@ from holdfast.cli.features.machines import (
     systemd,
     units,
 )
-from holdfast.cli.features.machines.repair import addresses, node, preconditions
+from holdfast.cli.features.machines.repair import addresses, control, node, preconditions
 from holdfast.cli.features.machines.repair.repairs import Repair, RepairOptions
 from holdfast.cli.features.machines.settings import MachineSettings
 from holdfast.cli.features.machines.switch import PROGRAMS
@@ -93,6 +93,9 @@ def find_symptoms(machine: MachineSettings) -> Iterator[Repair]:
 
 def _symptoms(machine: MachineSettings) -> Iterator[Repair]:
     if machine.is_control and not contact.is_serving(machine):
+        if refill := control.find_earlier_member(machine):
+            yield refill
+            return
         if _was_removed(machine):
             step = replace(node.NEW_TOKEN, commands=("holdfast member add --print-join-command",))
             yield Repair("this control node was removed from the cluster", advice=(step,))
