@@ -24,13 +24,13 @@ systemctl start --no-block holdfast-control
 """
 CORRUPT_AFTER_COPY = f"""
 systemctl stop holdfast-control
-cp --archive /var/lib/holdfast/control /root/control
+cp --archive /var/lib/holdfast/control /var/tmp/control
 {CORRUPT}
 """
 PUT_COPY_BACK = """
 systemctl stop holdfast-control
 rm -r /var/lib/holdfast/control
-mv /root/control /var/lib/holdfast/control
+mv /var/tmp/control /var/lib/holdfast/control
 systemctl start holdfast-control
 """
 DELETE_TOMBSTONE = f"""
