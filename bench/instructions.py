@@ -36,8 +36,12 @@ from bench.results import emit
 from holdfast.api import codec, gateway_files, installed_programs
 
 PARTS = ("pod", "create", "watch", "gateway")
-NODES, PODS, CREATES, WATCHERS, CHANGES = 20, 400, 960, 200, 20
-WATCHERS_AT_ONCE = 20
+NODES, WATCHERS, WATCHERS_AT_ONCE = 20, 200, 20
+PODS, CREATES, CHANGES = 400, 960, 200
+"""Enough operations that the control node's periodic work is less than 0.5 % of each count.
+
+Its checks of the machine take about 3 million instructions, and fall into a count by chance.
+"""
 REQUESTS = 1000
 START_S = 4
 """The virtual time in which the control node, or the nodes, become ready."""
