@@ -15,7 +15,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Itera
 from types import TracebackType
 from typing import Any, Self, TypeVar
 
-from holdfast._compat.import_hook import IS_OWN_PROGRAM
+from holdfast._process import IS_OWN_PROGRAM
 
 Result = TypeVar("Result")
 

@@ -7,7 +7,7 @@ This package imports none of Holdfast's other programs: the commands `holdfast c
 
 import gc
 
-from holdfast._compat import import_hook
+from holdfast import _process
 
 GC_THRESHOLD = 100_000
 """The garbage collector's threshold.
@@ -16,5 +16,5 @@ At the default, collections during imports take a tenth of a short command's run
 nothing. It is set here because half of the imports precede `main`.
 """
 
-if import_hook.IS_OWN_PROGRAM:
+if _process.IS_OWN_PROGRAM:
     gc.set_threshold(GC_THRESHOLD)

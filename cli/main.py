@@ -20,7 +20,7 @@ from typing import Any, NoReturn
 import click
 from click.shell_completion import CompletionItem
 
-from holdfast._compat import import_hook
+from holdfast import _process
 from holdfast.api.feature_table import register_features
 from holdfast.cli import GC_THRESHOLD, help_sections, programs, session
 from holdfast.cli.extensions import CommandTable, ExtensibleCommand
@@ -245,10 +245,9 @@ def cli(**_options: str | None) -> None:
 
 def main() -> None:
     """Run the `holdfast` script."""
-    import_hook.uninstall()
     gc.set_threshold(GC_THRESHOLD)
     exit_codes: list[int] = []
-    if import_hook.IS_OWN_PROGRAM:
+    if _process.IS_OWN_PROGRAM:
         atexit.register(_exit_quickly, exit_codes)  # This runs after the handlers that follow it.
     try:
         cli.main()

@@ -15,7 +15,6 @@ from typing import Any
 import click
 import uvloop
 
-from holdfast._compat import import_hook
 from holdfast.api import api_workers, heap, ip_families, logs
 from holdfast.api.errors import ApiError
 from holdfast.api.network_defaults import POD_CIDR, SERVICE_CIDR
@@ -316,5 +315,4 @@ async def _until_signalled(config: ControlConfig) -> None:
 
 
 if __name__ == "__main__":
-    import_hook.uninstall()
     command(prog_name="holdfast control")

@@ -15,7 +15,6 @@ from typing import Any
 
 import click
 
-from holdfast._compat import import_hook
 from holdfast.api import logs
 from holdfast.api.concurrency import in_background, run_until_signal
 from holdfast.api.errors import ApiError
@@ -71,5 +70,4 @@ async def _run_with_gc(config: GatewayConfig) -> None:
 
 
 if __name__ == "__main__":
-    import_hook.uninstall()
     sys.exit(command.run(sys.argv[1:]))

@@ -3,6 +3,17 @@
 from __future__ import annotations
 
 import os
+import sys
+
+
+def _is_own_program() -> bool:
+    """Return whether this process is the `holdfast` script, or `python -m holdfast.MODULE`."""
+    if sys.argv[:1] == ["-m"]:  # Python is still looking for the module.
+        return sys.orig_argv[-len(sys.argv)].startswith("holdfast.")
+    return bool(sys.argv) and sys.argv[0].rpartition("/")[2] == "holdfast"
+
+
+IS_OWN_PROGRAM = _is_own_program()
 
 
 def configure_grpc() -> None:

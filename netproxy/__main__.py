@@ -14,7 +14,6 @@ from typing import Any
 import click
 import uvloop
 
-from holdfast._compat import import_hook
 from holdfast.api import heap, logs
 from holdfast.api.concurrency import run_until_signal
 from holdfast.api.errors import ApiError
@@ -134,5 +133,4 @@ def main(arguments: list[str]) -> int:
 
 
 if __name__ == "__main__":
-    import_hook.uninstall()
     sys.exit(main(sys.argv[1:]))

@@ -16,7 +16,6 @@ from typing import Any
 import click
 import uvloop
 
-from holdfast._compat import import_hook
 from holdfast.api import heap, host_ipv6, ip_families, logs, quantity
 from holdfast.api.concurrency import run_until_signal
 from holdfast.api.errors import ApiError
@@ -473,5 +472,4 @@ def run(arguments: list[str]) -> int:
 
 
 if __name__ == "__main__":
-    import_hook.uninstall()
     sys.exit(run(sys.argv[1:]))

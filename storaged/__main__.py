@@ -14,7 +14,6 @@ from pathlib import Path
 
 import click
 
-from holdfast._compat import import_hook
 from holdfast.api import logs
 from holdfast.api.concurrency import run_until_signal
 from holdfast.api.errors import ApiError
@@ -54,5 +53,4 @@ def command(name: str, directory: str, log_level: str, cleanup: str | None) -> N
 
 
 if __name__ == "__main__":
-    import_hook.uninstall()
     sys.exit(command.run(sys.argv[1:]))

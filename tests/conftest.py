@@ -26,7 +26,6 @@ from xdist.remote import Producer  # type: ignore[import-untyped]
 from xdist.scheduler import LoadScopeScheduling  # type: ignore[import-untyped]
 
 from holdfast import _process
-from holdfast._compat import import_hook
 from holdfast.api import concurrency
 from holdfast.cli.cluster import privileges
 from tests import durations
@@ -34,7 +33,6 @@ from tests.sampling import sample
 from tests.suites import ROOT, suites_of
 
 # Test the code as Holdfast's own programs run it.
-import_hook.uninstall()
 _process.configure_grpc()
 concurrency.correct_asyncio_timeout()
 

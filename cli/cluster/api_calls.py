@@ -14,7 +14,6 @@ from pathlib import Path
 
 import uvloop
 
-from holdfast._compat import import_hook
 from holdfast.api import kubeconfig, logs
 from holdfast.api.concurrency import wait_for_event
 from holdfast.api.core.v1 import core_pb2
@@ -111,7 +110,6 @@ async def _serve(calls: StartupCalls) -> None:
 
 def main() -> None:
     """Answer the supervisor's requests."""
-    import_hook.uninstall()
     logs.configure("up")
     settings = settings_module.load(Path(sys.argv[1]))
     assert settings is not None, "the supervisor saves the settings before it starts this process"

@@ -16,7 +16,6 @@ from pathlib import Path
 import structlog
 import uvloop
 
-from holdfast._compat import import_hook
 from holdfast.api import logs
 from holdfast.control.store.engine import StoreError
 
@@ -52,5 +51,4 @@ async def _serve(link: int, channel: int, revision: int) -> None:
 
 
 if __name__ == "__main__":
-    import_hook.uninstall()
     main(*sys.argv[1:])

@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
-from holdfast._compat.removed_wiring import NAMES
 from holdfast.api import kubeconfig
 from holdfast.api.client import Client
 from holdfast.api.crd.definitions import CRD_RESOURCE
@@ -21,6 +20,11 @@ from holdfast.control.manager import Component
 from holdfast.control.rpc.server import ListenError
 from tests.ports import free_port
 
+RELEASED_SERVICES = """
+Resources Cluster Access Dashboard Sessions Pods Images NodeMetrics KubeletRelay LogSearch Usage
+UsageHistory Planning ChangeHistory Overview Policies Gateways GatewayTraffic Routes Traces
+Federation Backups
+"""
 NOTICES = """
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -50,7 +54,8 @@ async def test_all_released_services_are_listed_as_serving(tmp_path: Path) -> No
         await ControlNode(config, stack).start()
         client = await stack.enter_async_context(Client.connect(kubeconfig.load((file,))))
         health = health_pb2_grpc.HealthStub(client.channel)
-        for name in NAMES:
+        for service in RELEASED_SERVICES.split():
+            name = f"holdfast.api.rpc.v1.{service}"
             reply = await health.Check(health_pb2.HealthCheckRequest(service=name))
             assert reply.status == reply.SERVING
 

@@ -1,10 +1,8 @@
 """The deterministic simulation. `bin/sim` runs it."""
 
 from holdfast import _process
-from holdfast._compat import import_hook
 from holdfast.api import concurrency
 
 # Simulate the code as Holdfast's own programs run it.
-import_hook.uninstall()
 _process.configure_grpc()
 concurrency.correct_asyncio_timeout()

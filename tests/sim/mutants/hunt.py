@@ -76,7 +76,6 @@ def copy(directory: Path) -> None:
             (directory / "holdfast" / path.name).symlink_to(path.readlink())
         elif path.is_file():
             shutil.copy(path, directory / "holdfast" / path.name)
-    shutil.copytree(ROOT / "holdfast/_compat", directory / "holdfast/_compat", ignore=ignore)
 
 
 def plant(mutant: Mutant, directory: Path) -> None:
