@@ -13,7 +13,7 @@ from __future__ import annotations
 import re
 from typing import NamedTuple
 
-BASE_VERSION = "0.4.0"
+BASE_VERSION = "0.5.0"
 """The release that this source belongs to. A build's version adds the commit."""
 
 FIRST = 1
