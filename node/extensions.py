@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
 @dataclass(slots=True)
 class AgentParts:
-    """What one real agent offers to the features, and, in the last four fields, what they add."""
+    """What one real agent offers to the features, and, in the last five fields, what they add."""
 
     deps: NodeDependencies
     settings: AgentSettings
@@ -51,6 +51,11 @@ class AgentParts:
     performers: dict[str, Perform] = field(default_factory=dict)
     """The handlers of the leader's requests, by their field in the ticket."""
     usage_recorder: UsageRecorder | None = None
+    disk_reclaimers: list[Callable[[], Awaitable[bool]]] = field(default_factory=list)
+    """Each erases its most expendable item on the agent's disk, or returns False if it has none.
+
+    While that disk is short of space or inodes, they are called repeatedly before any eviction.
+    """
     on_stop: AsyncExitStack = field(default_factory=AsyncExitStack)
     """It is closed when the agent stops."""
 

@@ -265,6 +265,7 @@ class NodeAgent:
             self.record_node_warning,
             self._free_disk,
             self.pods.deliver,
+            self._parts.disk_reclaimers,
         )
         return EvictionManager(
             deps,

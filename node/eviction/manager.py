@@ -36,6 +36,8 @@ RETRY_S = 10.0
 """The delay after an attempt to reclaim resources that evicted no pod."""
 POD_CLEANUP_S = 30.0
 """The longest wait for an evicted pod's cleanup before the next pod is evicted."""
+RECLAIMED_ITEMS_MAX = 10_000
+"""The most items that one reclaimer erases in one attempt."""
 _PROCESSES_MAX = ("/proc/sys/kernel/pid_max", "/proc/sys/kernel/threads-max")
 
 log = structlog.get_logger()
@@ -52,6 +54,8 @@ class EvictionCallbacks(NamedTuple):
     """Removes unused images and the remains of finished pods."""
     deliver: Callable[[str, Event], None]
     """Delivers an event to the pod with this UID."""
+    reclaimers: Sequence[Callable[[], Awaitable[bool]]] = ()
+    """Each erases one item on the agent's disk, or returns False if it has none left."""
 
 
 class EvictionManager:
@@ -136,11 +140,29 @@ class EvictionManager:
         self._callbacks.record("EvictionThresholdMet", f"Attempting to reclaim {resource}")
         if pressure.CONDITIONS[threshold.signal] == DISK:
             await self._callbacks.reclaim_disk()
-            observed = await self._observe()
-            if not any(pressure.is_met(each, observed, with_minimum_reclaim=True) for each in due):
+            observed = await self._run_reclaimers(due)
+            if not pressure.any_is_unresolved(due, observed):
                 return
             await self._stats.count_files(force=True)
         await self._evict(threshold, observed[threshold.signal])
+
+    async def _run_reclaimers(
+        self, due: Sequence[EvictionThreshold]
+    ) -> Mapping[EvictionSignal, SignalObservation]:
+        """Erase one item at a time while the agent's disk is short. Return the signals then.
+
+        What a reclaimer erases cannot be fetched again, so it comes after unused images.
+        """
+        on_disk = [each for each in due if pressure.CONDITIONS[each.signal] == DISK]
+        if self._has_dedicated_image_fs():
+            on_disk = [each for each in on_disk if each.signal.startswith("nodefs.")]
+        observed = await self._observe()
+        for reclaim in self._callbacks.reclaimers:
+            for _ in range(RECLAIMED_ITEMS_MAX):
+                if not pressure.any_is_unresolved(on_disk, observed) or not await reclaim():
+                    break
+                observed = await self._observe()
+        return observed
 
     async def _evict(self, threshold: EvictionThreshold, observed: SignalObservation) -> None:
         """Evict the highest-ranked pod, if any can be evicted."""

@@ -122,6 +122,13 @@ def is_met(
     )
 
 
+def any_is_unresolved(
+    due: Iterable[EvictionThreshold], observed: Mapping[EvictionSignal, SignalObservation]
+) -> bool:
+    """Return whether one of these thresholds, with its minimum reclaim, is still met."""
+    return any(is_met(each, observed, with_minimum_reclaim=True) for each in due)
+
+
 def condition_message(threshold: EvictionThreshold, observed: SignalObservation) -> str:
     """Return a condition's message, such as "memory.available is 80Mi, less than 100Mi"."""
     signal, minimum = threshold.signal, threshold.minimum.resolve(observed.capacity)
