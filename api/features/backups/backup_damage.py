@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def trusted(history: Sequence[Backup]) -> list[Backup]:
-    """Return the good backups of a repository that no known damage puts in doubt.
+    """Return the usable backups of a repository that no known damage puts in doubt.
 
     A backup is in doubt if it has a namespace in common with a damaged one, and was neither started
     nor verified after that damage was found.
@@ -24,7 +24,7 @@ def trusted(history: Sequence[Backup]) -> list[Backup]:
     found_at = _found_at(history)
     return [
         backup
-        for backup in filter(backups.is_good, history)
+        for backup in filter(backups.is_usable, history)
         if max(backups.taken_at(backup), _verified_at(backup))
         > max((found_at.get(name, -1) for name in backup.status.namespaces), default=-1)
     ]
@@ -36,7 +36,7 @@ def needs_verification(backup: Backup, history: Sequence[Backup]) -> bool:
     affected = found_at.keys() & set(backup.status.namespaces)
     if not affected:
         return False
-    for other in filter(backups.is_good, history):
+    for other in filter(backups.is_usable, history):
         taken_at = backups.taken_at(other)
         affected -= {name for name in other.status.namespaces if taken_at > found_at.get(name, 0)}
     return bool(affected)

@@ -42,7 +42,7 @@ def apply(
     backup to the next, or to now, adds to no age if it `is_outage`, so that neither a cluster that
     was off nor a wrong clock expires them all at once.
     """
-    good = [backup for backup in history if backups.is_good(backup)]
+    good = [backup for backup in history if backups.is_usable(backup)]
     trusted = {backup.metadata.name for backup in backup_damage.trusted(history)}
     counted = [position for position, item in enumerate(good) if item.metadata.name in trusted]
     # Any of the backups after the newest trusted one may be the newest that is readable.

@@ -133,10 +133,38 @@ def damage(backup: Backup) -> str:
     return verified.message if verified is not None and verified.status == "False" else ""
 
 
-def is_good(backup: Backup) -> bool:
-    """Return whether the backup is completed, not being deleted, and not known to be damaged."""
+def is_usable(backup: Backup) -> bool:
+    """Return whether the backup is completed, not being deleted, and not known to be damaged.
+
+    It can be restored on request. To choose or to count backups, use `is_good`.
+    """
     is_completed = backup.status.phase == BackupPhase.COMPLETED
     return is_completed and not is_deleted(backup) and not damage(backup)
+
+
+def is_good(backup: Backup, namespace: str = "") -> bool:
+    """Return whether the backup is usable, has all its data, and each volume of one moment (I21).
+
+    With a namespace, the defects of other namespaces do not count.
+    """
+    return is_usable(backup) and not defects(backup, namespace)
+
+
+def defects(backup: Backup, namespace: str = "") -> list[str]:
+    """Return what is missing or inconsistent in a backup, or in one of its namespaces."""
+    status = backup.status
+    found = [
+        *(
+            (volume.namespace, f"claim {volume.namespace}/{volume.claim}: {volume.warning}")
+            for volume in status.volumes
+            if volume.warning
+        ),
+        *(
+            (item.namespace, f"claim {item.namespace}/{item.claim} was skipped: {item.message}")
+            for item in unprotected(backup)
+        ),
+    ]
+    return [text for where, text in found if namespace in ("", where)]
 
 
 def shown_phase(backup: Backup) -> str:
@@ -295,19 +323,7 @@ def left_out(backup: Backup) -> list[tuple[str, str]]:
 
 def warnings(backup: Backup) -> list[str]:
     """Return what a user should know about a backup although it did not fail."""
-    status = backup.status
-    return [
-        *status.warnings,
-        *(
-            f"claim {volume.namespace}/{volume.claim}: {volume.warning}"
-            for volume in status.volumes
-            if volume.warning
-        ),
-        *(
-            f"claim {skipped.namespace}/{skipped.claim} was skipped: {skipped.message}"
-            for skipped in unprotected(backup)
-        ),
-    ]
+    return [*defects(backup), *backup.status.warnings]
 
 
 def shortcoming(backup: Backup, claims: Container[str]) -> str:

@@ -80,7 +80,7 @@ async def survey(
         # The control node may be too old, or the user may only see the time of `backup save`.
         with tolerating(Reason.NOT_FOUND, Reason.NOT_BUILT, Reason.FORBIDDEN):
             listed[resource] = (await client.list(resource, stale=True)).objects
-    good = {item.metadata.name: item for item in listed[backups.BACKUPS] if backups.is_good(item)}
+    good = {item.metadata.name: item for item in listed[backups.BACKUPS] if backups.is_usable(item)}
     problems: dict[str, str] = {}
     newest = {
         item.metadata.name: good.get(item.status.lastSuccessfulBackup)

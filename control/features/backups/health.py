@@ -204,7 +204,7 @@ def _is_superseded(context: DiagnosisContext, backup: Backup) -> bool:
 def _good_backups(context: DiagnosisContext) -> list[Backup]:
     cluster = backups.cluster_uid(context.cluster)
     stored = (entry.message for entry in context.cluster.list(backups.BACKUPS))
-    return [item for item in stored if item.status.cluster == cluster and backups.is_good(item)]
+    return [item for item in stored if item.status.cluster == cluster and backups.is_usable(item)]
 
 
 def _diagnose_age(context: DiagnosisContext) -> dict[str, Diagnosis]:

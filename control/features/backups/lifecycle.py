@@ -195,7 +195,7 @@ def _expire(
 def _overdue_at(schedule: BackupSchedule, history: Sequence[Backup]) -> float:
     """Return when two scheduled times will have passed without a good backup."""
     plan, zone = cron.parse(schedule.spec.schedule), cron.zone(schedule.spec.timeZone)
-    ends = [backup.status.completionTime.seconds for backup in history if backups.is_good(backup)]
+    ends = [backup.status.completionTime.seconds for backup in history if backups.is_usable(backup)]
     first = plan.after(max((schedule.metadata.creationTimestamp.seconds, *ends)), zone)
     assert first is not None, "validation rejects a schedule that never fires"
     return max(first + OVERDUE_S_MIN, plan.after(first, zone) or 0)
@@ -209,7 +209,7 @@ def _report(
     Only a newer good backup ends a failure, and not the deletion of a Backup or a change of leader.
     """
     status = schedule.status
-    good = next(filter(backups.is_good, reversed(history)), None)
+    good = next(filter(backups.is_usable, reversed(history)), None)
     known = status.lastSuccessfulTime.seconds, status.lastSuccessfulBackup
     has_succeeded = good is not None and backups.age_order(good) > known
     _set_time(status, "lastSuccessfulTime", good and backups.taken_at(good))

@@ -78,7 +78,7 @@ def offer_steps(diagnosis: Diagnosis, steps: Sequence[RecoveryStep], *reasons: s
 
 def _newest_first(context: DiagnosisContext) -> list[Backup]:
     stored = (entry.message for entry in context.cluster.list(backups.BACKUPS))
-    return sorted(filter(backups.is_good, stored), key=backups.age_order, reverse=True)
+    return sorted(filter(backups.is_usable, stored), key=backups.age_order, reverse=True)
 
 
 def _missing(

@@ -148,8 +148,8 @@ class RepositoryWorker:
     async def _follow_password(self) -> None:
         """After a change of the Secret, let the nodes open the existing volumes again."""
         if self._has_new_secret and not self._repository.spec.readOnly:
-            good = filter(backups.is_good, catalog.listed(self._term.cache, self._name))
-            for namespace in sorted({item.namespace for b in good for item in b.status.volumes}):
+            usable = filter(backups.is_usable, catalog.listed(self._term.cache, self._name))
+            for namespace in sorted({v.namespace for b in usable for v in b.status.volumes}):
                 await self._term.repository(self._name).prepare_volumes(namespace)
         self._has_new_secret = False
 
