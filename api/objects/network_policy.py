@@ -103,6 +103,16 @@ def written_rules(policy: networking.NetworkPolicy) -> Iterator[WrittenRule]:
         yield WrittenRule(EGRESS, f"spec.egress[{index}]", egress.to, egress.ports)
 
 
+def dns_egress_rule() -> dict[str, list[object]]:
+    """Return the egress rule that allows the cluster DNS, as it is written in a manifest."""
+    peer = {
+        "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": DNS_NAMESPACE}},
+        "podSelector": {"matchLabels": dict(DNS_LABELS)},
+    }
+    ports = [{"port": DNS_PORT, "protocol": protocol} for protocol in ("UDP", "TCP")]
+    return {"to": [peer], "ports": [*ports]}
+
+
 def selects_cluster_dns(
     peer: networking.NetworkPolicyPeer, policy_namespace: str, kube_system_labels: Labels
 ) -> bool:

@@ -10,17 +10,19 @@ from typing import TYPE_CHECKING
 import click
 
 from holdfast.api import names, times
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.applications import edits
 from holdfast.api.features.applications.application import Application
 from holdfast.api.features.backups import backups
 from holdfast.api.features.backups.client import may_create
 from holdfast.api.features.backups.restore import reading
+from holdfast.api.features.backups.restore.copies import egress
 from holdfast.api.features.backups.restore.copies.references import NamespaceRenamer
 from holdfast.api.features.backups.restore.objects import RESTORED_FROM, RestoreScope
 from holdfast.api.features.compose import copies, hosts
 from holdfast.api.features.releases import objects, planner, records
 from holdfast.api.features.releases.changes import LiveTrees
+from holdfast.api.objects import network_policy
 from holdfast.api.objects.storage import claims
 from holdfast.cli import session
 from holdfast.cli.apply import waiting
@@ -38,7 +40,13 @@ if TYPE_CHECKING:
 
 
 async def make_copy(
-    client: Client, original: Application, namespace: str, host: str, timeout_s: float | None
+    client: Client,
+    original: Application,
+    namespace: str,
+    host: str,
+    timeout_s: float | None,
+    *,
+    allows_egress: bool = False,
 ) -> None:
     """Copy an application, and exit with 1 unless the copy becomes ready. Raises ApiError."""
     target = original._replace(namespace=namespace)
@@ -46,8 +54,13 @@ async def make_copy(
     if host:
         copy_plans.check_host(host, live)
     await _check_namespace(client, original, namespace)
-    if backup := await _choose_backup(client, original, target):
-        plan = await _plan(client, backup, live, original.namespace, namespace)
+    scope = copy_plans.scope_of(original, namespace, allows_egress=allows_egress)
+    backup = await _choose_backup(client, original, target)
+    if allows_egress:
+        with tolerating(Reason.NOT_FOUND):
+            await client.delete(network_policy.RESOURCE, scope.copied_pods.policy, namespace)
+    if backup:
+        plan = await _plan(client, backup, live, scope)
         await restore.carry_out(client, plan, waits=True, timeout_s=timeout_s or 0.0)
     copied, failures = await target.trees(client), ErrorCollector()
     awaited = [key for key in copied if key[0] == "Deployment"]
@@ -56,6 +69,14 @@ async def make_copy(
         awaited += [key for key in copied if key[0] == "Ingress"]
     if tasks := sorted(name for kind, name in copied if kind == "CronJob"):
         click.echo(f"these scheduled tasks are suspended: {', '.join(tasks)}", err=True)
+    with tolerating(Reason.NOT_FOUND):
+        await client.get(network_policy.RESOURCE, scope.copied_pods.policy, namespace)
+        click.echo(
+            "the copy reaches only its namespace and DNS, because it has the original's"
+            f" credentials. Change them with `holdfast app set {target.flags}`, and then open it:"
+            f" {egress.opening_command(scope.copied_pods, namespace)}",
+            err=True,
+        )
     releases = target.releases(client)
     waits = [following.awaited_object(releases, key) for key in awaited]
     if await waiting.wait_until_ready(client, waits, timeout_s, failures):
@@ -112,12 +133,12 @@ async def _choose_backup(
 
 
 async def _plan(
-    client: Client, backup: Backup, live: LiveTrees, source: str, namespace: str
+    client: Client, backup: Backup, live: LiveTrees, scope: RestoreScope
 ) -> RestorePlan:
     name = backup.metadata.name
     async with StatusLine(f"reading backup {name}"):
-        whole = await reading.make_plan(client, backup, RestoreScope({source: namespace}))
-    plan = copy_plans.of_application(whole, live, source)
+        whole = await reading.make_plan(client, backup, scope)
+    plan = copy_plans.of_application(whole, live, scope)
     click.echo(
         f"Copying from the backup {name}, taken at {times.time_text(backups.taken_at(backup))}."
     )

@@ -13,8 +13,10 @@ from dataclasses import replace
 from holdfast.api import names as name_rules
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.applications import edits
+from holdfast.api.features.applications.application import Application
 from holdfast.api.features.backups import restores
 from holdfast.api.features.backups.restore.copies.references import NamespaceRenamer
+from holdfast.api.features.backups.restore.objects import CopiedPods, RestoreScope
 from holdfast.api.features.backups.restore.plan import RestoreAction, RestoreItem, RestorePlan
 from holdfast.api.features.compose import copies, hosts, sites
 from holdfast.api.features.compose.extension import NO_ISSUER
@@ -23,7 +25,7 @@ from holdfast.api.features.images import images
 from holdfast.api.features.releases import objects, records
 from holdfast.api.features.releases.changes import LiveTrees
 from holdfast.api.features.releases.merge import Tree
-from holdfast.api.objects import applysets
+from holdfast.api.objects import applysets, network_policy
 from holdfast.api.objects.release_marks import RELEASE
 from holdfast.api.objects.storage import claims
 
@@ -45,11 +47,21 @@ def check_host(host: str, original: LiveTrees) -> None:
     _main_ingress(original)
 
 
-def of_application(plan: RestorePlan, original: LiveTrees, source: str) -> RestorePlan:
+def scope_of(original: Application, namespace: str, *, allows_egress: bool) -> RestoreScope:
+    """Return the restore of which the copy in `namespace` is a part."""
+    labels = copies.pod_labels(original.name, is_site=original.is_site)
+    pods = CopiedPods(copies.egress_policy(original.name), labels)
+    return RestoreScope(
+        {original.namespace: namespace}, allows_egress=allows_egress, copied_pods=pods
+    )
+
+
+def of_application(plan: RestorePlan, original: LiveTrees, scope: RestoreScope) -> RestorePlan:
     """Return the part of a plan that has an application's objects, and what they refer to.
 
     Raises ApiError if a part cannot be copied, or if its name is taken.
     """
+    (source,), pods = scope.namespaces, scope.copied_pods
     # A Job's work is in the data, and the next deploy runs it again.
     own = {(records.resource_of(k), name) for k, name in original if k not in ("Job", "Ingress")}
     for (resource, _, name), reason in plan.held_back.items():
@@ -59,6 +71,7 @@ def of_application(plan: RestorePlan, original: LiveTrees, source: str) -> Resto
     trees = [item.tree for item in plan.items if (item.key.resource, item.key.name) in own]
     ingresses = (tree for (kind, _), tree in original.items() if kind == "Ingress")
     needed = {key for tree in (*trees, *ingresses) for key in _references(tree)}
+    needed.add((network_policy.RESOURCE, pods.policy))
     running = (tree for tree in trees if tree.get("spec", {}).get("replicas"))
     items, mounted = [], {name for tree in running for name in objects.claims_of(tree)}
     for item in plan.items:
@@ -74,7 +87,8 @@ def of_application(plan: RestorePlan, original: LiveTrees, source: str) -> Resto
         )
         if key[0] == claims.CLAIMS and key[1] not in mounted:
             marks[restores.WAIT_FOR_POD] = None  # The pod that used it is not copied.
-        items.append(replace(item, tree=objects.annotated(item.tree, marks)))
+        tree = copies.with_pod_labels(objects.annotated(item.tree, marks), pods.labels or {})
+        items.append(replace(item, tree=tree))
     return replace(plan, items=items, skipped={}, withheld=(), held_back={})
 
 

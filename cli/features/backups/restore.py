@@ -49,6 +49,7 @@ class _Flags:
     namespaces: str | None
     to_namespace: str | None
     as_replacement: bool
+    allow_egress: bool
     claim: str | None
     to_claim: str | None
     only: str | None
@@ -82,6 +83,11 @@ class _Flags:
     is_flag=True,
     help="With --to-namespace, also take over the original's hosts, ports and Jobs. Use it only if"
     " the original no longer runs.",
+)
+@click.option(
+    "--allow-egress",
+    is_flag=True,
+    help="With --to-namespace, let the copy reach the original's outside services.",
 )
 @click.option("--claim", metavar="NAME", help="Restore only this claim of the namespace.")
 @click.option("--to-claim", metavar="NAME", help="Restore the claim under this name.")
@@ -132,6 +138,8 @@ def command(target: ClusterTarget, **given: Any) -> None:
         raise click.UsageError("--reuse-volumes cannot be used with --claim")
     if flags.as_replacement and (flags.to_namespace is None or flags.claim is not None):
         raise click.UsageError("--as-replacement needs --to-namespace, without --claim")
+    if flags.allow_egress and (flags.to_namespace is None or flags.claim is not None):
+        raise click.UsageError("--allow-egress needs --to-namespace, without --claim")
     claim = None
     if flags.claim is not None:
         new_name = flags.claim if flags.to_claim is None else flags.to_claim
@@ -146,6 +154,7 @@ def command(target: ClusterTarget, **given: Any) -> None:
         flags.reuse_volumes,
         flags.as_replacement,
         _only(flags),
+        allows_egress=flags.allow_egress,
     )
     secret = {} if flags.url is None else repositories.secret_data(flags.url, flags.credentials)
     session.run(target, lambda client: _restore(client, flags, scope, secret), MANAGER)

@@ -86,6 +86,11 @@ class Team:
         """Return the version, the rows and the uploads."""
         return self.shell("echo $VERSION; psql -Atc 'table notes'; ls /uploads")
 
+    def reaches_api(self):
+        """Return whether the application can connect to something outside its namespace."""
+        probe = "bash -c ': </dev/tcp/kubernetes.default.svc/443' 2>/dev/null; echo $?"
+        return self.shell(probe) == ["0"]
+
     def hosts(self):
         return [
             rule["host"]
@@ -171,7 +176,8 @@ def _copy(shop, staging):
         "app", "copy", "staging", "--host=shop.test", code=1
     )
     assert "you may not create" in shop.run("app", "copy", "default", code=1)
-    shop.run("app", "copy", "staging")
+    assert "reaches only its namespace and DNS" in shop.run("app", "copy", "staging")
+    assert shop.reaches_api() and not staging.reaches_api()
     assert staging.state() == shop.state() and not staging.hosts()
     assert "unrelated" not in staging.names("configmaps") and staging.names("storedimages")
     assert "no earlier release" in staging.run("app", "undo", code=1)
@@ -185,4 +191,7 @@ def _copy(shop, staging):
     assert staging.state() == ["v5", "spoilt", "one", "two"]
     assert (staging.hosts(), shop.hosts()) == (["staging.test"], ["shop.test"])
     assert staging.get("cronjob/task")["spec"]["suspend"]
+    assert not staging.reaches_api()
+    shop.run("app", "copy", "staging", "--allow-egress")
+    until(staging.reaches_api, "the copy is open")
     assert shop.state() == ["v3", "spoilt", "one", "two"]

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, NamedTuple
 
 from holdfast.api.bulk.batching import BulkKey
 
@@ -43,6 +43,15 @@ class BackupContents:
     """The resource and namespace of the objects that the caller may not read."""
 
 
+class CopiedPods(NamedTuple):
+    """The pods of a copy. By default, they are all pods of its namespace."""
+
+    policy: str = "holdfast-copy"
+    """The name of the NetworkPolicy that limits their egress."""
+    labels: Mapping[str, str] | None = None
+    """The labels that tell them from the namespace's other pods."""
+
+
 @dataclass(frozen=True, slots=True)
 class RestoreScope:
     """The part of a backup to restore, and what to change on the way."""
@@ -61,6 +70,15 @@ class RestoreScope:
     """Whether a renamed namespace takes over the hosts, ports and work of its original."""
     only: tuple[tuple[str, str], ...] = ()
     """If any, the resources and names of the only objects to restore. The name "" means all."""
+    allows_egress: bool = False
+    """Whether a copy's pods may connect to anything, such as the original's outside services."""
+    copied_pods: CopiedPods = field(default_factory=CopiedPods)
+    """The pods that otherwise reach only their namespace and DNS."""
+
+    @property
+    def closes_copies(self) -> bool:
+        """Whether the pods of a renamed namespace may reach only that namespace and DNS."""
+        return not (self.replaces_original or self.allows_egress)
 
     def target_of(self, key: BulkKey) -> BulkKey:
         """Return the key under which an object of the backup is restored."""

@@ -24,6 +24,7 @@ from holdfast.api.features.backups.restore import (
     rewriting,
     settings,
 )
+from holdfast.api.features.backups.restore.copies import egress
 from holdfast.api.features.backups.restore.copies.isolation import HeldBackError
 from holdfast.api.features.backups.restore.copies.namespace import NamespaceCopy, disown
 from holdfast.api.features.backups.restore.objects import (
@@ -41,7 +42,7 @@ from holdfast.api.features.backups.restore.objects import (
 )
 from holdfast.api.features.backups.restore.storage import ClaimData, StoragePlanner
 from holdfast.api.features.images import images
-from holdfast.api.objects import dependencies, labels
+from holdfast.api.objects import dependencies, labels, network_policy
 from holdfast.api.objects.storage import claims, replicated
 from holdfast.api.objects.template_namespaces import TEMPLATES_FOR
 from holdfast.api.rollout.status import REVISION
@@ -74,6 +75,8 @@ ORDER = (
     f"mutatingwebhookconfigurations.{_ADMISSION}",
 )
 """The order in which resources are written."""
+BEFORE_PODS = (network_policy.RESOURCE, claims.CLAIMS)
+"""Without these, a pod would start unprotected, or a StatefulSet with an empty volume."""
 _NEVER_REPLACED = (
     claims.CLAIMS,
     claims.VOLUMES,
@@ -206,6 +209,8 @@ def prepare(
             items.append(_as_copy(item, key, None if scope.claim else renamed.get(key.namespace)))
         except HeldBackError as error:
             held_back[key] = str(error)
+    for name in renamed:
+        items = _with_egress_policy(items, scope.namespaces[name], scope, contents.name)
     items.sort(key=_position)
     _check_only(contents, scope, items)
     withheld = () if scope.claim or scope.only else contents.withheld
@@ -262,8 +267,7 @@ def decide(
         items.append(chosen)
     decided = replace(plan, items=items)
     denied = decided.with_action(RestoreAction.FORBIDDEN)
-    # Without its claim, a StatefulSet would start with an empty one.
-    essential = [item for item in denied if item.key.resource == claims.CLAIMS]
+    essential = [item for item in denied if item.key.resource in BEFORE_PODS]
     if essential or (denied and not decided.with_action(*WRITES, RestoreAction.RESTORED)):
         message = f"you may not create {describe((essential or denied)[0].key)}"
         raise ApiError(Reason.FORBIDDEN, message)
@@ -309,6 +313,20 @@ def _as_copy(item: RestoreItem, source: BulkKey, namespace: NamespaceCopy | None
         item.tree["metadata"]["annotations"][images.SOURCE_NAMESPACE] = source.namespace
     is_suspended = source.resource == JOBS and item.tree["spec"].get("suspend")
     return replace(item, changes=tuple(changes), note="" if is_suspended else item.note)
+
+
+def _with_egress_policy(
+    items: list[RestoreItem], namespace: str, scope: RestoreScope, backup: str
+) -> list[RestoreItem]:
+    """Add the policy that closes the copy in a namespace, if that can have pods."""
+    key = BulkKey(network_policy.RESOURCE, namespace, scope.copied_pods.policy)
+    items = [item for item in items if item.key != key]  # The original may be a copy itself.
+    resources = (item.key.resource for item in items if item.key.namespace == namespace)
+    if not scope.closes_copies or not any(map(may_use_claims, resources)):
+        return items
+    policy = egress.closing_policy(scope.copied_pods)
+    tree, _ = rewriting.rewrite(key, policy, backup, RestoreScope())
+    return [*items, RestoreItem(key, tree, policy, changes=(egress.CLOSED,))]
 
 
 def _without_held_pods(

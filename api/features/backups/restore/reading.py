@@ -12,7 +12,7 @@ from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.backups import backups
 from holdfast.api.features.backups import client as backup_calls
-from holdfast.api.features.backups.restore import plan
+from holdfast.api.features.backups.restore import copy_checks, plan
 from holdfast.api.features.backups.restore.objects import BackupContents, JsonObject, RestoreScope
 from holdfast.api.objects.storage import claims, replicated
 
@@ -47,6 +47,7 @@ async def make_plan(client: Client, backup: Backup, scope: RestoreScope) -> plan
                 raise
             forbidden.add(group)
     decided = plan.decide(prepared, scope, existing, forbidden)
+    await copy_checks.check_egress(client, decided, scope)
     if keys := plan.needing_pool(decided.with_action(plan.RestoreAction.CREATE)):
         with tolerating(Reason.FORBIDDEN):  # The claims then say what they wait for.
             if not await _read_existing(client, [BulkKey(claims.CLASSES, "", replicated.CLASS)]):

@@ -29,13 +29,13 @@ from holdfast.api.features.backups.restore.objects import (
     value_at,
 )
 from holdfast.api.features.backups.restore.plan import (
+    BEFORE_PODS,
     WRITES,
     RestoreAction,
     RestoreItem,
     RestorePlan,
     may_use_claims,
 )
-from holdfast.api.objects.storage import claims
 
 if TYPE_CHECKING:
     from holdfast.api.batch.v1.batch_pb2 import Job
@@ -88,7 +88,7 @@ class RestoreRunner:
             await object_watch.wait_until_established(
                 self._client, (item.key for item in items if item.key not in outcome.failures)
             )
-            if resource == claims.CLAIMS:
+            if resource in BEFORE_PODS:
                 failed = (item.key for item in items if item.key in outcome.failures)
                 self._blocked_namespaces.update(key.namespace for key in failed)
         restored = self._plan.with_action(*WRITES, RestoreAction.RESTORED)
@@ -115,7 +115,9 @@ class RestoreRunner:
 
     async def _write(self, item: RestoreItem) -> None:
         if item.key.namespace in self._blocked_namespaces and may_use_claims(item.key.resource):
-            raise ApiError(Reason.CONFLICT, "held back until all claims of its namespace exist")
+            raise ApiError(
+                Reason.CONFLICT, "held back until all claims and policies of its namespace exist"
+            )
         stored = await (self._create(item) if item.existing is None else self._replace(item))
         self._new_uids[item.saved["metadata"].get("uid")] = stored.metadata.uid
         self._outcome.written.append(item.key)

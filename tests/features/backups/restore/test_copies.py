@@ -11,6 +11,7 @@ from holdfast.api.backups.v1.backups_pb2 import Backup
 from holdfast.api.bulk.batching import CRD_RESOURCE
 from holdfast.api.features.backups import restores
 from holdfast.api.features.backups.restore import plan
+from holdfast.api.features.backups.restore.copies import egress
 from holdfast.api.features.backups.restore.objects import RestoreScope
 from holdfast.api.features.federation import placements
 from holdfast.api.features.releases import records
@@ -232,6 +233,7 @@ def test_the_preview_lists_changes_and_held_objects_but_no_secret_values():
     assert list(plan_lines(Backup(), prepared, verbose=False))[3:] == [
         "Change, so that the copy cannot act on the original:",
         "  secrets copy/s: the original is no longer named in data.url",
+        f"  networkpolicies.networking.k8s.io copy/holdfast-copy: {egress.CLOSED}",
         f"  jobs.batch copy/once: {suspended}",
         f"  cronjobs.batch copy/tick: {suspended}",
         "Hold back from the copy:",

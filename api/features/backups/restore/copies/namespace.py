@@ -12,7 +12,7 @@ from functools import partial
 from holdfast.api import kinds, phrases
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.features.backups.restore import exclusions, rewriting
-from holdfast.api.features.backups.restore.copies import helm, isolation
+from holdfast.api.features.backups.restore.copies import egress, helm, isolation
 from holdfast.api.features.backups.restore.copies.isolation import HeldBackError
 from holdfast.api.features.backups.restore.copies.references import NamespaceRenamer
 from holdfast.api.features.backups.restore.objects import (
@@ -23,7 +23,7 @@ from holdfast.api.features.backups.restore.objects import (
     value_at,
 )
 from holdfast.api.features.federation import placements
-from holdfast.api.objects import applysets, labels, release_marks
+from holdfast.api.objects import applysets, labels, network_policy, release_marks
 
 NAMED_MAX = 5
 """The most fields or objects that one sentence names."""
@@ -38,6 +38,7 @@ class NamespaceCopy:
         own = {key: tree for key, tree in objects.items() if key.namespace == original}
         self._renamer = NamespaceRenamer(original, scope.namespaces[original], own)
         self._is_isolated = not scope.replaces_original
+        self._is_closed = scope.closes_copies
         self._addresses = {
             address
             for key, tree in own.items()
@@ -77,6 +78,8 @@ class NamespaceCopy:
         if self._is_isolated:
             changes += isolation.isolate(resource, tree, self._renamer.copy, self._addresses)
             changes += [] if is_test else isolation.suspend(resource, tree)
+        if self._is_closed and resource == network_policy.RESOURCE:
+            changes += egress.narrow(tree)
         return changes
 
     def _adapt_release(self, release: JsonObject) -> list[str]:
