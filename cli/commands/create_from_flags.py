@@ -10,7 +10,7 @@ import click
 
 from holdfast.api.objects import skeletons
 from holdfast.cli import creation, session
-from holdfast.cli.input import data_sources, generators
+from holdfast.cli.input import data_sources, generators, pflag
 from holdfast.cli.output import write_results
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import duration_option
@@ -124,7 +124,7 @@ def docker_registry(
     _create(target, generators.secret(name, data, "kubernetes.io/dockerconfigjson"), opts)
 
 
-@click.command("deployment")
+@click.command("deployment", cls=pflag.ProgramCommand)
 @_flags
 @click.argument("arguments", metavar="[-- COMMAND [ARG...]]", nargs=-1)
 @click.option(
@@ -158,7 +158,7 @@ def deployment(
     _create(target, tree, opts)
 
 
-@click.command("job")
+@click.command("job", cls=pflag.ProgramCommand)
 @_flags
 @click.argument("arguments", metavar="[-- COMMAND [ARG...]]", nargs=-1)
 @click.option("--image", help="Image to run.")
@@ -193,7 +193,7 @@ def _job_from(target: ClusterTarget, name: str, source: str) -> skeletons.Tree:
     return cron_jobs.manual_job(cron_job, {"name": name})
 
 
-@click.command("cronjob")
+@click.command("cronjob", cls=pflag.ProgramCommand)
 @_flags
 @click.argument("arguments", metavar="[-- COMMAND [ARG...]]", nargs=-1)
 @click.option("--image", required=True, help="Image to run.")

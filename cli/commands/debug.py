@@ -12,6 +12,7 @@ import click
 from holdfast.cli import completers, pods, session
 from holdfast.cli.debug.profiles import PROFILES
 from holdfast.cli.input import generators as words  # `words.parse_pairs` parses KEY=VALUE flags
+from holdfast.cli.input import pflag
 from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
@@ -30,7 +31,7 @@ def _keep_flag(feature: str) -> Callable[[Callable[..., None]], Callable[..., No
     )
 
 
-@click.command("debug")
+@click.command("debug", cls=pflag.ProgramCommand)
 @click.argument(
     "word", metavar="(POD | TYPE/NAME | node/NAME)", shell_complete=completers.names_of("pods")
 )

@@ -8,13 +8,14 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holdfast.cli import completers, pods, session, shared_flags
+from holdfast.cli.input import pflag
 from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
 
 
-@click.command("exec", context_settings={"ignore_unknown_options": False})
+@click.command("exec", cls=pflag.ProgramCommand)
 @click.argument("word", metavar="(POD | TYPE/NAME)", shell_complete=completers.names_of("pods"))
 @click.argument("arguments", metavar="-- COMMAND [ARG...]", nargs=-1, type=click.UNPROCESSED)
 @session.flags

@@ -10,7 +10,7 @@ import click
 
 from holdfast.api.objects.skeletons import Tree
 from holdfast.cli import creation, interactive, session
-from holdfast.cli.input import generators
+from holdfast.cli.input import generators, pflag
 from holdfast.cli.output import write_results
 from holdfast.cli.session import ClusterTarget
 
@@ -21,7 +21,7 @@ MANAGER = "kubectl-run"
 RESTARTS = ["Always", "OnFailure", "Never"]
 
 
-@click.command("run")
+@click.command("run", cls=pflag.ProgramCommand)
 @click.argument("name", metavar="(NAME | IMAGE)")
 @click.argument("arguments", metavar="[-- ARG...]", nargs=-1)
 @session.flags

@@ -5,6 +5,9 @@ before a name. Click would read `-n=default` as the namespace "=default". The wh
 rewritten once before click sees it. Unknown flags are left for click to report. The only side
 effect of the rewrite is that it imports the subcommand, in order to read its flags.
 
+The arguments of a program in a container are never rewritten. Commands in Docker's style read no
+flags after their first argument, and those in kubectl's style are a `ProgramCommand`.
+
 Pure module: no I/O, clock or randomness.
 """
 
@@ -35,16 +38,31 @@ class KindGroup(click.Group):
             return None
 
 
+class ProgramCommand(click.Command):
+    """A command whose flags may follow its argument, and which ends with a program's command line.
+
+    Without "--" before the program, a later flag could be meant for either, and is refused.
+    """
+
+    def count_own_arguments(self, words: Sequence[str]) -> int:  # noqa: ARG002
+        """Return how many arguments precede the program, given the normalized words so far."""
+        return 1
+
+
 def normalize(command: click.Command, words: Sequence[str]) -> list[str]:
     """Return the arguments in click's syntax.
 
-    Raises click.UsageError if a boolean flag has a value other than true or false.
+    Raises click.UsageError if a boolean flag has a value other than true or false, or if a flag may
+    belong to a program.
     """
     flags = _flags(command)
     normalized: list[str] = []
+    arguments: list[str] = []
     remaining = list(words)
     while remaining:
         word = remaining.pop(0)
+        if isinstance(command, ProgramCommand) and word.startswith("-") and word != "-":
+            _check_not_in_program(word, arguments[command.count_own_arguments(normalized) :])
         if word == "--":
             return [*normalized, word, *remaining]
         if word.startswith("--"):
@@ -58,11 +76,21 @@ def normalize(command: click.Command, words: Sequence[str]) -> list[str]:
                 word,
                 *(remaining if subcommand is None else normalize(subcommand, remaining)),
             ]
-        elif not command.allow_interspersed_args:
+        elif not command.context_settings.get("allow_interspersed_args", True):
             return [*normalized, word, *remaining]
         else:
             normalized.append(word)
+            arguments.append(word)
     return normalized
+
+
+def _check_not_in_program(flag: str, program: Sequence[str]) -> None:
+    if program:
+        name = flag.partition("=")[0]  # Its value may be a password.
+        raise click.UsageError(
+            f'{name} may be meant for {program[0]}: put "--" before {program[0]},'
+            " and the flags of holdfast before that"
+        )
 
 
 def _flags(command: click.Command) -> dict[str, click.Option]:

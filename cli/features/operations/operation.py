@@ -17,12 +17,13 @@ from holdfast.cli.pods import is_foreign
 from holdfast.cli.waits import parse_whole_seconds
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
 
     from holdfast.api.client import Client
     from holdfast.api.meta.v1.meta_pb2 import LabelSelector
     from holdfast.api.operations.v1.operations_pb2 import Operation, OperationSpec
-    from holdfast.cli.session import ClusterTarget
+from holdfast.cli.input import pflag
+from holdfast.cli.session import ClusterTarget
 
 _PODS = "(POD | TYPE/NAME | -l SELECTOR)"
 
@@ -71,8 +72,11 @@ def _shared_options(function: Callable[..., None]) -> Callable[..., None]:
     return function
 
 
-class _OperationRunCommand(click.Command):
+class _OperationRunCommand(pflag.ProgramCommand):
     """Records how many words follow "--", which click removes."""
+
+    def count_own_arguments(self, words: Sequence[str]) -> int:
+        return 0 if any(word.startswith("--selector=") for word in words) else 1
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         count = len(args) - args.index("--") - 1 if "--" in args else None
