@@ -12,7 +12,7 @@ from typing import NoReturn
 
 import click
 
-from holdfast.cli import programs
+from holdfast.cli import confirmation, programs
 
 WARNING = """\
 This creates a new cluster of one control node from the data in {place}.
@@ -38,14 +38,13 @@ This creates a new cluster of one control node from the data in {place}.
     required=True,
     help="Data directory of a stopped control node, or of `holdfast up`.",
 )
-@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+@confirmation.yes_flag
 def command(force: bool, data_dir: Path, yes: bool) -> NoReturn:
     """Recover a cluster that has lost the majority of its control nodes."""
     if not force:
         raise click.UsageError("add --force-new-cluster: recovery always creates a new cluster")
     click.echo(WARNING.format(place=data_dir), err=True)
-    if not yes:
-        click.confirm("Continue?", abort=True, err=True)
+    confirmation.confirm("Continue?", yes=yes, action="recover the cluster")
     flags = (
         "--data-dir",
         str(data_dir.absolute()),

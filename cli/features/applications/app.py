@@ -21,7 +21,7 @@ from holdfast.api.features.compose.errors import located
 from holdfast.api.features.releases import objects
 from holdfast.api.features.releases.records import CLAIM, ReleasePhase, StepPurpose
 from holdfast.api.kinds import cells
-from holdfast.cli import session, waits
+from holdfast.cli import confirmation, session, waits
 from holdfast.cli.apply import waiting
 from holdfast.cli.commands.apply import MANAGER
 from holdfast.cli.failures import ErrorCollector
@@ -171,7 +171,7 @@ async def list_releases(client: Client, application: Application) -> None:
     " on. May be repeated.",
 )
 @click.option("--backup", default="", help="Backup to restore instead.")
-@click.option("-y", "--yes", is_flag=True, help="Do not ask for confirmation.")
+@confirmation.yes_flag
 @release_flags.allow_detach
 @release_flags.timeout
 @with_application
@@ -376,13 +376,14 @@ async def run_task(client: Client, application: Application, service: str, timeo
 
 @command.command("remove")
 @click.option("--delete-data", is_flag=True, help="Also delete the volumes, with all their data.")
-@click.option("-y", "--yes", is_flag=True, help="Do not ask for confirmation.")
+@confirmation.yes_flag
 @with_application
 async def remove(client: Client, application: Application, *, delete_data: bool, yes: bool) -> None:
     """Delete the application, with its releases, certificates and images, but not its data."""
     claims = [name for kind, name in await application.objects(client) if kind == CLAIM]
-    if delete_data and claims and not yes and sys.stdin.isatty():
-        click.confirm(f"Delete all data in {', '.join(claims)}?", abort=True, err=True)
+    if delete_data:
+        question = f"Delete {' and '.join(('the variables', *claims))}?"
+        confirmation.confirm(question, yes=yes, action="delete the data")
     async with StatusLine(f"removing {application.name}") as progress:
         kept = await removal.remove(
             client,

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import copy
-import sys
 import time
 from collections.abc import Container, Sequence
 from typing import TYPE_CHECKING, NamedTuple
@@ -21,7 +20,7 @@ from holdfast.api.features.releases import objects, planner
 from holdfast.api.features.releases.changes import LiveTrees
 from holdfast.api.features.releases.records import CLAIM, ObjectName, StoredRelease
 from holdfast.api.objects.storage import claims
-from holdfast.cli import session
+from holdfast.cli import confirmation, session
 from holdfast.cli.features.applications import data_offers, data_restore
 from holdfast.cli.features.applications.data_offers import DataOffer
 from holdfast.cli.features.applications.data_restore import DataRestore, RestoreJournal
@@ -224,8 +223,4 @@ def _print_plan(offer: DataOffer, backup: Backup, volumes: Sequence[str], live: 
 
 
 def _confirm(request: DataRequest) -> None:
-    if request.is_confirmed:
-        return
-    if not sys.stdin.isatty():
-        raise click.UsageError("nothing was changed: add --yes to restore this data")
-    click.confirm("Restore the data?", abort=True, err=True)
+    confirmation.confirm("Restore the data?", yes=request.is_confirmed, action="restore this data")

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import json
-import sys
 import time
 from typing import TYPE_CHECKING, Any
 
@@ -14,7 +13,7 @@ import click
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backups, standbys
 from holdfast.api.features.backups.standbys import StandbyPhase, StandbyReason
-from holdfast.cli import session, shared_flags
+from holdfast.cli import confirmation, session, shared_flags
 from holdfast.cli.features.backups import repositories
 from holdfast.cli.progress import StatusLine
 from holdfast.cli.waits import duration_option
@@ -101,7 +100,7 @@ def status(target: ClusterTarget, name: str | None) -> None:
     is_flag=True,
     help="Do not ask the repository, and accept volumes that are of different backups.",
 )
-@click.option("-y", "--yes", is_flag=True, help="Do not ask for confirmation.")
+@confirmation.yes_flag
 @click.option("--wait/--no-wait", default=True, help="Wait until all objects are created.")
 @session.flags
 def promote(target: ClusterTarget, name: str | None, force: bool, yes: bool, wait: bool) -> None:
@@ -115,11 +114,9 @@ def promote(target: ClusterTarget, name: str | None, force: bool, yes: bool, wai
         standby = await _select_one(client, name)
         chosen = standby.metadata.name
         if not standby.spec.promote or (force and not standby.spec.force):
-            if not yes and not sys.stdin.isatty():
-                raise click.UsageError("nothing was promoted: add --yes")
             if not yes:
                 _show(standby)
-                click.confirm("Promote? This cannot be undone.", abort=True, err=True)
+            confirmation.confirm("Promote? This cannot be undone.", yes=yes, action="promote it")
             patch = json.dumps({"spec": {"promote": True, "force": force}}).encode()
             await client.patch(standbys.RESOURCE, chosen, "", "merge", patch)
         if wait:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import sys
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING
@@ -18,7 +17,7 @@ from holdfast.api.features.storagepool import describe, disks, disruption, pools
 from holdfast.api.objects.storage import claims, replicated
 from holdfast.api.phrases import join_first
 from holdfast.api.storagepools.v1.storagepools_pb2 import PoolDisk, StoragePool
-from holdfast.cli import session
+from holdfast.cli import confirmation, session
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -28,16 +27,12 @@ QUIET_S = 3.0
 RECHECK_S = 15.0
 """How long a node gets to look again at a disk that it had rejected before the command began."""
 SUBJECT = f"storagepool/{pools.NAME}"
-yes_option = click.option("-y", "--yes", is_flag=True, help="Do not ask for confirmation.")
 
 
 def confirm(consequence: str, *, yes: bool) -> None:
     """Print what a command is about to do, and end it unless the user agrees."""
     click.echo(consequence)
-    if not yes:
-        if not sys.stdin.isatty():
-            raise click.UsageError("nothing was changed: add --yes to go ahead")
-        click.confirm("Continue?", abort=True, err=True)
+    confirmation.confirm("Continue?", yes=yes, action="go ahead")
 
 
 class PoolChange:

@@ -12,8 +12,8 @@ from holdfast.api.features.storagepool import client as pool_client
 from holdfast.api.features.storagepool import faults, recovery
 from holdfast.api.objects.storage import claims, csi, replicated
 from holdfast.api.phrases import format_count, join_first
-from holdfast.cli import session, shared_flags
-from holdfast.cli.features.storagepool.changes import PoolChange, confirm, yes_option
+from holdfast.cli import confirmation, session, shared_flags
+from holdfast.cli.features.storagepool.changes import PoolChange, confirm
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import duration_option
 
@@ -62,7 +62,7 @@ async def adopt(
 @click.command()
 @session.connected
 @_handles
-@yes_option
+@confirmation.yes_flag
 @_timeout
 async def discard(
     client: Client, _target: ClusterTarget, handles: Sequence[str], yes: bool, timeout: float
@@ -80,7 +80,7 @@ async def discard(
 @click.command()
 @session.connected
 @click.argument("name", metavar="CLAIM")
-@yes_option
+@confirmation.yes_flag
 @_timeout
 async def repair(
     client: Client, target: ClusterTarget, name: str, yes: bool, timeout: float

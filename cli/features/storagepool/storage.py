@@ -13,10 +13,10 @@ from holdfast.api.escapes import printable
 from holdfast.api.features.storagepool import client as pool_client
 from holdfast.api.features.storagepool import describe, disks, pools, rules
 from holdfast.api.storagepools.v1.storagepools_pb2 import PoolDisk, StoragePool
-from holdfast.cli import session
+from holdfast.cli import confirmation, session
 from holdfast.cli.checks.objects import read_problems
 from holdfast.cli.features.storagepool import recovery, usage
-from holdfast.cli.features.storagepool.changes import PoolChange, yes_option
+from holdfast.cli.features.storagepool.changes import PoolChange
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import duration_option
 
@@ -188,7 +188,7 @@ async def reserve(client: Client, _target: ClusterTarget, percent: int) -> None:
     help="Give up a pool that will never work again, with all its volumes and snapshots. The claims"
     " stay, for `storage restore`.",
 )
-@yes_option
+@confirmation.yes_flag
 @_wait
 @_timeout
 async def disable(

@@ -120,7 +120,7 @@ def test_releases_an_undo_and_the_removal_of_a_project(team):
 
     kept = team.attempt("app", "remove")
     assert "these volumes were kept: shop-data" in kept.err and not team.pods()
-    team.run("app", "remove", "--delete-data")
+    team.run("app", "remove", "--delete-data", "--yes")
     left = team.run("get", "all,pvc,secrets,configmaps,networkpolicies", "-oname")
     assert set(left.split()) <= {"configmap/kube-root-ca.crt", "persistentvolumeclaim/shop-data"}
 

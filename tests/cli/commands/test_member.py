@@ -50,8 +50,8 @@ def test_member_add_prints_a_join_command(shared_cluster: Cluster) -> None:
 def test_recover_needs_a_flag_and_a_confirmation(shared_cluster: Cluster, tmp_path: Path) -> None:
     flags = ("--data-dir", str(tmp_path))
     assert "--force-new-cluster" in shared_cluster.refused("recover", *flags, code=2)
-    result = shared_cluster.attempt("recover", "--force-new-cluster", *flags, stdin="n\n")
-    assert result.code == 130
+    result = shared_cluster.attempt("recover", "--force-new-cluster", *flags, stdin="y\n")
+    assert result.code == 2 and "add --yes" in result.err
     assert "must never be" in result.err
 
 

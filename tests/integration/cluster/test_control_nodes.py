@@ -335,7 +335,7 @@ def recover(local_cluster: Cluster, survivor: str) -> None:
     error = local_cluster.refused("recover", "--data-dir", str(directory), "--yes")
     assert "--force-new-cluster" in error
     flags = ("recover", "--force-new-cluster", "--data-dir", str(directory))
-    assert "Continue?" in local_cluster.refused(*flags)
+    assert "add --yes" in local_cluster.refused(*flags)
     assert "of one control node" in local_cluster.holdfast(*flags, "--yes")
     no_dir_error = local_cluster.refused(
         "recover", "--force-new-cluster", "--yes", "--data-dir", "/nowhere"

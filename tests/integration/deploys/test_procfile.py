@@ -66,6 +66,6 @@ def test_a_procfile_and_one_off_commands(folder, tmp_path):
         assert ada(*cache, "down").returncode == 0
 
         assert "several applications" in ada("app", "remove").stderr
-        removed = ada("app", "remove", "-a", "web", "--delete-data")
+        removed = ada("app", "remove", "-a", "web", "--delete-data", "--yes")
         assert removed.stdout.count("image holdfast.internal/web:") == 2, removed.stdout
         assert "web" not in ada("get", "all,ingresses,secrets,storedimages", "-oname").stdout

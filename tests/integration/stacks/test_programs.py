@@ -84,4 +84,4 @@ def test_a_program_keeps_serving_and_keeps_its_upload(stack, new_team, capsys):
             f"\n{stack}: a change of one line was served {served_at[0] - release.built_at:.1f} s"
             f" after the build's end; {counts.answered} visits, of which none failed"
         )
-    team.holdfast("app", "remove", "--delete-data")
+    team.holdfast("app", "remove", "--delete-data", "--yes")

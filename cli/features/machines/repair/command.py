@@ -16,6 +16,7 @@ from holdfast.api import host_addresses, ip_families
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.recovery_files import PEER_HINTS_MAX
 from holdfast.api.recovery_steps import applicable
+from holdfast.cli import confirmation
 from holdfast.cli.features.machines import host, installation, join, releases
 from holdfast.cli.features.machines.repair import disks, finders, permissions, preconditions, rounds
 from holdfast.cli.features.machines.repair.repairs import Repair, RepairOptions
@@ -26,7 +27,7 @@ _POLL_S = 2.0
 
 @click.command("repair")
 @click.option("--dry-run", is_flag=True, help="Only print the problems and the plan.")
-@click.option("-y", "--yes", is_flag=True, help="Do not ask for confirmation.")
+@confirmation.yes_flag
 @click.option(
     "--address",
     multiple=True,
@@ -124,8 +125,7 @@ def _repair(options: RepairOptions, *, is_confirmed: bool) -> None:
         since_s = time.monotonic() - repaired_at
         if planned := rounds.next_repairs(found, tried, since_s):
             _show(planned)
-            if not is_confirmed:
-                _confirm()
+            _confirm(is_confirmed=is_confirmed)
             for repair in planned:
                 if repair.perform and repair.action not in tried:
                     tried.add(repair.action)
@@ -156,10 +156,11 @@ def _perform(repair: Repair) -> None:
         raise
 
 
-def _confirm() -> None:
-    if not sys.stdin.isatty():
-        raise ApiError(Reason.BAD_REQUEST, "there is no terminal to ask on: add --yes to repair")
-    click.confirm("Repair?", abort=True, err=True)
+def _confirm(*, is_confirmed: bool) -> None:
+    try:
+        confirmation.confirm("Repair?", yes=is_confirmed, action="repair")
+    except click.UsageError as error:  # Exit with 1, as whenever the machine still needs repair.
+        raise ApiError(Reason.BAD_REQUEST, error.message) from None
 
 
 def _show(repairs: Sequence[Repair], *, with_advice: bool = False) -> None:
