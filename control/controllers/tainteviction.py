@@ -7,6 +7,9 @@ stateful pod on an unreachable node: it is not evicted, because it may still be 
 its volumes are replicated, the module `failover` decides instead. The node lifecycle controller
 acts on these decisions.
 
+A replica is replaced early only if it may run beside its replacement. Otherwise it waits for its
+toleration, as in Kubernetes.
+
 Pure module: no I/O, clock or randomness.
 """
 
@@ -18,8 +21,8 @@ from enum import StrEnum
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects import owners, readiness, taints, unreachable
-from holdfast.api.objects.storage import claims, fencing
+from holdfast.api.objects import owners, readiness, surge, taints, unreachable
+from holdfast.api.objects.storage import claims, fencing, replicated
 from holdfast.api.objects.storage.fencing import ClaimedVolume
 
 if TYPE_CHECKING:
@@ -32,8 +35,11 @@ FAILOVER_S = 65.0
 An outage of under a minute must delete no pod. A taint's `timeAdded` is rounded down to a second,
 and the node needs time to reconnect.
 """
-REPLICA_OWNERS = frozenset({("apps/v1", "ReplicaSet"), ("v1", "ReplicationController")})
-"""The controllers that create a replacement while the original still exists."""
+REPLICA_OWNERS = {
+    ("apps/v1", "ReplicaSet"): "replicasets.apps",
+    ("v1", "ReplicationController"): "replicationcontrollers",
+}
+"""The resources of the controllers that create a replacement while the original still exists."""
 is_dead = taints.is_dead
 """Returns whether a node has been declared lost: it has the `unreachable` NoExecute taint."""
 _UNREACHABLE = core.Taint(key=taints.UNREACHABLE, effect=taints.NO_EXECUTE)
@@ -78,7 +84,8 @@ def unreachable_fate(view: ClusterView, pod: core.Pod, node: core.Node) -> Unrea
     if owner is None or owner.kind == "Node":
         return UnreachableFate.KEPT
     volumes = list(claimed_volumes(view, pod))
-    if _fails_over(pod, volumes):
+    may_overlap = overlap_risk(view, pod) is None
+    if _fails_over(pod, volumes, may_overlap=may_overlap):
         return UnreachableFate.FAILED_OVER
     if taints.tolerates_unreachable(pod):
         return UnreachableFate.KEPT
@@ -92,15 +99,47 @@ def unreachable_fate(view: ClusterView, pod: core.Pod, node: core.Node) -> Unrea
         return UnreachableFate.SELF_FENCED if can_fence else UnreachableFate.PINNED
     if fencing.must_not_run_twice(pod, volumes):
         return UnreachableFate.PINNED
-    return UnreachableFate.REPLACED if is_replica else UnreachableFate.KEPT
+    return UnreachableFate.REPLACED if is_replica and may_overlap else UnreachableFate.KEPT
 
 
-def _fails_over(pod: core.Pod, volumes: list[ClaimedVolume]) -> bool:
+def overlap_risk(view: ClusterView, pod: core.Pod) -> surge.OverlapRisk | None:
+    """Return why a replica must not run beside its replacement. Other pods have no such risk.
+
+    A replica whose controller is gone counts as the only one.
+    """
+    owner, namespace = owners.controller_of(pod.metadata), pod.metadata.namespace
+    if owner is None or not (resource := REPLICA_OWNERS.get((owner.apiVersion, owner.kind))):
+        return None
+    if (entry := view.get(resource, namespace, owner.name)) is None:
+        return surge.overlap_risk(pod, None, replicas=1)
+    parent = owners.controller_of(entry.message.metadata)
+    parent_name = parent.name if parent is not None and parent.kind == "Deployment" else ""
+    if top := view.get("deployments.apps", namespace, parent_name):
+        return surge.overlap_risk(pod, top.message, top.message.spec.replicas)
+    return surge.overlap_risk(pod, None, entry.message.spec.replicas)
+
+
+def _fails_over(pod: core.Pod, volumes: list[ClaimedVolume], *, may_overlap: bool) -> bool:
     return (
         fencing.is_fenced_by_storage(pod, volumes)
-        and fencing.must_not_run_twice(pod, volumes)
+        and (
+            fencing.must_not_run_twice(pod, volumes)
+            or (not may_overlap and _writes_only_to_the_pool(pod, volumes))
+        )
         and not fencing.asks_for_fencing(pod)
         and _own_toleration_s(pod, _UNREACHABLE) != math.inf
+    )
+
+
+def _writes_only_to_the_pool(pod: core.Pod, volumes: list[ClaimedVolume]) -> bool:
+    """Return whether shutting the pod's node out of the storage pool ends all of its writes."""
+    pooled = {
+        claim.metadata.name
+        for claim, volume in volumes
+        if volume is not None and replicated.is_replicated(volume)
+    }
+    return all(
+        each.persistentVolumeClaim.claimName in pooled for each in surge.written_sources(pod)
     )
 
 

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 from holdfast.api.objects import owners, readiness
 from holdfast.api.objects.labels import LEAVING
 from holdfast.api.rpc.v1 import planning_pb2 as wire
+from holdfast.control.controllers import tainteviction
 from holdfast.control.planning import moves
 from holdfast.control.planning.trials import copy_table
 from holdfast.control.scheduler.placement import PlacementView
@@ -93,6 +94,8 @@ def _is_safe_to_move(cache: Cache, key: PodKey) -> bool:
         return False
     sources = [volume.volumeSource for volume in pod.spec.volumes]
     if any(volume.HasField("emptyDir") or volume.HasField("hostPath") for volume in sources):
+        return False
+    if tainteviction.overlap_risk(cache, pod):
         return False
     owner = owners.controller_of(pod.metadata)
     replica_set = None if owner is None else cache.get(SETS, key[0], owner.name)

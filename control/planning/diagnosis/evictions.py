@@ -124,6 +124,13 @@ def _add_unreachable_outlook(
             "waits for the node without a time limit",
         )
         _suggest_out_of_service(context, node, diagnosis)
+    elif eviction_text and (risk := tainteviction.overlap_risk(context.cluster, pod)):
+        diagnosis.note(
+            "EvictionScheduled",
+            f"it may still be running, and gets no replacement yet because {risk}; "
+            f"{eviction_text}, unless the node returns first",
+        )
+        _suggest_out_of_service(context, node, diagnosis)
     elif eviction_text:
         diagnosis.note("EvictionScheduled", f"{eviction_text}, unless the node returns first")
     else:

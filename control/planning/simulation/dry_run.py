@@ -32,7 +32,7 @@ from holdfast.control.controllers.runner import ControllerRunner
 from holdfast.control.event_budget import EventBudget
 from holdfast.control.planning.advice import SmallestChangeAdvisor
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, Permits, permit_all
-from holdfast.control.planning.simulation import mistakes, outcome
+from holdfast.control.planning.simulation import mistakes, outcome, unreachable_pods
 from holdfast.control.planning.simulation.agents import SimulatedAgents
 from holdfast.control.planning.simulation.engine import OBJECTS_MAX, SimulationEngine, entries_of
 from holdfast.control.planning.simulation.hooks import PlanCluster, SimulatedChange, plan_hooks
@@ -209,6 +209,7 @@ class PlanSimulation:
         # References are checked below, when all objects of the change exist.
         reply.warnings.extend(filterfalse(references.is_reference_warning, self._warnings))
         reply.warnings.extend(await mistakes.find_mistakes(context, written))
+        reply.remarks.extend(unreachable_pods.describe_waits(context, written))
         if context.may("list", "nodes"):
             reply.cost_change = outcome.describe_cost(self._cache, comparison, readable)
         for report in plan_hooks().reports:

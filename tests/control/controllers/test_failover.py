@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from holdfast.api.objects import taints
+from holdfast.api.objects import taints, unreachable
 from holdfast.api.objects.storage import claims, colocation, csi, fencing, replicated
 from holdfast.api.rpc.v1 import planning_pb2, resources_pb2
 from holdfast.control.controllers.csi import CsiAttacher, CsiProvisioner
@@ -242,6 +242,19 @@ async def test_a_shared_volume_is_taken_from_a_replaced_pod(
     assert await after(world, 0) == {"web": "terminating"}
     assert not pool.attached
     assert not world.all(csi.ATTACHMENTS, "")
+
+
+async def test_the_only_writer_of_a_shared_volume_is_shut_out_before_it_is_replaced(
+    world: World, pool: FakeCsiDriver
+) -> None:
+    mounts = [{"name": "shared", "mountPath": "/data"}]
+    containers = [{"name": "main", "image": "web:1", "volumeMounts": mounts}]
+    await run(world, "web", "shared", kind="ReplicaSet", containers=containers)
+    await lose_node(world)
+    assert await after(world, 60) == {"web": "kept"}
+    assert unreachable.replacing_since(world.get("pods", "web")) is None
+    assert await after(world, FAILOVER_S - 60) == {}
+    assert not pool.attached
 
 
 async def test_a_volume_without_a_pod_is_taken_too(world: World, pool: FakeCsiDriver) -> None:

@@ -21,6 +21,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
 from holdfast.api.objects import readiness, taints, unreachable
 from holdfast.api.objects.storage import fencing
+from holdfast.control.controllers.deployment import DeploymentController
 from holdfast.control.controllers.endpointslice import EndpointSliceController
 from holdfast.control.controllers.job import JobController
 from holdfast.control.controllers.nodelifecycle import NEW_TERM_S, NodeLifecycleController
@@ -44,6 +45,7 @@ async def run(world: World, resource: str, manifest: dict[str, Any]) -> set[str]
     """Run a workload on n1, with an empty second node n2. Return the UIDs of its pods."""
     world.start(
         NodeLifecycleController(),
+        DeploymentController(),
         ReplicaSetController(),
         StatefulSetController(),
         JobController(),
@@ -155,6 +157,91 @@ async def test_a_node_that_returns_first_keeps_its_pods(world: World) -> None:
     await world.settle(agents=False)
     assert alive(world) == originals
     assert all(unreachable.replacing_since(p) is None for p in world.all("pods"))
+
+
+def writer(source: dict[str, Any], replicas: int = 1, **mount: Any) -> dict[str, Any]:
+    """Return a workload that mounts a volume with this source."""
+    manifest = replica_set(replicas=replicas)
+    spec = manifest["spec"]["template"]["spec"]
+    spec["volumes"] = [{"name": "data", **source}]
+    spec["containers"][0]["volumeMounts"] = [{"name": "data", "mountPath": "/data", **mount}]
+    return manifest
+
+
+async def run_with_shared_claim(world: World, manifest: dict[str, Any]) -> set[str]:
+    spec = {"accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": "1Mi"}}}
+    metadata = {"name": "shared", "namespace": "default"}
+    await world.create("persistentvolumeclaims", {"metadata": metadata, "spec": spec})
+    return await run(world, "deployments.apps", manifest)
+
+
+HOST_PATH, NFS = {"hostPath": {"path": "/srv"}}, {"nfs": {"server": "nas", "path": "/"}}
+SHARED = {"persistentVolumeClaim": {"claimName": "shared"}}
+RECREATE = {"type": "Recreate"}
+
+
+@pytest.mark.parametrize(
+    "manifest",
+    [
+        replica_set(replicas=1, strategy=RECREATE),
+        replica_set(replicas=2, strategy={"rollingUpdate": {"maxSurge": 0}}),
+        replica_set(replicas=2, strategy={"rollingUpdate": {"maxSurge": "0%"}}),
+        writer(HOST_PATH, replicas=2),
+        writer(SHARED),
+        writer(NFS),
+    ],
+    ids=["Recreate", "no surge", "no surge in percent", "host path", "shared claim", "NFS"],
+)
+async def test_a_replica_that_must_not_overlap_waits_as_long_as_in_kubernetes(
+    world: World, manifest: dict[str, Any]
+) -> None:
+    before = await run_with_shared_claim(world, manifest)
+    await lose_node(world)
+    await world.wait(unreachable.TOLERATION_S - 1, agents=False)
+    assert alive(world) == before
+    await world.wait(1, agents=False)
+    assert len(alive(world) - before) == len(before)
+
+
+@pytest.mark.parametrize(
+    "manifest",
+    [
+        replica_set(replicas=1),
+        writer({"emptyDir": {}}),
+        writer(HOST_PATH, readOnly=True),
+        writer({"persistentVolumeClaim": {"claimName": "shared", "readOnly": True}}),
+        writer(SHARED, replicas=2),
+    ],
+    ids=["no volume", "emptyDir", "read-only mount", "read-only claim", "several writers"],
+)
+async def test_a_replica_that_may_overlap_is_replaced_at_once(
+    world: World, manifest: dict[str, Any]
+) -> None:
+    before = await run_with_shared_claim(world, manifest)
+    await lose_node(world)
+    assert len(alive(world)) == 2 * len(before)
+
+
+async def test_a_recreate_rollout_waits_for_the_pod_on_an_unreachable_node(world: World) -> None:
+    await run(world, "deployments.apps", replica_set(replicas=1, strategy=RECREATE))
+    await lose_node(world)
+    await world.change(
+        "deployments.apps", "web", lambda web: web.spec.template.metadata.labels.update(new="yes")
+    )
+    await world.wait(1000, agents=False)
+    assert not alive(world)
+    await taint(world, taints.OUT_OF_SERVICE, "NoExecute")
+    assert len(alive(world)) == len(world.all("pods")) == 1
+
+
+async def test_self_fencing_shortens_the_wait_of_a_recreate_deployment(world: World) -> None:
+    manifest = replica_set(replicas=1, strategy=RECREATE)
+    manifest["spec"]["template"]["metadata"]["annotations"] = FENCING
+    before = await run(world, "deployments.apps", manifest)
+    await lose_node(world)
+    assert alive(world) == before
+    await taint(world, taints.LEASE_OVER, "NoSchedule")
+    assert len(alive(world) - before) == len(world.all("pods")) == 1
 
 
 async def test_scaling_down_removes_pods_that_await_a_replacement(world: World) -> None:

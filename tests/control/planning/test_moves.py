@@ -9,6 +9,7 @@ memory, from 0 to 1, and -1 for a table slot without a node.
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -84,6 +85,22 @@ async def planned_moves(
     reply = await plan_moves(world.cache, placement_view(world).table, rng(), 0, bool)
     moves = [(move.pod, move.source, move.target) for move in reply.moves]
     return moves, {node_load.name: (node_load.before, node_load.after) for node_load in reply.nodes}
+
+
+@pytest.mark.parametrize(("strategy", "count"), [("RollingUpdate", 1), ("Recreate", 0)])
+async def test_a_pod_is_moved_only_if_it_may_run_beside_its_replacement(
+    strategy: str, count: int
+) -> None:
+    world = await cluster(*(node_manifest(f"n{n}", podCIDR=f"10.244.{n}.0/24") for n in (1, 2)))
+    await create_replica_set(world, ready=2)
+    owner = await world.create(
+        "deployments.apps", replica_set("web", 2, strategy={"type": strategy})
+    )
+    reference = owned_by(owner, "apps/v1", "Deployment", controller=True)
+    await world.change(
+        "replicasets.apps", "web", lambda web: web.metadata.ownerReferences.add(**reference)
+    )
+    assert len((await planned_moves(world))[0]) == count
 
 
 async def test_only_pods_that_are_safe_to_evict_are_moved() -> None:

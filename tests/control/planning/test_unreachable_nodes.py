@@ -128,3 +128,24 @@ async def test_plan_does_not_replace_a_stateful_pod_on_an_unreachable_node() -> 
     write.patch.patch = b'{"spec":{"template":{"metadata":{"annotations":{"a":"b"}}}}}'
     # `made` is the number of pods that the write would create.
     assert [effect.made for effect in (await plan(world, write)).effects] == [0]
+
+
+async def test_why_and_plan_explain_the_wait_of_a_recreate_deployment() -> None:
+    world = await cluster(node_manifest("n1"))
+    manifest = workload("beat", "1m", 1)
+    manifest["spec"]["strategy"] = {"type": "Recreate"}
+    await world.create("deployments.apps", manifest)
+    await settle(world)
+    await lose_node(world)
+    output = await why(world, "pods", world.all("pods")[0].metadata.name)
+    assert "its Deployment has the strategy Recreate; it will be evicted in 4m50s" in output
+    assert OUT_OF_SERVICE in output
+    write = planning_pb2.PlannedWrite()
+    write.patch.resource, write.patch.namespace = "deployments.apps", "default"
+    write.patch.name, write.patch.type = "beat", resources_pb2.MERGE_PATCH
+    write.patch.patch = b'{"spec":{"template":{"metadata":{"annotations":{"a":"b"}}}}}'
+    reply = await plan(world, write)
+    assert [effect.made for effect in reply.effects] == [0]
+    (remark,) = (text for text in reply.remarks if "unreachable node n1" in text)
+    assert "until the node confirms that it has stopped" in remark
+    assert OUT_OF_SERVICE in remark

@@ -24,8 +24,8 @@ from holdfast.control.sessions.liveness import INTERVAL_S_MIN, LivenessMonitor, 
 from tests.control.controllers.world import ADMIN, World, template
 
 SET = "statefulsets.apps"
-WORKLOADS = {"db": SET, "fenced": SET, "web": "replicasets.apps"}
-"""The resource of each workload, by name. Only "fenced" opts in to self-fencing."""
+WORKLOADS = {"db": SET, "fenced": SET, "web": "replicasets.apps", "writer": "replicasets.apps"}
+"""The resource of each workload. "fenced" opts in to self-fencing, and "writer" has a host path."""
 
 
 class AssignedPod(NamedTuple):
@@ -71,6 +71,10 @@ class Leader:
                 spec["podManagementPolicy"] = "Parallel"
             if name == "fenced":
                 pod_template["metadata"]["annotations"] = {fencing.ANNOTATION: "true"}
+            if name == "writer":
+                pod_spec = pod_template["spec"]
+                pod_spec["volumes"] = [{"name": "data", "hostPath": {"path": "/srv"}}]
+                pod_spec["containers"][0]["volumeMounts"] = [{"name": "data", "mountPath": "/data"}]
             metadata = {"name": name, "namespace": "default"}
             await self._world.create(
                 resource, {"metadata": metadata, "spec": {**spec, "template": pod_template}}

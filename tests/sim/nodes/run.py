@@ -4,7 +4,7 @@ Machines crash, are partitioned and lose their agents, while the control plane c
 is down for minutes (`Leader.available` is then False). Each run checks three promises of
 docs/ARCHITECTURE.md:
 
-- No pod of a StatefulSet runs twice (I5).
+- No pod of a StatefulSet runs twice (I5), and no replica that writes to a host path does.
 - A node stops no pod by itself unless the pod opted in to self-fencing (I7).
 - A node outage of less than a minute deletes no pod that has not been replaced (I11).
 
@@ -95,7 +95,7 @@ class _Run:
                 Violation(Checker.IDENTITY, f"at {self._now} s {message}")
                 for message in duplicate_pods(self._machines)
             ]
-            violations += self._check_fenced_pods()
+            violations += self._check_fenced_pods() + self._check_writers()
         if not violations:
             violations += self._check_all_running()
         pairs = as_pairs(violations)
@@ -140,6 +140,13 @@ class _Run:
             ]
             machine.fenced.clear()
         return violations
+
+    def _check_writers(self) -> list[Violation]:
+        """Return a violation if a replica with a host path runs beside its replacement."""
+        runs = (run for machine in self._machines for run in machine.runs.values())
+        count = sum(run.pod.name.startswith("writer-") for run in runs)
+        message = f"at {self._now} s {count} writers run instead of {REPLICAS}"
+        return [Violation(Checker.IDENTITY, message)] if count > REPLICAS else []
 
     def _check_deleted_pods(self) -> list[Violation]:
         """Return a violation per running pod that was deleted without a replacement.
