@@ -135,6 +135,11 @@ async def read_matches(
     return [line async for reply in search_logs(client, request) for line in reply.lines]
 
 
+def incomplete_logs() -> ApiError:
+    """Return the error that ends a search whose result may lack lines."""
+    return ApiError(Reason.UNAVAILABLE, "some lines may be missing: see the warnings above")
+
+
 async def search_logs(
     client: Client, request: log_search_pb2.LogSearchRequest
 ) -> AsyncGenerator[log_search_pb2.LogSearchReply]:

@@ -17,6 +17,7 @@ from holdfast.api.rpc.v1 import traffic_pb2_grpc
 from holdfast.api.rpc.v1.gateways_pb2 import RouteOwner
 from holdfast.api.rpc.v1.traffic_pb2 import AccessLogLine, AccessLogRequest
 from holdfast.cli import terminal
+from holdfast.cli.streams import incomplete_logs
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -54,7 +55,7 @@ async def print_log(client: Client, route: RouteOwner, opts: dict[str, Any]) -> 
     output, bytes_left = terminal.LogWriter(sys.stdout), opts["limit_bytes"] or _INT64_MAX
     await client.find_leader()
     call = traffic_pb2_grpc.RoutesStub(client.channel).Logs(request, metadata=client.metadata())
-    is_empty = True
+    is_empty, is_incomplete = True, False
     try:
         async for chunk in call:
             if chunk.lines and request.pattern and not chunk.is_filtered:
@@ -63,6 +64,7 @@ async def print_log(client: Client, route: RouteOwner, opts: dict[str, Any]) -> 
             is_empty = is_empty and not chunk.lines
             for warning in chunk.warnings:
                 click.echo(f"Warning: {warning}", err=True)
+                is_incomplete = True
             data = "".join(_format(line, opts) for line in chunk.lines).encode()[:bytes_left]
             await output.write(data)
             bytes_left -= len(data)
@@ -75,6 +77,8 @@ async def print_log(client: Client, route: RouteOwner, opts: dict[str, Any]) -> 
         raise grpc_status.from_rpc_error(error) from None
     finally:
         call.cancel()
+    if is_incomplete and not request.follow:
+        raise incomplete_logs()
     if is_empty and request.search:
         click.echo("No matching lines found.", err=True)
 

@@ -21,7 +21,7 @@ from holdfast.cli import session, terminal
 from holdfast.cli.features.log_search.cursor import LogCursor
 from holdfast.cli.input import resource_args
 from holdfast.cli.output.diagnosis import sanitize_line
-from holdfast.cli.streams import search_logs
+from holdfast.cli.streams import incomplete_logs, search_logs
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -84,6 +84,7 @@ async def _search(
     client.learn([address for member in status.members for address in member.endpoints])
     cursor, broken_at = LogCursor(request, time.time_ns()), None
     while True:
+        is_incomplete = False
         try:
             async with contextlib.aclosing(search_logs(client, request)) as replies:
                 async for reply in replies:
@@ -92,9 +93,10 @@ async def _search(
                         broken_at = None
                     for warning in reply.warnings:
                         session.warn(warning)
+                    is_incomplete = reply.incomplete or is_incomplete
                     if lines := cursor.advance(reply.lines, caught_up=reply.caught_up):
                         yield lines
-            return
+            break
         except ApiError as error:
             if error.reason not in _INTERRUPTIONS:
                 raise
@@ -105,6 +107,8 @@ async def _search(
                 raise
         await asyncio.sleep(RETRY_PAUSE_S)
         request = cursor.resume(time.time_ns())
+    if is_incomplete:
+        raise incomplete_logs()
 
 
 def format_lines(

@@ -38,6 +38,8 @@ class NodeFeed:
         self.has_pods = False
         self.failure = ""
         """Why the node does not answer, or "" if it does."""
+        self.has_gaps = False
+        """Whether the node has failed to deliver some of its lines."""
         self.problems: list[str] = []
         """What went wrong on the node, until the merge reports it."""
         self._notify = notify
@@ -91,6 +93,7 @@ class NodeFeed:
             self.progress_ns = max(self.progress_ns, batch.progress_ns, *times)
             if batch.problem:
                 self.problems = [f'node "{self.node}": {batch.problem[:512]}']
+                self.has_gaps = True
             self._notify()
             if batch.caught_up:
                 self.end_history()

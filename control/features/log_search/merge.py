@@ -69,6 +69,7 @@ class LogMerge:
         self._opening = asyncio.Semaphore(OPENING_MAX)
         self._slices = Slices()
         self._suspect_nodes: set[str] = set()
+        self._is_tail_cut = False
 
     @property
     def has_pods(self) -> bool:
@@ -85,7 +86,8 @@ class LogMerge:
                 history = self._tail(history, request.tail_lines)
             async for reply in history:
                 yield reply
-            yield wire.LogSearchReply(caught_up=True)
+            has_gaps = any(feed.has_gaps for feed in self._feeds.values())
+            yield wire.LogSearchReply(caught_up=True, incomplete=has_gaps or self._is_tail_cut)
             if self._following is not None:
                 self._following.set()
                 async for reply in self._new_lines():
@@ -119,6 +121,7 @@ class LogMerge:
                 finally:
                     stream.finish()
             except ApiError as error:
+                feed.has_gaps = True
                 detail = error.message[:512]
                 problem = f'node "{feed.node}" did not answer: {detail}' if is_open else detail
                 if problem != feed.failure:
@@ -217,6 +220,7 @@ class LogMerge:
                     is_cut = len(kept) <= count
                     kept_bytes -= _cost(kept.popleft())
         if is_cut and len(kept) < count:
+            self._is_tail_cut = True
             warning = f"only the last {len(kept)} lines fit into {TAIL_BYTES_MAX >> 20} MiB"
             yield wire.LogSearchReply(warnings=[warning])
         for reply in _pack(kept):

@@ -57,7 +57,7 @@ async def events(nodes, hold_s=600, **fields):
             for event in (*reply.warnings, *(line.time_ns for line in reply.lines)):
                 yield event
             if reply.caught_up:
-                yield "caught up"
+                yield "incomplete" if reply.incomplete else "caught up"
 
 
 def interleaved():
@@ -70,7 +70,7 @@ def interleaved():
 
 async def test_lines_are_merged_by_time_and_missing_nodes_are_named():
     received = [event async for event in events(interleaved())]
-    assert received == ['node "c" is not connected', *range(1, 10), "caught up"]
+    assert received == ['node "c" is not connected', *range(1, 10), "incomplete"]
 
 
 @pytest.mark.parametrize(
@@ -88,7 +88,7 @@ async def test_a_node_that_speaks_for_another_nodes_pod_is_named(node, time_s, i
 
 async def test_the_tail_is_that_of_all_nodes_together():
     received = [event async for event in events(interleaved(), tail_lines=3)]
-    assert received[1:] == [7, 8, 9, "caught up"]
+    assert received[1:] == [7, 8, 9, "incomplete"]
 
 
 async def test_a_silent_node_holds_up_the_others_only_for_a_while():

@@ -175,5 +175,5 @@ def test_a_node_that_does_not_answer_is_named(lab: Cluster) -> None:
     lab.holdfast("apply", "-f", "-", stdin="{apiVersion: v1, kind: Node, metadata: {name: absent}}")
     result = lab.attempt(HOLDFAST, "logs", "--search")
     lab.holdfast("delete", "node", "absent")
-    assert result.returncode == 0
+    assert result.returncode == 1
     assert 'Warning: node "absent" is not connected\n' in result.stderr
