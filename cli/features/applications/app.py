@@ -208,17 +208,29 @@ async def undo(client: Client, application: Application, number: int | None, **o
 @command.command("copy")
 @click.argument("destination", metavar="NAMESPACE")
 @click.option("--host", default="", help="Host name under which to serve the copy.")
+@click.option(
+    "--allow-egress",
+    is_flag=True,
+    help="Let the copy reach outside services, for which it has the original's credentials.",
+)
 @release_flags.timeout
 @with_application
 async def copy(client: Client, application: Application, destination: str, **opts: Any) -> None:
     """Copy the application with its data into NAMESPACE, for example for staging.
 
-    The copy's scheduled tasks are suspended, and it never serves the original's hosts. If the
-    command is interrupted, run it again.
+    The copy reaches only its namespace and DNS, its scheduled tasks are suspended, and it never
+    serves the original's hosts. If the command is interrupted, run it again.
     """
     from holdfast.cli.features.applications.copy import make_copy
 
-    await make_copy(client, application, destination, opts["host"], opts["timeout"] or None)
+    await make_copy(
+        client,
+        application,
+        destination,
+        opts["host"],
+        opts["timeout"] or None,
+        allows_egress=opts["allow_egress"],
+    )
 
 
 @command.command("variables")
