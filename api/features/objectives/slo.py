@@ -10,6 +10,7 @@ from decimal import Decimal
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holdfast.api import times
+from holdfast.api.objects import surge
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -151,5 +152,9 @@ def is_named(objective: ServiceLevelObjective, workload: RollingWorkload) -> boo
 
 
 def excludes(objective: ServiceLevelObjective, workload: RollingWorkload) -> bool:
-    """Return whether `spec.workloads` lists only other workloads."""
-    return bool(objective.spec.workloads) and not is_named(objective, workload)
+    """Return whether `spec.workloads` lists only other workloads, or omits one that needs it.
+
+    A workload needs it if its replicas would write to the same volume, as a database's would.
+    """
+    needs_name = objective.spec.workloads or surge.written_sources(workload.spec.template)
+    return bool(needs_name) and not is_named(objective, workload)

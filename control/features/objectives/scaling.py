@@ -168,6 +168,8 @@ def _reason_not_to_scale(
         reason, message = ScalingReason.NOT_SCALABLE, "it is being deleted"
     elif slo.excludes(objective, workload.entry.message):
         reason, message = ScalingReason.NOT_NAMED, "spec.workloads does not name it"
+        if not objective.spec.workloads:
+            message = f"its replicas would write to the same volume, and {message}"
     elif workload.other_scaler:
         reason, message = ScalingReason.OTHER_SCALER, f"{workload.other_scaler} scales it"
     elif not workload.replicas:

@@ -161,6 +161,18 @@ def test_replicas_of_a_peer_that_divides_differently_do_not_count(
     assert share.replicas == replicas
 
 
+async def test_replicas_that_must_not_run_twice_stay_in_a_silent_cluster(
+    clusters: SimulatedFederation,
+) -> None:
+    tree = deployment()
+    tree["spec"]["strategy"] = {"type": "Recreate"}
+    await _apply(clusters, tree, placement())
+    before = clusters.replicas()
+    clusters.isolate("us")
+    await clusters.run()
+    assert clusters.replicas() == before
+
+
 async def test_a_rollout_passes_over_a_silent_cluster(clusters: SimulatedFederation) -> None:
     await _apply(clusters, deployment(), placement())
     clusters.isolate("us")

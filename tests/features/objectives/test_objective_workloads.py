@@ -145,6 +145,19 @@ async def test_a_stateful_set_shrinks_only_once_it_is_named(bound: dict[str, Any
     assert world.get(STATEFUL_SETS, "db").spec.replicas < 3
 
 
+async def test_a_volume_gets_no_second_writer_until_the_workload_is_named() -> None:
+    database = stateful_set("db", 1)
+    pod = database["spec"]["template"]["spec"]
+    pod["volumes"] = [{"name": "data", "hostPath": {"path": "/srv/data"}}]
+    pod["containers"][0]["volumeMounts"] = [{"name": "data", "mountPath": "/data"}]
+    world = await cluster_with(STATEFUL_SETS, database, minReplicas=2)
+    await serve_from(world, 20, {"StatefulSet/db": FAST})
+    assert (listed(world), reason(world, slo.ACTIVE)) == ({"StatefulSet/db": 1}, "NotNamed")
+    await world.change(slo.RESOURCE, "web", lambda o: o.spec.workloads.append("statefulset/db"))
+    await serve_from(world, 20, {"StatefulSet/db": FAST})
+    assert listed(world) == {"StatefulSet/db": 2}
+
+
 async def test_an_objective_that_names_workloads_scales_no_others() -> None:
     world = await cluster(workloads=["deployment/api"])
     await serve(world, 20, SLOW)

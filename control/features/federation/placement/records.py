@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 from holdfast.api.features.federation import placements
 from holdfast.api.features.federation.placements import PlacedPhase
 from holdfast.api.features.federation.rules import parse_patch
-from holdfast.api.objects import template_namespaces
+from holdfast.api.objects import surge, template_namespaces
 from holdfast.api.objects.labels import LAST_APPLIED
 from holdfast.api.placements.v1.placements_pb2 import PlacedCluster, PlacedObjectSpec
 from holdfast.control.features.federation.placement import manifests
@@ -94,6 +94,11 @@ def set_content(spec: PlacedObjectSpec, kind: Kind, template: CacheEntry) -> Non
     spec.lastApplied = metadata.annotations.get(LAST_APPLIED, "")
     if spec.resource in manifests.SCALED:
         spec.replicas = template.message.spec.replicas
+    spec.ClearField("exclusive")
+    if spec.resource == placements.DEPLOYMENTS:
+        deployment = template.message
+        if surge.overlap_risk(deployment.spec.template, deployment, spec.replicas):
+            spec.exclusive = True
 
 
 def place(

@@ -44,19 +44,20 @@ def share_of(
     """Return the share of a cluster that runs `current` replicas now.
 
     The replicas are divided among the clusters that are not silent. A cluster that has more than
-    that gives up a replica only once it is available elsewhere.
+    that gives up a replica only once it is available elsewhere. A silent cluster may still run its
+    replicas, so it keeps the exclusive ones, and those that move stop first.
     """
     weights = {
         item.name: item.weight
         for item in spec.clusters
-        if not item.leaving and not is_silent(item.name)
+        if not item.leaving and (spec.exclusive or not is_silent(item.name))
     }
     if spec.divided:
         targets = placements.divide(spec.replicas, weights, name_of(spec))
     else:
         targets = dict.fromkeys(weights, spec.replicas)
     target = targets.pop(cluster, 0)
-    if current <= target:
+    if current <= target or spec.exclusive:
         return ReplicaShare(target, 0)
     # A peer that divides differently may be counting on this cluster's replicas in turn.
     division = division_of(spec)
