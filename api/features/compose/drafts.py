@@ -15,7 +15,7 @@ from holdfast.api.features.compose.context import ComposeConversion, ConvertOpti
 from holdfast.api.features.compose.loader import ProjectFiles
 from holdfast.api.features.compose.projects import ComposeProject
 from holdfast.api.features.gateway.gateway import COMPRESSION_ANNOTATION
-from holdfast.api.features.releases import changes, objects, records
+from holdfast.api.features.releases import changes, handovers, objects, records
 from holdfast.api.features.releases.changes import DescribedObject, LiveTrees
 from holdfast.api.features.releases.merge import AllFields
 from holdfast.api.features.releases.planner import ReleaseDraft
@@ -118,6 +118,7 @@ def draft(
     wanted += [changes.removal_of(live[key]) for key in removed]
     wanted, confinements = copies.confine(wanted, live)
     warnings += confinements
+    handovers.check(wanted)
     if not options.allows_detach:
         changes.check_detached(wanted, live)
     result = {**live, **{change.key: change.after for change in wanted}}
@@ -134,6 +135,18 @@ def draft(
     backups = steps.backup_steps(converted.project, converted.services)
     plan_steps = partial(steps.plan_steps, backing, releasing, live, backups=backups)
     return ReleaseDraft(options.summary, wanted, live, warnings, plan_steps, options.commit)
+
+
+def check_orphans(release: ReleaseDraft, services: Iterable[str]) -> None:
+    """Raise ApiError if a workload that is none of the `services` stays, and loses its volume."""
+    known, changed = set(map(names.label_value, services)), {each.key for each in release.changes}
+    orphans = (
+        tree
+        for key, tree in release.live.items()
+        if key[0] == "Deployment" and key not in changed
+        if tree["metadata"]["labels"].get(names.SERVICE_LABEL) not in known
+    )
+    handovers.check_orphans(release.changes, orphans)
 
 
 def keep_jobs(release: ReleaseDraft, kept: Collection[str]) -> ReleaseDraft:

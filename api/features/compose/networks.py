@@ -15,17 +15,8 @@ from holdfast.api.features.compose import names, short_forms
 from holdfast.api.features.compose.context import ComposeConversion, PodDraft, Tree, compact
 from holdfast.api.features.compose.errors import invalid
 from holdfast.api.names import ip, search_domain, subdomain
-from holdfast.api.objects import dns_service
+from holdfast.api.objects import dns_service, network_policy
 
-_DNS_EGRESS = {
-    "to": [
-        {
-            "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "kube-system"}},
-            "podSelector": {"matchLabels": {"k8s-app": "kube-dns"}},
-        }
-    ],
-    "ports": [{"port": 53, "protocol": "UDP"}, {"port": 53, "protocol": "TCP"}],
-}
 _SERVICE_NAME = re.compile(r"[a-z]([a-z0-9-]{0,61}[a-z0-9])?")
 _HOSTNAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 
@@ -205,7 +196,7 @@ def _isolate(pod: PodDraft, public_ports: list[Tree]) -> None:
             spec = {"policyTypes": ["Ingress"], "ingress": [{"ports": public_ports}]}
         if all(network.get("internal") for network in networks):
             spec["policyTypes"] = [*spec.get("policyTypes", ()), "Egress"]
-            spec["egress"] = [{"to": peers}, _DNS_EGRESS]
+            spec["egress"] = [{"to": peers}, network_policy.dns_egress_rule()]
     if spec:
         spec["podSelector"] = {"matchLabels": conversion.labels(pod.name)}
         name = names.object_name(pod.name)

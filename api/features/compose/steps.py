@@ -14,7 +14,7 @@ from collections.abc import Collection, Mapping, Sequence
 from holdfast.api.features.compose import extension, names, one_off
 from holdfast.api.features.compose.context import Tree
 from holdfast.api.features.compose.projects import ComposeProject
-from holdfast.api.features.releases import changes, objects
+from holdfast.api.features.releases import changes, handovers, objects
 from holdfast.api.features.releases.changes import LiveTrees
 from holdfast.api.features.releases.records import (
     CLAIM,
@@ -95,10 +95,16 @@ def plan_steps(
         or (key[0] in ("NetworkPolicy", "Service") and key not in live)
     }
     early |= {source for key in early for source in objects.sources_of(trees[key])}
+    # A renamed database must be gone before its successor starts.
+    early |= {
+        giver.key
+        for _, giver, taker in handovers.find(completed)
+        if giver.after is None and taker.key in early
+    }
     prepared = [_marked_if_new(change, release) for change in completed if change.key in early]
     rest = [change for change in completed if change.key not in early]
     awaited = changes.awaited(completed, release)
-    ready = sorted(key for key in early if key[0] == "Deployment" or key in awaited)
+    ready = sorted(key for key in early & trees.keys() if key[0] == "Deployment" or key in awaited)
     pending = {change.key: change.after for change in rest if change.after is not None}
     return [
         ReleaseStep(StepPurpose.PREPARE, prepared, ready),

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import NamedTuple
 
 from holdfast.api.errors import Reason, tolerating
-from holdfast.api.features.releases import changes, records
+from holdfast.api.features.releases import changes, handovers, records
 from holdfast.api.features.releases.changes import LiveTrees, single_step
 from holdfast.api.features.releases.records import (
     ObjectChange,
@@ -49,6 +49,7 @@ def plan_release(
     number, superseded = history[-1].info.number + 1 if history else 1, in_last_step(history)
     name = records.release_name(application, number)
     completed = changes.complete(draft.changes, draft.live, superseded and superseded.plan(), name)
+    handovers.check(completed)
     has_served = any(each.state.phase is ReleasePhase.SUCCEEDED for each in history)
     has_workloads = any(kind in records.WORKLOADS for kind, _ in draft.live)
     # Workloads that are older than the first release may well be serving.

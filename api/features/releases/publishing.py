@@ -19,7 +19,7 @@ from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.bulk.pending_references import PendingObject, correct_warnings
 from holdfast.api.client.events import EventType, Write, WriteVerb
 from holdfast.api.errors import ApiError, Reason, conflict, tolerating
-from holdfast.api.features.releases import changes, objects, planner, records
+from holdfast.api.features.releases import changes, handovers, objects, planner, records
 from holdfast.api.features.releases.planner import ReleaseDraft
 from holdfast.api.features.releases.records import (
     ObjectChange,
@@ -126,8 +126,8 @@ class ReleaseClient:
         """Make a release, once an earlier one has reached its last step or has been taken back.
 
         Unless `is_supervised`, this writes the objects itself, and records a release that has
-        succeeded. It does the same if the cluster is too old for releases. `report` gets a sentence
-        about each wait.
+        succeeded, unless it has a release command or hands a volume over. It does the same if the
+        cluster is too old for releases. `report` gets a sentence about each wait.
         """
         for _ in range(ATTEMPTS_MAX):
             history = await self._await_turn(timeout_s, report)
@@ -244,7 +244,7 @@ class ReleaseClient:
             records.to_secret, self.application, self.namespace, info, plan
         )
         has_command = len(plan.steps) > 1
-        if is_supervised or has_command:
+        if is_supervised or has_command or handovers.find(planned):
             if not secret.data:
                 limit = f"{records.STORED_BYTES_MAX >> 10} KiB after compression"
                 raise ApiError(Reason.TOO_LARGE, f"the release's changes are larger than {limit}")

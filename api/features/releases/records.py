@@ -157,6 +157,13 @@ class ReleaseState(NamedTuple):
     """Whether all pods are new and ready, and only the rollback windows are still open."""
     backup: str = ""
     """The name of the Backup that it has begun."""
+    stopping: str = ""
+    """The name of the pod for which it waits, because another workload is to get its volume."""
+
+    @property
+    def awaited_stop(self) -> str:
+        """A clause about `stopping`, or ""."""
+        return self.stopping and f"waits for pod/{self.stopping} to stop and free its volume"
 
     @property
     def is_finished(self) -> bool:

@@ -158,7 +158,7 @@ class _Follower:
 
     def _position(self) -> object:
         state = self._release.state
-        return state.phase, state.step, state.is_written, state.is_live
+        return state.phase, state.step, state.is_written, state.is_live, state.stopping
 
     def _limit_s(self) -> float:
         state = self._release.state
@@ -176,6 +176,8 @@ class _Follower:
         while self._announced < state.step + is_written:
             await self._announce(progress, self._announced)
             self._announced += 1
+        if state.stopping and not before.stopping:
+            _note(f"{self._subject} {state.awaited_stop}")
         if has_failed:
             progress.text(f"rolling {self._subject} back")
         elif state.is_live and not before.is_live and not state.is_finished:

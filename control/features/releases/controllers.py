@@ -5,6 +5,7 @@
 
 Every write is committed together with the release's new state, and as the release's author, who
 must still be allowed to make it (I15). A rollback needs no permission, and never touches a claim.
+In both directions, a workload gets a volume only after its previous writer has stopped.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -18,7 +19,7 @@ from typing import TYPE_CHECKING
 from holdfast.api import identity, multimaps, phrases
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backups
-from holdfast.api.features.releases import objects, records
+from holdfast.api.features.releases import handovers, objects, records
 from holdfast.api.features.releases.merge import Tree
 from holdfast.api.features.releases.records import (
     ObjectChange,
@@ -44,11 +45,11 @@ from holdfast.control.controllers.reconcile import (
 from holdfast.control.controllers.registration import ControllerRegistration, ControllerRegistry
 from holdfast.control.controllers.updates import event_about
 from holdfast.control.features.backups import team_rules
-from holdfast.control.features.releases import backup_step, workloads
+from holdfast.control.features.releases import backup_step, previous_writers, workloads
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
-    from holdfast.api.core.v1.core_pb2 import Secret
+    from holdfast.api.core.v1.core_pb2 import Pod, Secret
     from holdfast.control.cache import CacheEntry, CacheUpdate
 
 WRITES_MAX = 99
@@ -193,7 +194,11 @@ class _Reconcile:
 
     def _write_step(self) -> Decision:
         state, step = self._state, self._plan.steps[self._state.step]
-        batch = step.changes[state.written : state.written + WRITES_MAX]
+        batch, writer = self._next_batch(step.changes)
+        if writer is not None:
+            if self._is_overdue(writer):
+                return self._fail(f"pod/{writer.metadata.name} has not stopped using its volume")
+            return self._await_stop(writer)
         # A Job cannot be changed, and its deletion cannot share a commit with its creation.
         replaced = (self._live(each.key) for each in batch if each.kind == "Job" and each.after)
         if deletions := [Intent.deletion_of(entry) for entry in replaced if entry is not None]:
@@ -207,9 +212,27 @@ class _Reconcile:
                 )
         written = state.written + len(batch)
         state = state._replace(
-            written=written, is_written=written == len(step.changes), since=self._now
+            written=written, is_written=written == len(step.changes), since=self._now, stopping=""
         )
         return self._commit(self._authorized(filter(None, intents)), state)
+
+    def _next_batch(self, changes: Sequence[ObjectChange]) -> tuple[list[ObjectChange], Pod | None]:
+        """Return the changes to write next, and a pod that must have stopped before."""
+        leading, written = handovers.leading(changes), self._state.written
+        first = [change for change in changes if change.key in leading]
+        if written < len(first):
+            return first[written : written + WRITES_MAX], None
+        rest = [change for change in changes if change.key not in leading]
+        batch = rest[written - len(first) :][:WRITES_MAX]
+        return batch, previous_writers.find(self._view, self._namespace, batch)
+
+    def _is_overdue(self, writer: Pod) -> bool:
+        return self._now >= self._state.since + previous_writers.patience_s(writer)
+
+    def _await_stop(self, writer: Pod) -> Decision:
+        if self._state.stopping == writer.metadata.name:
+            return Decision(requeue_at=self._now + POLL_S)
+        return self._commit((), self._state._replace(stopping=writer.metadata.name))
 
     def _await_step(self, *, is_followed: bool) -> Decision:
         step = self._plan.steps[self._state.step]
@@ -247,22 +270,33 @@ class _Reconcile:
 
     def _reverted_changes(self) -> list[ObjectChange]:
         """Return what a rollback writes, which includes the changes of a superseded release."""
+        is_first, lasting = self._plan.is_first, [*self._plan.lasting_changes()]
+        # A first release keeps its new workloads, so those whose volumes they have stay away.
+        replaced = handovers.removed_givers(lasting) if is_first else ()
         return [
             change
             for index, step in enumerate(self._plan.steps)
             if step.purpose is not StepPurpose.COMMAND
             for change in step.changes
-            if change.kind not in (records.CLAIM, "Job")
-            if not (self._plan.is_first and change.fallback is None)
+            if change.kind not in (records.CLAIM, "Job") and change.key not in replaced
+            if not (is_first and change.fallback is None)
             if index <= self._state.step or change.before != change.fallback
         ]
 
     def _roll_back(self, rejection: str) -> Decision:
-        state, reverted = self._state, self._reverted_changes()
-        batch = reverted[state.written : state.written + WRITES_MAX]
-        intents = []
+        state = self._state._replace(stopping="")
+        reverted = {change.key: change for change in self._reverted_changes()}
+        reversals, writer = self._next_batch([*map(handovers.reversal_of, reverted.values())])
+        if writer is not None and not self._is_overdue(writer):
+            return self._await_stop(writer)
+        batch, intents = [reverted[each.key] for each in reversals], []
         if self._memory.is_careful or rejection:
             batch = batch[:1]
+        for index, change in enumerate(batch):
+            if change.kind == "Deployment" and writer is not None:
+                batch[index], advice = self._kept_stopped(change)
+                message = phrases.truncate(state.message + advice, MESSAGE_BYTES_MAX)
+                state = state._replace(message=message)
         if rejection and self._memory.is_careful and self._now >= state.since + ROLLBACK_S:
             message = f"{state.message}; a part could not be rolled back: {rejection}"
             state = state._replace(message=phrases.truncate(message, MESSAGE_BYTES_MAX))
@@ -273,6 +307,19 @@ class _Reconcile:
         return self._commit(
             intents, state._replace(written=written, is_written=written >= len(reverted))
         )
+
+    def _kept_stopped(self, change: ObjectChange) -> tuple[ObjectChange, str]:
+        """Return a change whose rollback starts no second writer, and what to tell the user."""
+        writer = previous_writers.find(self._view, self._namespace, [handovers.reversal_of(change)])
+        if writer is None or change.fallback is None:
+            return change, ""
+        spec = change.fallback["spec"]
+        advice = (
+            f"; {change.name} stays stopped. When pod/{writer.metadata.name} is gone, run `holdfast"
+            f" scale deployment/{change.name} --replicas={spec.get('replicas', 1)}"
+            f" -n {self._namespace}`"
+        )
+        return change._replace(fallback=change.fallback | {"spec": spec | {"replicas": 0}}), advice
 
     def _reversal(self, change: ObjectChange) -> Intent | None:
         if change.after is not None:

@@ -2,7 +2,7 @@
 
 After a rollback the earlier release serves again, so nothing else would show the failure once the
 client is gone. A new Service has no pods until the release command has succeeded, which would look
-like a mistake in its selector.
+like a mistake in its selector. So would one whose release waits for a volume's previous writer.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -14,7 +14,8 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.features.releases import records
 from holdfast.api.features.releases.records import ReleasePhase, StoredRelease
-from holdfast.api.objects.release_marks import RELEASE
+from holdfast.api.objects.labels import COMPOSE_PROJECT
+from holdfast.api.objects.release_marks import RELEASE, UNFINISHED
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState
 from holdfast.control.planning.diagnosis.rules import HealthRules
@@ -77,12 +78,38 @@ def _diagnose_early_service(
     return diagnosis
 
 
+def _held_release(context: DiagnosisContext, entry: CacheEntry[Service]) -> StoredRelease | None:
+    """Return the release that leaves a Service without pods while it waits for a pod to stop."""
+    namespace, project = entry.key.namespace, entry.labels.get(COMPOSE_PROJECT)
+    if not project or any(context.selected_workloads(namespace, dict(entry.message.spec.selector))):
+        return None
+    secrets = context.cluster.list("secrets", namespace)
+    for release in records.history([each.message for each in secrets if UNFINISHED in each.labels]):
+        pod = context.cluster.get("pods", namespace, release.state.stopping)
+        if pod is not None and pod.labels.get(COMPOSE_PROJECT) == project:
+            return release
+    return None
+
+
+def _diagnose_held_service(
+    context: DiagnosisContext, entry: CacheEntry[Service], _pods: Sequence[CacheEntry]
+) -> Diagnosis:
+    release = _held_release(context, entry)
+    assert release is not None, "the rule applies only then"
+    return Diagnosis(progress=f"release {release.info.number} {release.state.awaited_stop}")
+
+
 def _advice(entry: CacheEntry) -> str:
     return f"correct it and deploy again; see `holdfast app releases -n {entry.key.namespace}`"
 
 
 def register(rules: HealthRules) -> None:
     """Add the feature's health rules."""
+    rules.override(
+        ("services",),
+        lambda context, entry: _held_release(context, entry) is not None,
+        _diagnose_held_service,
+    )
     rules.override(
         ("services",),
         lambda context, entry: _awaited_release(context, entry) is not None,

@@ -62,14 +62,17 @@ class Shop:
         return shop
 
     def change_leader(self):
-        self.world.start(
+        self.world.start(*self.controllers())
+
+    def controllers(self):
+        return [
             ReleaseController(),
             ConfigurationController(),
             DependencyController(),
             DeploymentController(),
             ReplicaSetController(),
             JobController(),
-        )
+        ]
 
     @property
     def live(self):
