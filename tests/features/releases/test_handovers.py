@@ -98,7 +98,7 @@ async def test_a_pod_that_never_stops_gets_no_rival(shop):
 
 async def test_a_failed_first_release_keeps_only_the_new_name():
     shop = await SlowShop.create()
-    for described in (services(worker="broken"), renamed(code="app:2", worker="broken")):
+    for described in (services(worker="broken"), renamed(color="blue", worker="broken")):
         await shop.deploy(described)
         assert (await shop.finish()).phase is FAILED
     assert shop.writers == ["postgres"]
