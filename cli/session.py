@@ -85,7 +85,6 @@ class ClusterTarget:
     def config(self) -> Config:
         """Return the kubeconfig with the flags applied to the context. Raises ApiError."""
         with deferring(*_SELDOM_USED):
-            from holdfast.api import kubeconfig
             from holdfast.api.kubeconfig import resolution
 
         if "" in (self.server, self.token):  # as from a variable that is not set
@@ -95,8 +94,16 @@ class ClusterTarget:
             step = "use sudo" if os.geteuid() else "run `holdfast repair`"
             message = f"there is no kubeconfig at {LOCAL_KUBECONFIG} that you can read: {step}"
             raise ApiError(Reason.NOT_FOUND, message)
-        config = kubeconfig.read(self.files)
+        config = self.stored_config
         return resolution.resolve(config, self.context, self.server or "", self.token or "")
+
+    @property
+    def stored_config(self) -> Config:
+        """Return the kubeconfig as it is stored, which needs no network. Raises ApiError."""
+        with deferring(*_SELDOM_USED):
+            from holdfast.api import kubeconfig
+
+        return kubeconfig.read(self.files)
 
     @property
     def endpoint(self) -> Endpoint:
@@ -134,7 +141,7 @@ class ClusterTarget:
             return self.namespace_flag
         if not any(path.exists() for path in self.files):
             return "default"
-        return kubeconfig.namespace(kubeconfig.read(self.files), self.context)
+        return kubeconfig.namespace(self.stored_config, self.context)
 
 
 def options(function: Callable[..., None]) -> Callable[..., None]:
@@ -287,6 +294,15 @@ class WarningPrinter:
 def warn(text: str) -> None:
     """Print a warning on standard error, without control characters."""
     click.echo(f"Warning: {printable(text)}", err=True)
+
+
+def announce(target: ClusterTarget, namespace: str, subject: str) -> None:
+    """Say on standard error where a command is about to change an application."""
+    config = target.stored_config
+    context = target.context or config.current
+    cluster = config.clusters.get(str(config.contexts.get(context, {}).get("cluster")), {})
+    place = f"{target.server or cluster.get('server')} (context {context})"
+    click.echo(printable(f"Target: {subject} in namespace {namespace} on {place}"), err=True)
 
 
 def unsupported(client: Client, command: str) -> ApiError:

@@ -10,6 +10,8 @@ from collections.abc import Mapping
 from holdfast.api.objects.labels import COMPOSE_PROJECT
 
 SITE_LABEL = "app"
+SERVICE_LABEL = "compose.holdfast.dev/service"
+VARIABLES_SUFFIX = "-env"
 MANAGED_BY, SITE_MANAGER = "app.kubernetes.io/managed-by", "holdfast-deploy"
 PROCESS_ANNOTATION = "compose.holdfast.dev/process"
 """On a pod template of a site, the name of its process type, such as "web"."""
@@ -24,6 +26,12 @@ def application_in(labels: Mapping[str, str]) -> tuple[str, str] | None:
     if labels.get(MANAGED_BY) == SITE_MANAGER and (site := labels.get(SITE_LABEL)):
         return SITES, site
     return None
+
+
+def holds_variables(secret: str, labels: Mapping[str, str]) -> bool:
+    """Return whether the Secret of this name has the variables of a site or a project's service."""
+    is_own = SERVICE_LABEL in labels if COMPOSE_PROJECT in labels else application_in(labels)
+    return bool(is_own) and secret.endswith(VARIABLES_SUFFIX)
 
 
 def is_application_pod(labels: Mapping[str, str], annotations: Mapping[str, str]) -> bool:

@@ -250,7 +250,7 @@ class _ApplyRun:
         async with StatusLine("pruning") as progress:
             candidates = await applyset.departed(client, members, self._objects)
             selection = await safeguards.select_pruned(
-                client, candidates, with_data=options.prune_data
+                client, candidates, self._objects, with_data=options.prune_data
             )
             departed = [
                 AwaitedObject(kind, applyset.key_of(kind, message), message.metadata.uid, True)

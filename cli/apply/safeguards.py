@@ -1,22 +1,24 @@
 """Finds the objects that an undo or a prune must not delete (I14).
 
 An object stays if it holds data, or if its deletion would cascade to one that does. A prune also
-keeps what the revisions of the remaining workloads need, so that each can be rolled back to.
+keeps what the revisions of the remaining workloads need, so that each can be rolled back to,
+and the variables of applications.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import click
 
-from holdfast.api import codec, kinds
+from holdfast.api import claim_users, codec, kinds
 from holdfast.api.bulk.batching import CRD_RESOURCE, BulkKey
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kinds import Kind, held_data
 from holdfast.api.objects import references
+from holdfast.api.objects.application_labels import holds_variables
 from holdfast.api.objects.pods import sources
 from holdfast.cli.apply.applyset import key_of
 from holdfast.cli.input import discovery
@@ -25,8 +27,11 @@ from holdfast.cli.output.printer import full_name
 if TYPE_CHECKING:
     from holdfast.api.apps.v1.apps_pb2 import ControllerRevision, ReplicaSet
     from holdfast.api.client import Client
+    from holdfast.api.messages import UnknownObject
+    from holdfast.cli.input.manifests import ObjectManifest
 
 LiveObject = tuple[Kind, Any]
+_CLAIMS = "persistentvolumeclaims"
 _REVISIONS = ("replicasets.apps", "controllerrevisions.apps")
 
 
@@ -95,16 +100,26 @@ class DataGuard:
 
 
 async def select_pruned(
-    client: Client, departed: Sequence[LiveObject], *, with_data: bool
+    client: Client,
+    departed: Sequence[LiveObject],
+    applied: Sequence[ObjectManifest],
+    *,
+    with_data: bool,
 ) -> PruneSelection:
-    """Decide which of the departed objects to delete. `with_data` is --prune-data."""
+    """Decide which of the departed objects to delete, once the manifests are `applied`.
+
+    `with_data` is --prune-data.
+    """
     guard = DataGuard(client)
     reasons = {}
     if not with_data:
         reasons = {
             message.metadata.uid: f"{reason} (--prune-data deletes it)"
             for kind, message in departed
-            if (reason := await guard.reason_to_keep(kind, message))
+            if (
+                reason := await guard.reason_to_keep(kind, message)
+                or await _variables_in(client, kind, message)
+            )
         }
     leaving = {message.metadata.uid for _, message in departed} - reasons.keys()
     needed: dict[BulkKey, str] = {}
@@ -115,14 +130,53 @@ async def select_pruned(
                     if owner.uid not in leaving:
                         text = f"a revision of {owner.kind.lower()}/{owner.name} needs it"
                         needed |= dict.fromkeys(_needs(revision), text)
-    selection = PruneSelection([], [])
+    selection, mounted = PruneSelection([], []), await _mounted(client, departed, applied, leaving)
     for kind, message in departed:
-        need = None if with_data and kind.held_data else needed.get(key_of(kind, message))
+        need = (mounted if with_data and kind.held_data else needed).get(key_of(kind, message))
         if why := reasons.get(message.metadata.uid) or need:
             selection.kept.append((kind, message, why))
         else:
             selection.pruned.append((kind, message))
     return selection
+
+
+async def _variables_in(client: Client, kind: Kind, message: UnknownObject) -> str:
+    """Say whether an object is or contains the Secret with an application's variables."""
+    secrets: Sequence[UnknownObject] = [message] if kind.resource == "secrets" else ()
+    if kind.resource == "namespaces":
+        secrets = await _list_if_permitted(client, "secrets", message.metadata.name) or ()
+    found = any(holds_variables(each.metadata.name, each.metadata.labels) for each in secrets)
+    return "it holds an application's variables" if found else ""
+
+
+async def _mounted(
+    client: Client,
+    departed: Sequence[LiveObject],
+    applied: Sequence[ObjectManifest],
+    leaving: Collection[str],
+) -> dict[BulkKey, str]:
+    """Return the claims that the remaining workloads mount, each with a sentence that names one.
+
+    A preview has not written the manifests, so they stand for their live objects.
+    """
+    described = {
+        each.key: claim_users.user_of(each.kind.resource, each.message) for each in applied
+    }
+    users = {key: user for key, user in described.items() if user}
+    claims = (message for kind, message in departed if kind.resource == _CLAIMS)
+    for namespace in {claim.metadata.namespace for claim in claims}:
+        for user in await claim_users.find(client, namespace):
+            key = BulkKey(user.resource, namespace, user.metadata.name)
+            is_generated = user.resource in ("pods", "jobs.batch") and user.metadata.ownerReferences
+            if not (is_generated or key in described or user.metadata.uid in leaving):
+                users[key] = user
+    return {
+        BulkKey(
+            _CLAIMS, key.namespace, claim
+        ): f"{kinds.by_resource(key.resource).singular}/{key.name} mounts it"
+        for key, user in users.items()
+        for claim in user.claims
+    }
 
 
 def _needs(revision: ReplicaSet | ControllerRevision) -> list[BulkKey]:

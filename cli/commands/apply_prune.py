@@ -56,7 +56,9 @@ async def prune(
                 for message in listing.objects
                 if _has_last_applied(message) and applyset.key_of(kind, message) not in keep_keys
             ]
-    selection = await safeguards.select_pruned(client, departed, with_data=scope.with_data)
+    selection = await safeguards.select_pruned(
+        client, departed, scope.kept, with_data=scope.with_data
+    )
     selection.report_kept()
     to_delete = [
         DeleteTarget(kind, message.metadata.namespace, message.metadata.name, seen=True)

@@ -67,7 +67,7 @@ def command(target: ClusterTarget, show_secrets: bool, **opts: Any) -> None:
             if members is not None and opts["prune"] and not errors.count:
                 departed = await applyset.departed(client, members, objects)
                 selection = await safeguards.select_pruned(
-                    client, departed, with_data=opts["prune_data"]
+                    client, departed, objects, with_data=opts["prune_data"]
                 )
                 selection.report_kept()
                 for kind, live in selection.pruned:

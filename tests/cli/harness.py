@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -83,8 +84,9 @@ class Cluster:
         """Run a command that must fail with exit code `code`, and return its error message."""
         result = self.attempt(*arguments, stdin=stdin)
         assert result.code == code, f"{result.code}: {result.err}{result.out}"
-        assert result.err.startswith("error: "), result.err
-        return result.err.removeprefix("error: ").strip()
+        error = re.sub(r"\ATarget: .*\n", "", result.err)
+        assert error.startswith("error: "), result.err
+        return error.removeprefix("error: ").strip()
 
     def eventually(self, part: str, *arguments: str) -> str:
         """Repeat a command until its standard output contains `part`, and return the output."""

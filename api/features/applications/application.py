@@ -12,7 +12,7 @@ from holdfast.api.features.releases import objects, records
 from holdfast.api.features.releases.merge import Tree
 from holdfast.api.features.releases.publishing import ReleaseClient, load_objects
 from holdfast.api.features.releases.records import ObjectName
-from holdfast.api.objects.application_labels import SITES, application_in
+from holdfast.api.objects.application_labels import SITES, application_in, holds_variables
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -38,6 +38,11 @@ class Application(NamedTuple):
     def flags(self) -> str:
         """The flags that select it in `holdfast app`."""
         return f"-a {self.name} -n {self.namespace}"
+
+    @property
+    def title(self) -> str:
+        """Its kind and name, such as "site web"."""
+        return f"{'site' if self.is_site else 'project'} {self.name}"
 
     def releases(self, client: Client) -> ReleaseClient:
         """Return the client for its releases."""
@@ -68,18 +73,47 @@ def application_of(metadata: ObjectMeta) -> Application | None:
 
 
 async def find_all(client: Client, namespace: str) -> list[Application]:
-    """Return the applications of a namespace, or of all for "", even if only volumes are left."""
+    """Return the applications of a namespace, or of all for "", even if only their data is left."""
+    return sorted(await _with_objects(client, namespace) | await with_variables(client, namespace))
+
+
+async def with_variables(client: Client, namespace: str) -> set[Application]:
+    """Return the applications that have variables, if the caller may list Secrets."""
     found = set()
-    for kind in ("Deployment", "CronJob", "Job", records.CLAIM):
-        for selector in (names.PROJECT_LABEL, f"{names.MANAGED_BY}={names.SITE_MANAGER}"):
-            listed = await client.list(records.resource_of(kind), namespace, labels=selector)
-            found |= {application_of(message.metadata) for message in listed.objects}
-    return sorted(filter(None, found))
+    with tolerating(Reason.FORBIDDEN):
+        secrets = await _labelled(client, "Secret", namespace)
+        found = {
+            application_of(each) for each in secrets if holds_variables(each.name, each.labels)
+        }
+    return set(filter(None, found))
+
+
+async def _with_objects(client: Client, namespace: str) -> set[Application]:
+    """Return the applications that have workloads or volumes."""
+    found = set()
+    for kind in (*records.WORKLOADS, records.CLAIM):
+        found |= set(map(application_of, await _labelled(client, kind, namespace)))
+    return set(filter(None, found))
+
+
+async def _labelled(client: Client, kind: str, namespace: str) -> list[ObjectMeta]:
+    return [
+        message.metadata
+        for selector in (names.PROJECT_LABEL, f"{names.MANAGED_BY}={names.SITE_MANAGER}")
+        for message in (
+            await client.list(records.resource_of(kind), namespace, labels=selector)
+        ).objects
+    ]
 
 
 async def find(client: Client, namespace: str, name: str = "") -> Application:
-    """Return the application of that name, or the only one. Raises ApiError."""
-    everything = await find_all(client, namespace)
+    """Return the application of that name, or the only one. Raises ApiError.
+
+    One of which only variables are left counts only if no other matches.
+    """
+    everything = sorted(await _with_objects(client, namespace))
+    if not any(name in ("", each.name) for each in everything):
+        everything = sorted({*everything, *await with_variables(client, namespace)})
     matching = [each for each in everything if name in ("", each.name)]
     if len(matching) == 1 or (name and matching):
         return matching[-1]

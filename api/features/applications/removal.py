@@ -6,12 +6,13 @@ import asyncio
 import contextlib
 import re
 from collections.abc import Callable, Iterator, Mapping
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
+from holdfast.api import claim_users
 from holdfast.api import names as name_rules
 from holdfast.api.errors import Reason, tolerating
 from holdfast.api.features.applications.application import Application, application_of
-from holdfast.api.features.compose import names
+from holdfast.api.features.compose import copies, names
 from holdfast.api.features.gateway.gateway import ISSUER_ANNOTATION
 from holdfast.api.features.images import images
 from holdfast.api.features.releases import objects, records
@@ -21,8 +22,8 @@ from holdfast.api.objects import applysets
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
-    from holdfast.api.core.v1.core_pb2 import Pod
     from holdfast.api.messages import UnknownObject
+    from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
 
 STOP_S = 120.0
 """How long to wait for the pods to stop. Images that are still in use then expire by themselves."""
@@ -30,27 +31,35 @@ STOP_S = 120.0
 _Objects = Mapping[ObjectName, "UnknownObject"]
 
 
+class KeptData(NamedTuple):
+    """What stays of a removed application."""
+
+    claims: list[str]
+    has_variables: bool
+
+
 async def remove(
     client: Client, application: Application, report: Callable[[str], None], *, with_data: bool
-) -> list[str]:
-    """Delete an application, and return the names of the claims that stay. Raises ApiError.
+) -> KeptData:
+    """Delete an application, and `with_data` also its claims and variables. Raises ApiError.
 
-    `report` gets each deleted object, such as "deployment/web". A claim that another application's
-    pod mounts always stays. While any claim stays, so do the variables, because its data may be
-    unreadable without a password among them. After an interruption, another call continues.
+    `report` gets each deleted object, such as "deployment/web". A claim that something else mounts
+    always stays. While any claim stays, so do the variables, because its data may be unreadable
+    without a password among them. After an interruption, another call continues.
     """
     namespace, found = application.namespace, await application.objects(client)
     await application.releases(client).forget()  # An unfinished one would create objects again.
-    pods = (await client.list("pods", namespace)).objects
     lent = {
-        volume.volumeSource.persistentVolumeClaim.claimName
-        for pod in pods
-        if not _is_own(pod, application, found)
-        for volume in pod.spec.volumes
+        claim
+        for user in await claim_users.find(client, namespace)
+        if not _is_own(user.pod_metadata, application, found)
+        if application_of(user.metadata) != application
+        for claim in user.claims
     }
     kept = sorted(name for kind, name in found if kind == CLAIM and (name in lent or not with_data))
-    spared = {(CLAIM, name) for name in kept}
-    spared |= {key for key in found if kept and _has_variables(key)}
+    keeps_data = bool(kept) or not with_data
+    variables = {key for key in found if keeps_data and _has_variables(key)}
+    spared = {(CLAIM, name) for name in kept} | variables
     # Requests stop first. `find` needs a workload or a claim, so those go last.
     order = {"Ingress": 0, **dict.fromkeys(WORKLOADS, 2), CLAIM: 3}
     doomed = [*(found.keys() - spared), *_certificates(found)]
@@ -66,14 +75,18 @@ async def remove(
         await client.delete_collection("configmaps", namespace, labels=f"{applysets.ID}={parent}")
         await client.delete_collection("pods", namespace, labels=application.selector)
     await _await_stop(client, application, found)
+    if with_data and not kept:
+        with tolerating(Reason.NOT_FOUND):
+            policy = copies.egress_policy(application.name)
+            await client.delete(records.resource_of("NetworkPolicy"), policy, namespace)
     await _delete_images(client, namespace, {*_repositories(application, found)}, report)
-    return kept
+    return KeptData(kept, bool(variables))
 
 
-def _is_own(pod: Pod, application: Application, found: _Objects) -> bool:
+def _is_own(pod: ObjectMeta, application: Application, found: _Objects) -> bool:
     if not application.is_site:
-        return application_of(pod.metadata) == application
-    label = pod.metadata.labels.get(names.SITE_LABEL, "")
+        return application_of(pod) == application
+    label = pod.labels.get(names.SITE_LABEL, "")
     return label == application.name or ("Deployment", label) in found
 
 
@@ -105,7 +118,7 @@ async def _await_stop(client: Client, application: Application, found: _Objects)
         async with asyncio.timeout(STOP_S):
             while True:
                 pods = (await client.list("pods", application.namespace)).objects
-                if not any(_is_own(pod, application, found) for pod in pods):
+                if not any(_is_own(pod.metadata, application, found) for pod in pods):
                     return
                 await asyncio.sleep(POLL_S)
 

@@ -16,7 +16,7 @@ from holdfast.api.describe.table import format_table
 from holdfast.api.features.applications import application as applications
 from holdfast.api.features.applications import edits, operations, removal
 from holdfast.api.features.applications.application import Application
-from holdfast.api.features.compose import env_files, one_off, variables
+from holdfast.api.features.compose import env_files, names, one_off, variables
 from holdfast.api.features.compose.errors import located
 from holdfast.api.features.releases import objects
 from holdfast.api.features.releases.records import CLAIM, ReleasePhase, StepPurpose
@@ -55,7 +55,10 @@ def command() -> None:
     """
 
 
-def with_application(function: Callable[..., Awaitable[None]]) -> Callable[..., None]:
+def with_application(
+    function: Callable[..., Awaitable[None]],
+    announce: Callable[[ClusterTarget, str, str], None] | None = None,
+) -> Callable[..., None]:
     """Add -a and the connection flags to a coroutine `function(client, application, ...)`."""
 
     @click.option(
@@ -70,11 +73,19 @@ def with_application(function: Callable[..., Awaitable[None]]) -> Callable[..., 
     def connected(target: ClusterTarget, app_name: str, **given: Any) -> None:
         async def work(client: Client) -> None:
             application = await applications.find(client, target.namespace, app_name)
+            if announce is not None:
+                announce(target, application.namespace, application.title)
             await function(client, application, **given)
 
         session.run(target, work, MANAGER)
 
     return connected
+
+
+changing_application = functools.partial(with_application, announce=session.announce)
+"""Like `with_application`, for a command that first names its target."""
+entering_application = functools.partial(with_application, announce=one_off_pods.announce)
+"""Like `changing_application`, for a command whose output is that of the user's program."""
 
 
 async def release(
@@ -174,7 +185,7 @@ async def list_releases(client: Client, application: Application) -> None:
 @confirmation.yes_flag
 @release_flags.allow_detach
 @release_flags.timeout
-@with_application
+@changing_application
 async def undo(client: Client, application: Application, number: int | None, **opts: Any) -> None:
     """Return to the images, variables and configuration of the previous release, or of NUMBER.
 
@@ -214,7 +225,7 @@ async def undo(client: Client, application: Application, number: int | None, **o
     help="Let the copy reach outside services, for which it has the original's credentials.",
 )
 @release_flags.timeout
-@with_application
+@changing_application
 async def copy(client: Client, application: Application, destination: str, **opts: Any) -> None:
     """Copy the application with its data into NAMESPACE, for example for staging.
 
@@ -255,7 +266,7 @@ async def list_variables(
 )
 @_services
 @release_flags.timeout
-@with_application
+@changing_application
 async def set_variables(
     client: Client, application: Application, assignments: Sequence[str], **opts: Any
 ) -> None:
@@ -285,7 +296,7 @@ async def set_variables(
 @click.argument("keys", metavar="KEY...", nargs=-1, required=True)
 @_services
 @release_flags.timeout
-@with_application
+@changing_application
 async def unset_variables(
     client: Client, application: Application, keys: Sequence[str], **opts: Any
 ) -> None:
@@ -323,7 +334,7 @@ async def list_hosts(client: Client, application: Application) -> None:
 )
 @_service
 @release_flags.timeout
-@with_application
+@changing_application
 async def add_host(client: Client, application: Application, host: str, **opts: Any) -> None:
     """Serve the application under another HOST, with a certificate if it has HTTPS."""
     drafter = operations.adding_host(
@@ -344,7 +355,7 @@ async def add_host(client: Client, application: Application, host: str, **opts: 
 @host_command.command("remove")
 @click.argument("host")
 @release_flags.timeout
-@with_application
+@changing_application
 async def remove_host(client: Client, application: Application, host: str, timeout: float) -> None:
     """Stop serving or redirecting HOST."""
     await release(client, application, operations.removing_host(client, application, host), timeout)
@@ -354,7 +365,7 @@ async def remove_host(client: Client, application: Application, host: str, timeo
 @click.argument("arguments", metavar="[COMMAND [ARG...]]", nargs=-1, type=click.UNPROCESSED)
 @_service
 @one_off_pods.flags
-@with_application
+@entering_application
 async def run(
     client: Client, application: Application, arguments: Sequence[str], **opts: Any
 ) -> None:
@@ -372,7 +383,7 @@ async def run(
 @waits.duration_option(
     "--timeout", default="1h", help="How long to wait for the task, or 0 for no limit."
 )
-@with_application
+@changing_application
 async def run_task(client: Client, application: Application, service: str, timeout: float) -> None:
     """Run the scheduled task SERVICE now, and print the end of its log."""
     job, failures = await operations.run_task(client, application, service), ErrorCollector()
@@ -387,15 +398,16 @@ async def run_task(client: Client, application: Application, service: str, timeo
 
 
 @command.command("remove")
-@click.option("--delete-data", is_flag=True, help="Also delete the volumes, with all their data.")
+@click.option("--delete-data", is_flag=True, help="Also delete the volumes and the variables.")
 @confirmation.yes_flag
-@with_application
+@changing_application
 async def remove(client: Client, application: Application, *, delete_data: bool, yes: bool) -> None:
     """Delete the application, with its releases, certificates and images, but not its data."""
     claims = [name for kind, name in await application.objects(client) if kind == CLAIM]
     if delete_data:
-        question = f"Delete {' and '.join(('the variables', *claims))}?"
-        confirmation.confirm(question, yes=yes, action="delete the data")
+        await _check_no_namesake(client, application)
+        data = ", ".join(("the variables", *(f"the volume {name}" for name in claims)))
+        confirmation.confirm(f"Delete {data}?", yes=yes, action="delete the data")
     async with StatusLine(f"removing {application.name}") as progress:
         kept = await removal.remove(
             client,
@@ -403,10 +415,27 @@ async def remove(client: Client, application: Application, *, delete_data: bool,
             lambda name: progress.echo(f"{name} deleted"),
             with_data=delete_data,
         )
-    if kept:
-        reason = f"To delete them: holdfast app remove --delete-data {application.flags}"
-        reason = "Other pods mount them." if delete_data else reason
-        session.warn(f"the variables and these volumes were kept: {', '.join(kept)}. {reason}")
+    reason = f"To delete them: holdfast app remove --delete-data {application.flags}"
+    if kept.claims:
+        reason = "Other workloads mount them." if delete_data else reason
+        listed = ", ".join(kept.claims)
+        session.warn(f"the variables and these volumes were kept: {listed}. {reason}")
+    elif kept.has_variables:
+        session.warn(f"the variables were kept. {reason}")
+
+
+async def _check_no_namesake(client: Client, application: Application) -> None:
+    """Refuse to delete data if the user may mean what a removal has left under the same name."""
+    namesake = application._replace(is_site=not application.is_site)
+    if namesake not in await applications.with_variables(client, application.namespace):
+        return
+    name, namespace = application.name, application.namespace
+    step = f"holdfast compose -p {name} -n {namespace} down -v"
+    message = f"both a site and a project are named {name}. To delete the project: {step}"
+    if namesake.is_site:
+        step = f"holdfast delete secret {names.variables_secret(name)} -n {namespace}"
+        message += f". To delete the site's variables: {step}"
+    raise click.ClickException(message)
 
 
 def _print_table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> None:

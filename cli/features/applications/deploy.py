@@ -30,7 +30,6 @@ from holdfast.api.features.compose import (
 from holdfast.api.features.compose.context import ConvertOptions
 from holdfast.api.features.compose.drafts import DraftOptions
 from holdfast.api.features.compose.errors import located
-from holdfast.api.features.compose.names import object_name
 from holdfast.api.features.compose.sites import Site
 from holdfast.api.features.gateway import exposure, gateway
 from holdfast.api.features.releases import changes, objects
@@ -40,6 +39,7 @@ from holdfast.cli.commands.apply import MANAGER
 from holdfast.cli.failures import ErrorCollector
 from holdfast.cli.features.compose import builds, lifecycle, startup
 from holdfast.cli.features.compose.files import LocalFiles
+from holdfast.cli.features.compose.targets import ProjectUse
 from holdfast.cli.features.gateway import exposed_hosts
 from holdfast.cli.features.images import builders, publisher
 from holdfast.cli.features.images.push import ImagePusher
@@ -204,8 +204,9 @@ def _project_preparer(
     )
 
     async def prepare(client: Client) -> tuple[ReleaseClient, Drafter]:
-        other = target.namespace_flag or object_name(project.name)
-        cluster = await lifecycle.locate(client, project.name, target.namespace, other)
+        cluster = await lifecycle.locate(client, target, project.name, ProjectUse.DEPLOY)
+        if not flags.is_dry_run:
+            session.announce(target, cluster.namespace, f"project {project.name}")
         drafter = await startup.ProjectStartup(cluster, project, selected, flags, warn).prepare()
         return cluster.releases, drafter
 
@@ -230,6 +231,8 @@ def _site_preparer(target: ClusterTarget, folder: Path | None, opts: dict[str, A
 
     async def prepare(client: Client) -> tuple[ReleaseClient, Drafter]:
         site, application = requested, Application(target.namespace, requested.name, is_site=True)
+        if opts["dry_run"] == "none":
+            session.announce(target, site.namespace, application.title)
         if await exposure.needs_built_in_class(client):
             site = replace(site, ingress_class=gateway.CLASS_NAME)
         has_pool = bool(site.volumes) and await startup.has_pool(client)

@@ -6,6 +6,7 @@ import asyncio
 import json
 import math
 import os
+import shlex
 import signal
 import time
 from collections.abc import Awaitable, Callable, Sequence
@@ -29,14 +30,15 @@ from holdfast.api.features.compose.context import ComposeConversion, ConvertOpti
 from holdfast.api.features.compose.projects import ComposeProject
 from holdfast.api.features.releases.objects import tree_of
 from holdfast.api.names import subdomain
-from holdfast.cli import pods, session
+from holdfast.cli import confirmation, pods, session
 from holdfast.cli.commands import apply
 from holdfast.cli.commands.exec import run_in_pod
 from holdfast.cli.failures import ErrorCollector
-from holdfast.cli.features.compose import builds, inventory, one_off_pods, status
+from holdfast.cli.features.compose import builds, one_off_pods, status, teardown
 from holdfast.cli.features.compose.files import LocalFiles
 from holdfast.cli.features.compose.inventory import ProjectObject
 from holdfast.cli.features.compose.lifecycle import ProjectClient, locate
+from holdfast.cli.features.compose.targets import ProjectUse
 from holdfast.cli.features.releases import release_flags
 from holdfast.cli.session import ClusterTarget, WarningPrinter
 from holdfast.cli.waits import duration_option, parse_timeout
@@ -92,7 +94,8 @@ _bind_nodes = click.option(
 def command(**_options: Any) -> None:
     """Run a Docker Compose project on the cluster.
 
-    The project runs in a namespace of its own name, unless you pass -n.
+    A new project runs in a namespace of its own name, unless you pass -n. A deployed one is
+    looked for in the namespace of your kubeconfig.
     """
 
 
@@ -131,10 +134,16 @@ def _namespace(target: ClusterTarget, project_name: str) -> str:
 
 
 def _run(
-    target: ClusterTarget, name: str, work: Callable[[ProjectClient], Awaitable[None]]
+    target: ClusterTarget,
+    name: str,
+    work: Callable[[ProjectClient], Awaitable[None]],
+    use: ProjectUse = ProjectUse.VISIT,
 ) -> None:
     async def located(client: Client) -> None:
-        await work(await locate(client, name, _namespace(target, name), target.namespace))
+        cluster = await locate(client, target, name, use)
+        if use is ProjectUse.CHANGE:
+            session.announce(target, cluster.namespace, f"project {name}")
+        await work(cluster)
 
     session.run(target, located, apply.MANAGER)
 
@@ -245,6 +254,7 @@ def up(
         )
 
     async def work(cluster: ProjectClient) -> None:
+        await _check_no_override(cluster, project)
         startup = ProjectStartup(cluster, project, selected, options, WarningPrinter().warn)
         await startup.apply(failures)
         if failures.count or options.wait:
@@ -254,8 +264,22 @@ def up(
         else:
             await _attach(cluster, project, services or selected)
 
-    _run(target, project.name, work)
+    _run(target, project.name, work, ProjectUse.CHANGE)
     failures.exit_if_failed()
+
+
+async def _check_no_override(cluster: ProjectClient, project: ComposeProject) -> None:
+    """Refuse to give a deployed project an override file that the user has not named."""
+    options = replace(_load_options(), environment=project.environment)
+    if options.files or project.environment.get("COMPOSE_FILE"):
+        return
+    main, *overrides = loader.find_files(options, LocalFiles())
+    if overrides and await cluster.is_deployed():
+        named = shlex.join(("-f", os.path.relpath(main)))
+        raise click.ClickException(
+            f"{project.name} was deployed, and {os.path.relpath(overrides[0])} may be meant for"
+            f" development: name the files to apply, as in `holdfast compose {named} up`"
+        )
 
 
 async def _attach(cluster: ProjectClient, project: ComposeProject, services: Sequence[str]) -> None:
@@ -299,53 +323,21 @@ async def _is_interrupted(work: Awaitable[None]) -> bool:
 
 @command.command("down")
 @_services
-@click.option("-v", "--volumes", is_flag=True, help="Also delete the volumes and their data.")
+@click.option("-v", "--volumes", is_flag=True, help="Also delete the volumes and the variables.")
 @click.option("--remove-orphans", is_flag=True, help="Remove services that the files do not have.")
+@confirmation.yes_flag
 @session.flags
-def down(
-    target: ClusterTarget, services: tuple[str, ...], *, volumes: bool, remove_orphans: bool
-) -> None:
-    """Stop the services in reverse order of dependency, and delete their objects."""
+def down(target: ClusterTarget, services: tuple[str, ...], **flags: bool) -> None:
+    """Stop the services in reverse order of dependency, and delete their objects.
+
+    With -v, it asks before it deletes the data of a project that `deploy` has made.
+    """
     name, project = _identify(services)
 
     async def work(cluster: ProjectClient) -> None:
-        live = await cluster.objects()
-        deployed = {item.service for item in live if item.service}
-        chosen = set(map(names.label_value, services)) or deployed
-        kept = await cluster.lent_claims() if volumes else set()
-        if project is not None:
-            selected = project.select(services, with_dependencies=False)
-            if others := shared_pods.complete(project, selected)[len(selected) :]:
-                raise click.UsageError(
-                    f"the services share a pod with {', '.join(others)}: name all"
-                )
-            chosen = set(map(names.label_value, selected))
-            kept |= inventory.spared(live, project, selected)
-            if remove_orphans:
-                chosen |= deployed - set(map(names.label_value, project.services))
-        doomed = inventory.removable(
-            live, chosen, kept=kept, volumes=volumes, whole_project=not services
-        )
-        await cluster.remove(doomed)
-        claims = [item.name for item in live if item.kind == inventory.CLAIM and item not in doomed]
-        if claims and volumes and not services:
-            hint = f"delete one with `holdfast delete pvc NAME -n {cluster.namespace}`"
-            click.echo(f"Warning: these volumes were kept: {', '.join(claims)}; {hint}", err=True)
-        remaining = sorted({item.service for item in live if item.is_workload} - chosen)
-        if not remaining:
-            await cluster.remove_applyset()
-            await cluster.releases.forget()
-            selector = names.project_selector(name)  # The pods that `run` has left.
-            await cluster.client.delete_collection("pods", cluster.namespace, labels=selector)
-        elif not services:
-            hint = "use --profile or --remove-orphans"
-            click.echo(
-                f"Warning: these services were kept: {', '.join(remaining)}; {hint}", err=True
-            )
-        if not live:
-            click.echo(f"No resources of {name} found in {cluster.namespace} namespace.", err=True)
+        await teardown.take_down(cluster, project, services, teardown.DownOptions(**flags))
 
-    _run(target, name, work)
+    _run(target, name, work, ProjectUse.CHANGE)
 
 
 @command.command("ps")
@@ -427,6 +419,7 @@ def run(target: ClusterTarget, service: str, arguments: tuple[str, ...], **opts:
     """Run a command in a new pod, with the image, variables and volumes of a deployed SERVICE."""
 
     async def work(cluster: ProjectClient) -> None:
+        one_off_pods.announce(target, cluster.namespace, f"project {cluster.name}")
         workload, container = await _find_service(cluster, service)
         code = await one_off_pods.run(
             cluster.client, cluster.namespace, tree_of(workload.message), arguments, opts, container
@@ -449,6 +442,7 @@ def execute(
     """Execute a command in a running container of SERVICE."""
 
     async def work(cluster: ProjectClient) -> None:
+        one_off_pods.announce(target, cluster.namespace, f"project {cluster.name}")
         workload, container = await _find_service(cluster, service)
         reference = f"{workload.kind.lower()}/{workload.name}"
         pod = await pods.resolve_pod(cluster.client, reference, cluster.namespace)

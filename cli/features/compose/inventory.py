@@ -10,7 +10,6 @@ import re
 from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api import kinds
 from holdfast.api.features.compose import names, shared_pods
 from holdfast.api.features.compose.context import Tree
 from holdfast.api.features.compose.errors import invalid
@@ -18,6 +17,7 @@ from holdfast.api.features.compose.projects import ComposeProject
 from holdfast.api.features.gateway.gateway import COMPRESSION_ANNOTATION
 from holdfast.api.features.releases import records
 from holdfast.api.objects import completion
+from holdfast.api.objects.application_labels import holds_variables
 from holdfast.api.objects.dependencies import DEPENDS_ON
 from holdfast.cli.features.compose import status
 
@@ -48,9 +48,14 @@ class ProjectObject(NamedTuple):
         return status.service_of(self.message)
 
     @property
-    def may_hold_data(self) -> bool:
-        """Return whether the object's kind declares that it holds data."""
-        return kinds.by_resource(RESOURCES[self.kind]).held_data is not None
+    def is_variables(self) -> bool:
+        """Return whether the object is the Secret with a service's variables."""
+        return self.kind == "Secret" and holds_variables(self.name, self.message.metadata.labels)
+
+    @property
+    def holds_data(self) -> bool:
+        """Return whether the object has what no file can bring back."""
+        return self.kind == CLAIM or self.is_variables
 
     @property
     def is_workload(self) -> bool:
@@ -144,6 +149,7 @@ def removable(
 
     Those whose kind and name are in `kept` stay, and so do claims, unless `volumes` is set. Even
     then, a named volume goes only with the `whole_project`, or with a workload that mounts it.
+    Variables go only once no claim is left, whose data could be unreadable without them.
     """
     candidates = [item for item in live if (item.kind, item.name) not in kept]
     templates = [
@@ -154,15 +160,17 @@ def removable(
     leaving = [
         item.template for item in candidates if item.is_workload and item.service in services
     ]
-    return [
+    doomed = [
         item
         for item in candidates
         if (
-            not item.may_hold_data
+            not item.holds_data
             or (volumes and (whole_project or item.service or _is_used(item, leaving)))
         )
         and (item.service in services if item.service else not _is_used(item, templates))
     ]
+    keeps_claims = any(item.kind == CLAIM and item not in doomed for item in live)
+    return [item for item in doomed if not (keeps_claims and item.is_variables)]
 
 
 def spared(

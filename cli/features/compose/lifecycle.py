@@ -1,7 +1,7 @@
 """Find, stop and remove the objects of a project.
 
 An object belongs to a project if it has the project's label and no owner, unless the label was
-copied to it. Every request stays in the project's namespace, so the role `edit` is enough.
+copied to it. The role `edit` in the project's namespace is enough.
 """
 
 from __future__ import annotations
@@ -13,18 +13,23 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from holdfast.api import claim_users
 from holdfast.api.errors import Reason, tolerating
-from holdfast.api.features.compose import names, shared_pods
+from holdfast.api.features.compose import copies, names, shared_pods
 from holdfast.api.features.releases.publishing import ReleaseClient, load_objects
+from holdfast.api.features.releases.records import WORKLOADS
 from holdfast.api.objects import rollouts
 from holdfast.cli.apply.applyset import ID, ApplySet
-from holdfast.cli.features.compose import inventory, status
+from holdfast.cli.features.compose import inventory, status, targets
 from holdfast.cli.features.compose.inventory import RESOURCES, ProjectObject
+from holdfast.cli.features.compose.targets import ProjectPlace, ProjectPresence, ProjectUse
 from holdfast.cli.progress import StatusLine
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
     from holdfast.api.core.v1.core_pb2 import Pod
+    from holdfast.api.messages import UnknownObject
+    from holdfast.cli.session import ClusterTarget
 
 POLL_S = 0.25
 STOP_MARGIN_S = 60.0
@@ -66,13 +71,29 @@ class ProjectClient:
         found = await load_objects(self.client, self.namespace, names.project_selector(self.name))
         return [ProjectObject(kind, message) for (kind, _), message in found.items()]
 
+    async def presence(self) -> ProjectPresence:
+        """Return what the namespace has of the project, as far as the user may see."""
+        if await self.is_deployed():
+            return ProjectPresence.DEPLOYED
+        found = await asyncio.gather(*map(self._visible, (*WORKLOADS, inventory.CLAIM, "Secret")))
+        return ProjectPresence.STARTED if any(found) else ProjectPresence.ABSENT
+
+    async def is_deployed(self) -> bool:
+        """Return whether `deploy` has made the project, even if it is down."""
+        summaries = []
+        with tolerating(Reason.FORBIDDEN):
+            summaries = [release.info.summary for release in await self.releases.history()]
+        marks = (each.metadata.annotations for each in await self._visible("Deployment"))
+        rolls_back = any(rollouts.PROGRESS_DEADLINE in annotations for annotations in marks)
+        return targets.is_deployed(summaries, rolls_back=rolls_back)
+
     async def lent_claims(self) -> set[tuple[str, str]]:
-        """Return the kinds and names of the claims that pods outside the project mount."""
-        selector = f"{names.PROJECT_LABEL}!={names.label_value(self.name)}"
+        """Return the kinds and names of the claims that something outside the project mounts."""
         return {
-            (inventory.CLAIM, volume.volumeSource.persistentVolumeClaim.claimName)
-            for pod in (await self.client.list("pods", self.namespace, labels=selector)).objects
-            for volume in pod.spec.volumes
+            (inventory.CLAIM, claim)
+            for user in await claim_users.find(self.client, self.namespace)
+            if user.pod_metadata.labels.get(names.PROJECT_LABEL) != names.label_value(self.name)
+            for claim in user.claims
         }
 
     async def remove(self, objects: Sequence[ProjectObject]) -> None:
@@ -102,12 +123,37 @@ class ProjectClient:
             if in_order:
                 await self._wait_for_stop(group, "stopped")
 
-    async def remove_applyset(self) -> None:
-        """Delete the parent of the project's ApplySet."""
-        parent = self.applyset
+    async def end_releases(self) -> None:
+        """Delete the unfinished releases, which would create objects again, and all their Jobs."""
+        history = await self.releases.history()
+        for release in history:
+            if not release.state.is_finished:
+                with tolerating(Reason.NOT_FOUND):
+                    await self.client.delete("secrets", release.name, self.namespace)
+        uids = {release.secret.metadata.uid for release in history}
+        for job in (await self.client.list(RESOURCES["Job"], self.namespace)).objects:
+            if any(owner.uid in uids for owner in job.metadata.ownerReferences):
+                await self._delete(ProjectObject("Job", job))
+
+    async def remove_leftovers(self) -> None:
+        """Delete the parent of the project's ApplySet, and the pods that `run` has left."""
+        parent, selector = self.applyset, names.project_selector(self.name)
         await self.client.delete_collection(
             parent.resource, self.namespace, labels=f"{ID}={parent.id}"
         )
+        await self.client.delete_collection("pods", self.namespace, labels=selector)
+
+    async def forget(self) -> None:
+        """Delete what stays as long as the data does: the releases, and a copy's policy."""
+        await self.releases.forget()
+        with tolerating(Reason.NOT_FOUND):
+            policy = copies.egress_policy(self.name)
+            await self.client.delete(RESOURCES["NetworkPolicy"], policy, self.namespace)
+
+    async def _visible(self, kind: str) -> list[UnknownObject]:
+        with tolerating(Reason.FORBIDDEN):
+            return await self.labelled(RESOURCES[kind])
+        return []
 
     async def _delete(self, item: ProjectObject) -> None:
         with tolerating(Reason.NOT_FOUND):
@@ -128,21 +174,13 @@ class ProjectClient:
             click.echo(f"{item.kind.lower()}/{item.name} {verb}")
 
 
-async def locate(client: Client, name: str, own: str, other: str) -> ProjectClient:
-    """Return the client for a project in the namespace `own`, unless it is only in `other`.
-
-    By default, `compose` uses a namespace of the project's name, and `deploy` that of the
-    kubeconfig. Each thereby finds a project that the other has deployed.
-    """
-    if own != other:
-        for namespace in (own, other):
-            cluster = ProjectClient(client, name, namespace)
-            with tolerating(Reason.FORBIDDEN):
-                deployments = await cluster.labelled(RESOURCES["Deployment"])
-                # A copy that `compose -n` has put into the kubeconfig's namespace is not meant.
-                is_meant = namespace in (own, names.object_name(name)) or any(
-                    rollouts.PROGRESS_DEADLINE in each.metadata.annotations for each in deployments
-                )
-                if deployments and is_meant:
-                    return cluster
-    return ProjectClient(client, name, own)
+async def locate(
+    client: Client, target: ClusterTarget, name: str, use: ProjectUse
+) -> ProjectClient:
+    """Return the client for the project that the user means. Raises ApiError if that is unclear."""
+    namespace, named = target.namespace, names.object_name(name)
+    if not target.namespace_flag and namespace != named:
+        candidates = [ProjectClient(client, name, each) for each in (namespace, named)]
+        places = [ProjectPlace(each.namespace, await each.presence()) for each in candidates]
+        namespace = targets.choose(use, name, *places)
+    return ProjectClient(client, name, namespace)

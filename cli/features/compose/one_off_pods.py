@@ -8,7 +8,9 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from holdfast.cli import session
 from holdfast.cli.input import generators
+from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -23,6 +25,12 @@ def flags(function: Callable[..., None]) -> Callable[..., None]:
     """Add the flags that `run` reads, except `rm` and `entrypoint`."""
     text = "Variable to set for this command, as KEY=VALUE. May be repeated."
     return no_tty(click.option("-e", "--env", multiple=True, help=text)(function))
+
+
+def announce(target: ClusterTarget, namespace: str, subject: str) -> None:
+    """Name the target on a terminal. In a script, standard error belongs to the program."""
+    if sys.stderr.isatty():
+        session.announce(target, namespace, subject)
 
 
 def attachment(*, no_tty: bool) -> dict[str, bool]:

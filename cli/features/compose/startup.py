@@ -1,7 +1,7 @@
 """`compose up` and `deploy -f`: build the images, convert the project, and release it.
 
 The project is converted and checked before anything is built or changed. Nothing is deleted for
-being absent from the files until the release has passed a dry run, and claims never are.
+being absent from the files until the release has passed a dry run, and data never is.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ from holdfast.cli.apply import applyset, waiting
 from holdfast.cli.commands import image
 from holdfast.cli.failures import ErrorCollector
 from holdfast.cli.features.backups import team_backups
-from holdfast.cli.features.compose import builds, inventory, status
+from holdfast.cli.features.compose import builds, host_paths, inventory, status, targets
 from holdfast.cli.features.compose.bind_nodes import BindNodes
 from holdfast.cli.features.compose.files import LocalFiles
 from holdfast.cli.features.compose.inventory import ProjectObject
@@ -151,6 +151,7 @@ class ProjectStartup:
         )
         first = self._convert(await self._with_live_settings(target, live))
         await self._check(first)
+        await host_paths.check_single_writer(cluster, first, _trees(live).values())
         if steps.backup_steps(self._project, self._selected) and not options.is_dry_run:
             with located("x-holdfast.backup"):
                 await team_backups.require_offer(self._client, cluster.namespace)
@@ -237,7 +238,7 @@ class ProjectStartup:
             )
             for each in applyset.as_members(self._cluster.applyset, _manifests(converted))
         ]
-        summary = "deploy" if options.is_deploy else "compose up"
+        summary = targets.DEPLOY_SUMMARY if options.is_deploy else targets.UP_SUMMARY
         settings = DraftOptions(summary, commit, True, options.force_conflicts)
         stale = self._stale(
             converted, live, drafts.draft(converted, described, (), trees, settings)

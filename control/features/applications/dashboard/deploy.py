@@ -14,6 +14,7 @@ from holdfast.api.features.compose.context import ConvertOptions
 from holdfast.api.features.compose.drafts import DraftOptions
 from holdfast.api.features.compose.sites import NO_ISSUER, Site
 from holdfast.api.features.gateway import exposure, gateway
+from holdfast.api.objects.application_labels import holds_variables
 from holdfast.control.dashboard.fields import JsonFields
 from holdfast.control.dashboard.forms import blaming, check_fields, form_error
 from holdfast.control.dashboard.viewer import DashboardViewer, Send
@@ -57,8 +58,11 @@ async def deploy(viewer: DashboardViewer, fields: JsonFields, send: Send) -> Non
 
 
 def _describe_new(site: Site, live: LiveTrees) -> Site:
-    """Raise ApiError if the site has objects, even if they are only kept volumes or variables."""
-    if live:
+    """Raise ApiError if the site has objects, other than the variables that a removal has kept."""
+    if not all(
+        kind == "Secret" and holds_variables(name, tree["metadata"].get("labels", {}))
+        for (kind, name), tree in live.items()
+    ):
         raise ApiError(Reason.ALREADY_EXISTS, f'the site "{site.name}" already exists')
     return site
 

@@ -52,4 +52,4 @@ async def remove(viewer: DashboardViewer, fields: JsonFields, send: Send) -> Non
     kept = await removal.remove(
         viewer.client, application, lambda _: None, with_data=fields.flag("deleteData")
     )
-    await send({"kept": kept})
+    await send({"kept": kept.claims})

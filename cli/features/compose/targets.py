@@ -1,0 +1,88 @@
+"""Decide in which namespace a command acts on a project, if the user has not given -n.
+
+There are two candidates: the kubeconfig's namespace, into which `deploy` puts a project, and
+that of the project's own name, into which `compose up` does. A command never guesses between a
+deployed project and another place where the user may expect it.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from enum import StrEnum
+from typing import NamedTuple
+
+from holdfast.api.errors import ApiError, Reason
+
+DEPLOY_SUMMARY, UP_SUMMARY = "deploy", "compose up"
+"""The summaries of the releases that the two commands make."""
+
+
+class ProjectPresence(StrEnum):
+    """What a namespace has of a project. Volumes, variables and releases count too."""
+
+    ABSENT = "Absent"
+    STARTED = "Started"
+    """`compose up` has put it there."""
+    DEPLOYED = "Deployed"
+
+
+class ProjectUse(StrEnum):
+    """What a command does with a project."""
+
+    DEPLOY = "Deploy"
+    CHANGE = "Change"
+    """`compose up` and `down`."""
+    VISIT = "Visit"
+    """The commands that need a project that runs, such as `exec` and `logs`."""
+
+
+class ProjectPlace(NamedTuple):
+    """A namespace in which a project may be."""
+
+    namespace: str
+    presence: ProjectPresence
+
+
+def is_deployed(summaries: Collection[str], *, rolls_back: bool) -> bool:
+    """Return whether `deploy` has made a project, given the summaries of its releases.
+
+    `rolls_back` says whether it has Deployments with the settings of `deploy`, which `up` also
+    gives to a project with a release command. If the kept releases do not tell, it is deployed.
+    """
+    if DEPLOY_SUMMARY in summaries or UP_SUMMARY in summaries:
+        return DEPLOY_SUMMARY in summaries
+    return rolls_back or bool(summaries)
+
+
+def choose(use: ProjectUse, project: str, context: ProjectPlace, named: ProjectPlace) -> str:
+    """Return the namespace of the `context` or the `named` one. Raises ApiError if unclear."""
+    is_chosen = context.namespace != "default"  # A context without a namespace has that one.
+    is_in_context, is_in_named = (
+        place.presence is not ProjectPresence.ABSENT for place in (context, named)
+    )
+    if use is ProjectUse.DEPLOY:
+        if is_in_context or not is_in_named:
+            return context.namespace
+        is_clear = not is_chosen and named.presence is ProjectPresence.STARTED
+    elif context.presence is ProjectPresence.DEPLOYED:
+        if is_chosen or not is_in_named:
+            return context.namespace
+        is_clear = False
+    elif is_in_context and is_chosen:
+        if not is_in_named:
+            return context.namespace
+        is_clear = False
+    elif named.presence is ProjectPresence.DEPLOYED:
+        is_clear = use is ProjectUse.VISIT and not (is_chosen or is_in_context)
+    else:
+        is_clear = True
+    if is_clear:
+        return named.namespace
+    raise ApiError(
+        Reason.BAD_REQUEST,
+        f'the project {project} is {"also " * is_in_context}in the namespace "{named.namespace}",'
+        f' but your kubeconfig selects "{context.namespace}":'
+        f" give -n {named.namespace} or -n {context.namespace}",
+    )
