@@ -108,6 +108,8 @@ class ComposeConversion:
     """The objects by kind and name."""
     warnings: list[str] = field(default_factory=list)
     """One sentence for each key or value that is not honored."""
+    refusals: list[str] = field(default_factory=list)
+    """One sentence for each that would thereby lose data, open access or skip work."""
     _origins: dict[tuple[str, str], str] = field(default_factory=dict)
     services: Sequence[str] = ()
     """The services that become workloads."""
@@ -116,6 +118,11 @@ class ComposeConversion:
         """Record that a key, such as "services.db.init", is not honored as written."""
         if (text := f"{key}: {reason}") not in self.warnings:
             self.warnings.append(text)
+
+    def refuse(self, key: str, reason: str) -> None:
+        """Record that a key must change, and how. The conversion goes on, to find the others."""
+        if (text := f"{key}: {reason}") not in self.refusals:
+            self.refusals.append(text)
 
     def labels(self, service: str = "") -> dict[str, str]:
         """Return the labels of the project, or of one of its services."""
@@ -169,6 +176,10 @@ class PodDraft:
     def warn(self, key: str, reason: str) -> None:
         """Record that a key of this service is not honored as written."""
         self.conversion.warn(f"services.{self.name}.{key}", reason)
+
+    def refuse(self, key: str, reason: str) -> None:
+        """Record that a key of this service must change, and how."""
+        self.conversion.refuse(f"services.{self.name}.{key}", reason)
 
 
 def compact(tree: Tree) -> Tree:

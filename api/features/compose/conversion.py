@@ -11,7 +11,6 @@ from __future__ import annotations
 import contextlib
 import json
 import math
-import re
 from collections.abc import Sequence
 
 from holdfast.api import times
@@ -24,6 +23,7 @@ from holdfast.api.features.compose import (
     serving,
     shared_pods,
     support,
+    variables,
     volumes,
 )
 from holdfast.api.features.compose.context import (
@@ -33,7 +33,7 @@ from holdfast.api.features.compose.context import (
     Tree,
     compact,
 )
-from holdfast.api.features.compose.errors import invalid
+from holdfast.api.features.compose.errors import invalid, invalid_keys
 from holdfast.api.features.compose.loader import ProjectFiles
 from holdfast.api.features.compose.projects import ComposeProject
 from holdfast.api.features.compose.traefik import ingresses, proxy
@@ -51,18 +51,18 @@ START_S = 300.0
 """How long a new pod of `deploy` may stay unready, unless the user allows more."""
 JOB_ATTEMPTS_MAX = 1_000_000
 """The backoff limit that stands for Compose's unlimited restarts."""
-_PRIVATE_VARIABLE = re.compile(r"(PASS|SECRET|TOKEN|KEY|_PW)(?!.*_FILE$)", re.IGNORECASE)
 
 
 def convert(
     project: ComposeProject, selected: Sequence[str], options: ConvertOptions, files: ProjectFiles
 ) -> ComposeConversion:
-    """Convert the selected services. Raises ApiError for what cannot become an object at all."""
+    """Convert the selected services. Raises ApiError for what cannot run safely, or not at all."""
     conversion = ComposeConversion(project, options, files)
     selected = conversion.services = proxy.leave_out(
         conversion, shared_pods.complete(project, selected)
     )
     support.report_ignored_keys(conversion, project.subset(selected))
+    support.report_remarks(conversion)
     pods = []
     for name in selected:
         service = project.services[name]
@@ -93,6 +93,8 @@ def convert(
             )
     placement.colocate_claims(conversion)
     ingresses.convert(conversion)
+    if conversion.refusals:
+        raise invalid_keys(project.source, conversion.refusals)
     conversion.objects = dict(
         sorted(conversion.objects.items(), key=lambda item: (KINDS.index(item[0][0]), item[0][1]))
     )
@@ -115,12 +117,12 @@ def portability_warnings(conversion: ComposeConversion) -> list[str]:
         spec = objects.template_of(tree).get("spec", {})
         if any("restartPolicy" not in item for item in spec.get("initContainers", ())):
             warnings.append(f"{key}.volumes: the image's sh fills them; if it has none, set nocopy")
-        variables = [
+        inline = [
             entry["name"]
             for item in (*spec.get("initContainers", ()), *spec.get("containers", ()))
             for entry in item.get("env", ())
         ]
-        if private := [*filter(_PRIVATE_VARIABLE.search, variables)]:
+        if private := [*filter(variables.is_private, inline)]:
             warnings.append(f"{key}.environment: the output contains {', '.join(private)} as text")
     return warnings
 
@@ -199,8 +201,8 @@ def _add_workload(pod: PodDraft, guests: Sequence[PodDraft], selected: Sequence[
         kind, workload_spec = "CronJob", _cron_job_spec(pod, template)
     elif is_job(conversion.project, pod.name):
         kind, workload_spec = "Job", _job_spec(pod, template)
-        variables = conversion.objects.get(("Secret", names.variables_secret(name)))
-        inputs = [workload_spec, variables] if variables else workload_spec
+        secret = conversion.objects.get(("Secret", names.variables_secret(name)))
+        inputs = [workload_spec, secret] if secret else workload_spec
         annotations[names.DIGEST_ANNOTATION] = names.digest(json.dumps(inputs))
     else:
         kind, workload_spec = "Deployment", _deployment_spec(pod, template)

@@ -10,7 +10,15 @@ from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
-from holdfast.api.features.compose import conversion, copies, names, one_off, shared_pods, steps
+from holdfast.api.features.compose import (
+    blanks,
+    conversion,
+    copies,
+    names,
+    one_off,
+    shared_pods,
+    steps,
+)
 from holdfast.api.features.compose.context import ComposeConversion, ConvertOptions, Tree
 from holdfast.api.features.compose.loader import ProjectFiles
 from holdfast.api.features.compose.projects import ComposeProject
@@ -122,6 +130,7 @@ def draft(
     if not options.allows_detach:
         changes.check_detached(wanted, live)
     result = {**live, **{change.key: change.after for change in wanted}}
+    blanks.check(converted, live, result)
     workloads = [each.after for each in wanted if each.after and each.kind in records.WORKLOADS]
     for workload in workloads:
         warnings += _overridden_variables(workload, result)

@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from holdfast.api import names
 from holdfast.api.errors import ApiError
 from holdfast.api.features.compose import variables
-from holdfast.api.features.compose.errors import invalid
+from holdfast.api.features.compose.errors import invalid, invalid_keys
 
 _SPECIAL = re.compile(r'[\\"$\x00-\x1f\x7f]')
 
@@ -20,8 +20,9 @@ _SPECIAL = re.compile(r'[\\"$\x00-\x1f\x7f]')
 def parse(
     text: str, shell: Mapping[str, str], stored: Mapping[str, bytes], warn: Callable[[str], None]
 ) -> dict[str, bytes]:
-    """Return the variables of an env file. Raises ApiError with the line, but never a value.
+    """Return the variables of an env file. Raises ApiError, which never quotes a value.
 
+    A value that may not be what its author meant is refused, unless it is already `stored`.
     `deploy` used to take all text after "=" as the value. A variable that is `stored` in that form
     keeps it, because it may be a password or a key that must not change.
     """
@@ -35,11 +36,17 @@ def parse(
                 f"{name} keeps its stored value, which includes the quotes, comment or dollar signs"
                 f" of line {index + 1}. To change that: holdfast app set {name}"
             )
-    assigned = variables.parse_dotenv("\n".join(lines), shell, warn)
+    assigned, doubts = variables.parse_dotenv("\n".join(lines), shell)
     for name in assigned:
         if problem := names.config_key(name):
             raise invalid(f"the name {name}", problem)
-    return {name: value.encode(errors="surrogateescape") for name, value in assigned.items()} | kept
+    values = {name: value.encode(errors="surrogateescape") for name, value in assigned.items()}
+    sentences = {name: f"the value of {name} {doubt}" for name, doubt in doubts.items()}
+    if new := [sentences[name] for name in doubts if values[name] != stored.get(name)]:
+        raise invalid_keys("", new)
+    for sentence in sentences.values():
+        warn(sentence)
+    return values | kept
 
 
 def format_line(name: str, value: bytes) -> str:
@@ -59,5 +66,5 @@ def _escape(match: re.Match[str]) -> str:
 
 def _read_alone(line: str, shell: Mapping[str, str]) -> dict[str, str]:
     with contextlib.suppress(ApiError):
-        return variables.parse_dotenv(line, shell, lambda _: None)
+        return variables.parse_dotenv(line, shell)[0]
     return {}

@@ -18,6 +18,8 @@ from holdfast.api.features.compose import documents, projects, schema, variables
 from holdfast.api.features.compose.documents import ComposeDocument
 from holdfast.api.features.compose.errors import invalid, located
 from holdfast.api.features.compose.projects import ComposeProject
+from holdfast.api.features.compose.remarks import LoadRemarks
+from holdfast.api.features.compose.short_forms import CutCommand
 
 FILE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 OVERRIDE_NAMES = (
@@ -35,6 +37,7 @@ SERVICES_MAX = 500
 COPY_BYTES_MAX = 160 << 10
 """The limit on the files in one ConfigMap or Secret, which must fit its last-applied annotation."""
 _REMOTE = re.compile(r"\w+://|git@|github\.com/")
+_PROCESS_PATH = re.compile(r"services\.(.+?)\.(?:command|entrypoint|environment(?:\.(.+)|(\[)))")
 
 
 class BoundFile(NamedTuple):
@@ -125,10 +128,16 @@ def load(options: LoadOptions, files: ProjectFiles, warn: Callable[[str], None])
     model = loader.model(paths, _Scope(directory, environment, ()))
     profiles = options.profiles or environment.get("COMPOSE_PROFILES", "").split(",")
     source = ", ".join(paths)
+    loader.remarks.cut_commands = [
+        (service, key)
+        for service, settings in model["services"].items()
+        for key in ("entrypoint", "command")
+        if isinstance(settings.get(key), CutCommand)
+    ]
     with located(source):
         model = projects.normalize(model, name)
     active = frozenset(profile.strip() for profile in profiles)
-    return ComposeProject(name, directory, source, model, environment, active)
+    return ComposeProject(name, directory, source, model, environment, active, loader.remarks)
 
 
 def check_name(name: str) -> None:
@@ -157,6 +166,7 @@ class _Loader:
         self._home = home
         self._parsed: dict[str, list[ComposeDocument]] = {}
         self._count = 0
+        self.remarks = LoadRemarks()
 
     def environment(
         self, inherited: Mapping[str, str], directory: str, env_files: Sequence[str]
@@ -198,7 +208,7 @@ class _Loader:
             raise invalid(paths[0], f"services: there are more than {SERVICES_MAX}")
         for name, service in model["services"].items():
             with located(f"{paths[0]}: services.{name}"):
-                self._resolve_variables(service, scope.environment)
+                self._resolve_variables(name, service, scope.environment)
         return model
 
     def _parse(self, path: str) -> list[ComposeDocument]:
@@ -215,12 +225,24 @@ class _Loader:
             self._count += 1
             if self._count > FILES_MAX:
                 raise invalid(path, f"the project has more than {FILES_MAX} files")
+            interpolator = variables.Interpolator(scope.environment, self._warn)
             with located(path):
-                tree = variables.Interpolator(scope.environment, self._warn).tree(document.tree)
-                tree = schema.canonical(tree)
+                tree = schema.canonical(interpolator.tree(document.tree))
+            for value in interpolator.incomplete:
+                self._record_incomplete(value)
             self._resolve_paths(tree, scope.directory)
             canonical.append(ComposeDocument(tree, document.resets))
         return canonical
+
+    def _record_incomplete(self, value: variables.IncompleteValue) -> None:
+        if (match := _PROCESS_PATH.match(value.path)) is None:
+            return
+        service, name, is_listed = match.groups()
+        if name or is_listed:
+            entry = value.text if is_listed else f"{name}={value.text}"
+            self.remarks.incomplete_entries[entry] = value.variable
+        elif variables.is_private(value.variable):
+            self.remarks.incomplete_commands[service] = value.variable
 
     def _with_includes(self, tree: dict[str, Any], path: str, scope: _Scope) -> dict[str, Any]:
         included: dict[str, Any] = {}
@@ -297,7 +319,9 @@ class _Loader:
             return path
         return _absolute(directory, f"{self._home}/{path[1:]}" if path.startswith("~") else path)
 
-    def _resolve_variables(self, service: dict[str, Any], environment: Mapping[str, str]) -> None:
+    def _resolve_variables(
+        self, key: str, service: dict[str, Any], environment: Mapping[str, str]
+    ) -> None:
         """Replace `env_file` by its variables, and give variables without a value the shell's."""
         own = {
             name: environment.get(name) if value is None else value
@@ -311,6 +335,8 @@ class _Loader:
                     visible = {**assigned, **known, **environment}
                     is_raw = bool(entry.get("format"))
                     assigned |= self._env_file(entry["path"], visible, is_raw=is_raw)
+            else:
+                self.remarks.missing_files[key] = entry["path"]
         service["environment"] = assigned | own
         labels: dict[str, str] = {}
         for path in service.get("label_file", ()):
@@ -332,7 +358,13 @@ class _Loader:
             text = variables.decode(data)
             if is_raw:
                 return variables.parse_raw_env(text, visible)
-            return variables.parse_dotenv(text, visible, self._warn)
+            assigned, doubts = variables.parse_dotenv(text, visible)
+        for name, doubt in doubts.items():
+            if doubt is variables.ValueDoubt.ESCAPED:
+                self.remarks.escaped_values.append((path, name))
+            elif doubt is not variables.ValueDoubt.DOUBLED:
+                self._warn(f"the value of {name} {doubt}")
+        return assigned
 
 
 def _paths(service: dict[str, Any]) -> list[tuple[dict[str, Any], str]]:

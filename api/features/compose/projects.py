@@ -11,10 +11,11 @@ import copy
 import graphlib
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from holdfast.api.features.compose.errors import invalid
+from holdfast.api.features.compose.remarks import LoadRemarks
 
 RESOURCE_SECTIONS = ("networks", "volumes", "secrets", "configs")
 SECTIONS = ("services", *RESOURCE_SECTIONS)
@@ -66,6 +67,7 @@ class ComposeProject:
     """The variables of the shell and of `.env`."""
     profiles: frozenset[str]
     """The active profiles."""
+    remarks: LoadRemarks = field(default_factory=LoadRemarks)
 
     @property
     def services(self) -> dict[str, Any]:

@@ -405,7 +405,8 @@ def _checked(check: Callable[[str], object]) -> Parser:
 
 def _release(value: Any, path: str) -> str:
     """Return one line, which an override file replaces. It would append to a list."""
-    return shlex.join(_command(value, path))
+    words = _command(value, path)
+    return shlex.join((isinstance(value, str) and short_forms.shell_command(value)) or words)
 
 
 _EXTENSION = _struct(

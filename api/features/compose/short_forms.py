@@ -100,6 +100,10 @@ def device(text: str) -> dict[str, Any]:
     return {"source": source, "target": target or source, "permissions": permissions or "rwm"}
 
 
+class CutCommand(list[str]):
+    """The words of a command before its first shell operator. Compose drops the rest."""
+
+
 def command(text: str) -> list[str]:
     """Split a command into words. As in Compose, it ends at an unquoted shell operator.
 
@@ -113,7 +117,16 @@ def command(text: str) -> list[str]:
         words.pop()  # It is the file descriptor of a redirection.
     if text[offset:].lstrip(" \t\r\n")[:1] not in ";&|<>":
         raise ValueError("the command has an unclosed quote, or ends in a backslash")
-    return words
+    return CutCommand(words) if text[offset:].strip(" \t\r\n;") else words
+
+
+def shell_command(text: str) -> list[str] | None:
+    """Return how a shell runs a text that has operators or several lines, or None for other texts.
+
+    With -e, the shell ends at a line that fails, whose failure the next line would hide.
+    """
+    unquoted = _WORD_PART.sub(lambda part: "\n" if part[0] == "\\\n" else "x", text).strip()
+    return ["/bin/sh", "-ec", text] if re.search(r"[;&|<>\n]", unquoted) else None
 
 
 def _unquote(part: re.Match[str]) -> str:

@@ -82,7 +82,7 @@ class Site:
     build: ServiceBuild | None = None
     """The build of `image`, if it has just been built."""
     worker_replicas: Mapping[str, int] = field(default_factory=dict)
-    """The number of pods of each process type other than web."""
+    """The number of pods of each process type other than web. A new type has none, as on Heroku."""
     prefers_previous_node: bool | None = None
     """By default, a site with one pod does."""
     backup: bool | None = None
@@ -301,7 +301,7 @@ def _project(site: Site, port: int) -> ComposeProject:
     }
     services = {
         _service(site.name, process): compact(
-            {**shared, "command": list(command), "scale": site.worker_replicas.get(process, 1)}
+            {**shared, "command": list(command), "scale": site.worker_replicas.get(process, 0)}
         )
         for process, command in processes.items()
     }
@@ -360,6 +360,11 @@ def _warnings(
     warnings = [text.partition(": ")[2] for text in converted.warnings]
     if site.replicas == 0:
         warnings.append("the site is scaled to 0 pods: give --replicas to start it")
+    warnings += (
+        f"the new process type {process} has no pods. If it is to run all the time: holdfast"
+        f" scale deployment/{_service(site.name, process)} --replicas=1 -n {site.namespace}"
+        for process in sorted({*(site.processes or ())} - {WEB, RELEASE, *site.worker_replicas})
+    )
     served, given = (
         hosts.hosts_of(live.get(("Ingress", site.name))),
         {requested.host, *requested.more_hosts},

@@ -11,7 +11,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
+from holdfast.api.features.compose import extension
 from holdfast.api.features.compose.context import ComposeConversion
+from holdfast.api.features.compose.variables import ValueDoubt
 
 DOCKER_SOCKET = (
     "cannot be mounted, because it gives root access to the machine and Docker does not know this"
@@ -87,6 +89,20 @@ def report_ignored_keys(conversion: ComposeConversion, model: dict[str, Any]) ->
     for path in _ignored(model, _PROJECT, ""):
         reason = _REASONS.get(path.rpartition(".")[2], "the cluster has no equivalent")
         conversion.warn(path, f"ignored: {reason}")
+
+
+def report_remarks(conversion: ComposeConversion) -> None:
+    """Report the text that reading the files as Compose does has dropped or changed."""
+    project = conversion.project
+    for path, name in project.remarks.escaped_values:
+        conversion.refuse(path, f"the value of {name} {ValueDoubt.ESCAPED}")
+    for name, key in project.remarks.cut_commands:
+        if name in conversion.services:
+            # Docker cuts it too, but a task's command comes from a crontab, where a shell ran it.
+            is_task = extension.settings_of(project.services[name]).schedule
+            report = conversion.refuse if is_task else conversion.warn
+            reason = "it ends at its first &&, ;, pipe or redirection; to run all, use sh -c '...'"
+            report(f"services.{name}.{key}", reason)
 
 
 def _ignored(value: Any, honored: dict[str, Any], prefix: str) -> Iterator[str]:

@@ -8,7 +8,10 @@ from __future__ import annotations
 import re
 from collections import ChainMap
 from collections.abc import Callable, Mapping
-from typing import Any
+from enum import StrEnum
+from typing import Any, NamedTuple
+
+import orjson
 
 from holdfast.api import codec
 from holdfast.api.features.compose.errors import invalid, located
@@ -25,6 +28,40 @@ _ASSIGNMENT = re.compile(r"(?:export[ \t]+)?([\w.\[\]-]+)[ \t\r]*(?:([=:])[ \t]*
 _QUOTED = re.compile(r""""((?:[^"\\]|\\.)*)"|'((?:[^'\\]|\\.)*)'""", re.DOTALL)
 _ESCAPE = re.compile(r"\\(0[0-7]{3}|.)", re.DOTALL)
 _ESCAPES = dict(zip('abfnrtv"\\', '\a\b\f\n\r\t\v"\\', strict=True)) | {"$": "$$"}
+_PRIVATE = re.compile(r"(PASS|SECRET|TOKEN|KEY|_PW)(?!.*_FILE$)", re.IGNORECASE)
+
+
+class ValueDoubt(StrEnum):
+    """Why a value in an env file may not be what its author meant, and what to write instead.
+
+    Dokku's `config:export --format envfile` and `heroku config --shell` escape "!" and "`" in
+    double quotes, and Heroku doubles a backslash in single quotes. Compose undoes neither.
+    """
+
+    UNSET = "names a variable that is not set; for a dollar sign, write $$ or use single quotes"
+    ESCAPED = (
+        "has a backslash before ! or `, as an export of Dokku or Heroku adds. Export the variables"
+        " as JSON, or remove the backslash, or double it if it belongs to the value"
+    )
+    DOUBLED = (
+        "has two backslashes in single quotes, as an export of Heroku writes for one. Export the"
+        " variables as JSON, or use double quotes, in which two stand for one"
+    )
+    CONTINUED = "continues after its closing quote; put all of it into one pair of quotes"
+
+
+class IncompleteValue(NamedTuple):
+    """A value of a Compose file that refers to a variable which is not set."""
+
+    path: str
+    text: str
+    """The value without that variable."""
+    variable: str
+
+
+def is_private(name: str) -> bool:
+    """Return whether a variable's name suggests that its value is a secret."""
+    return bool(_PRIVATE.search(name))
 
 
 class Interpolator:
@@ -38,6 +75,9 @@ class Interpolator:
         self._variables = variables
         self._warn = warn
         self._expanded_bytes = 0
+        self._unset: list[str] = []
+        self.incomplete: list[IncompleteValue] = []
+        """What `tree` has found. A variable that has a default counts only if it `is_private`."""
 
     def tree(self, value: Any, path: str = "") -> Any:
         """Return a tree with all values interpolated. Raises ApiError that names the key."""
@@ -48,8 +88,12 @@ class Interpolator:
             return [self.tree(item, f"{path}[{index}]") for index, item in enumerate(value)]
         if not isinstance(value, str) or "$" not in value:
             return value
+        self._unset.clear()
         with located(path):
-            return self.text(value)
+            text = self.text(value)
+        if self._unset:
+            self.incomplete.append(IncompleteValue(path, text, max(self._unset, key=is_private)))
+        return text
 
     def text(self, text: str, depth: int = 0) -> str:
         """Return an interpolated text. Raises ValueError."""
@@ -72,8 +116,9 @@ class Interpolator:
 
     def _value(self, name: str) -> str:
         if name not in self._variables:
+            self._unset.append(name)
             self._warn(
-                "names a variable that is not set; for a dollar sign, write $$ or use single quotes"
+                ValueDoubt.UNSET
                 if self._is_secret
                 else f'the variable "{name}" is not set, so it is empty'
             )
@@ -87,6 +132,8 @@ class Interpolator:
         name, colon, operator, argument = match.groups()
         if not operator:
             return self._value(name)
+        if name not in self._variables and is_private(name):
+            self._unset.append(name)
         is_set = bool(self._variables.get(name)) if colon else name in self._variables
         if operator == "+":
             return self.text(argument, depth + 1) if is_set else ""
@@ -118,13 +165,17 @@ def decode(data: bytes) -> str:
 
 
 def parse_dotenv(
-    text: str, variables: Mapping[str, str], warn: Callable[[str], None]
-) -> dict[str, str]:
-    """Return the assignments of an env file. Raises ApiError with the line.
+    text: str, variables: Mapping[str, str]
+) -> tuple[dict[str, str], dict[str, ValueDoubt]]:
+    """Return the assignments of an env file, and the doubts by name. Raises ApiError with the line.
 
-    Values can refer to `variables` and, with lower precedence, to earlier lines.
+    Values can refer to `variables` and, with lower precedence, to earlier lines. The file may also
+    be a JSON object, whose values are taken as they are.
     """
+    if text.lstrip().startswith("{"):
+        return _parse_json(text), {}
     assigned: dict[str, str] = {}
+    doubts: dict[str, ValueDoubt] = {}
     unset: list[str] = []
     interpolator = Interpolator(ChainMap(dict(variables), assigned), unset.append, is_secret=True)
     offset = 0
@@ -136,15 +187,38 @@ def parse_dotenv(
             offset = match.end()
             if match[2]:
                 assigned[match[1]], offset = _dotenv_value(text, offset, interpolator)
-                if unset:
-                    warn(f"the value of {match[1]} {unset[0]}")
-                    unset.clear()
+                doubts.pop(match[1], None)
+                if doubt := _quoting_doubt(text, match.end()) or (unset and ValueDoubt.UNSET):
+                    doubts[match[1]] = doubt
+                unset.clear()
             elif match[1] in variables:
                 assigned[match[1]] = variables[match[1]]
         except ValueError as error:
             line = text.count("\n", 0, start) + 1
             raise invalid(f"line {line}", str(error)) from None
+    return assigned, doubts
+
+
+def _parse_json(text: str) -> dict[str, str]:
+    try:
+        assigned: dict[str, str] = orjson.loads(text)
+    except orjson.JSONDecodeError as error:
+        raise invalid(f"line {error.lineno}", "it is not valid JSON") from None
+    for name, value in assigned.items():
+        if not isinstance(value, str):
+            raise invalid("", f"the value of {name} must be a JSON string")
     return assigned
+
+
+def _quoting_doubt(text: str, offset: int) -> ValueDoubt | None:
+    """Return the doubt about the value that starts at `offset`, if it is in quotes."""
+    if (match := _QUOTED.match(text, offset)) is None:
+        return None
+    if {"!", "`"}.intersection(_ESCAPE.findall(match[1] or "")):
+        return ValueDoubt.ESCAPED
+    if "\\\\" in (match[2] or ""):
+        return ValueDoubt.DOUBLED
+    return ValueDoubt.CONTINUED if text[match.end() : match.end() + 1].strip(" \t\r\n#") else None
 
 
 def parse_raw_env(text: str, variables: Mapping[str, str]) -> dict[str, str]:

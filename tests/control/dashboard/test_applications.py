@@ -100,7 +100,9 @@ async def test_a_project_is_changed_taken_back_and_removed(editor, cluster, run,
 
     assert (await act(editor, "run-task", **shop, service="task"))["job"].startswith("task-manual")
     assert (await editor.error(action={"verb": "run-task", **shop, "service": "db"}))[0] == 400
-    await act(editor, "run", **shop, command="true")
+    name = (await act(editor, "run", **shop, command="a && b"))["job"]
+    spec = (await stored(editor, "jobs.batch", namespace, name))["spec"]["template"]["spec"]
+    assert spec["containers"][0]["args"] == ["/bin/sh", "-ec", "a && b"]
     [row] = await listed(editor, namespace, search="work")
     assert (row["object"]["kind"], row["object"]["name"]) == ("Compose project", "shop")
     [row] = await listed(editor, namespace, application="projects/shop")

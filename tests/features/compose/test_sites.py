@@ -97,6 +97,18 @@ def test_a_procfile_adds_workers_and_a_release_command(live):
     assert worker not in without and "args" not in container(without)
 
 
+def test_a_new_process_type_has_no_pods_until_it_is_scaled(live):
+    processes = procfiles.parse("web: serve\nworker: work\nseed: fill")
+    command = "holdfast scale deployment/web-seed --replicas=1 -n shop"
+    assert sum(command in text for text in draft(live, processes=processes).warnings) == 1
+    live = released(live, processes=processes)
+    live["Deployment", "web-worker"]["spec"]["replicas"] = 1
+    assert not draft(live, image="web:2", processes=processes).warnings
+    live = released(live, image="web:2", processes=processes)
+    replicas = {name: live[kind, name]["spec"]["replicas"] for kind, name in live if kind == WEB[0]}
+    assert replicas == {"web": 1, "web-worker": 1, "web-seed": 0}
+
+
 @pytest.mark.parametrize(
     ("text", "message"),
     [
@@ -165,7 +177,7 @@ def test_an_env_file_is_read_as_compose_reads_it_but_stored_quotes_stay():
     warnings = []
     text = 'export A="one\ntwo" # note\nKEY="abc"\nNEW="abc"\nOPEN="abc\nB=pa$sword\n'
     stored = {"KEY": b'"abc"', "OPEN": b'"abc'}
-    values = env_files.parse(text, {}, stored, warnings.append)
+    values = env_files.parse(text, {}, stored | {"B": b"pa"}, warnings.append)
     assert values == {"A": b"one\ntwo", "NEW": b"abc", "B": b"pa", **stored}
     assert [text.split()[0] for text in warnings] == ["KEY", "OPEN", "the"]
     assert not any("abc" in text or "sword" in text for text in warnings)

@@ -11,7 +11,7 @@ import shlex
 from collections.abc import Sequence
 
 from holdfast.api.features.applications import edits, operations
-from holdfast.api.features.compose import names, one_off
+from holdfast.api.features.compose import names, one_off, short_forms
 from holdfast.api.features.releases import objects, records
 from holdfast.api.features.releases.merge import Tree
 from holdfast.control.dashboard.fields import JsonFields
@@ -34,8 +34,9 @@ async def run_task(viewer: DashboardViewer, fields: JsonFields, send: Send) -> N
 
 async def run_command(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
     """Run `command`, or else a shell to attach to, and send the name of its Job."""
+    text = fields.text("command")
     try:
-        command = shlex.split(fields.text("command"))
+        command = short_forms.shell_command(text) or shlex.split(text)
     except ValueError:
         raise form_error({"command": "it has an unclosed quote, or ends in a backslash"}) from None
     application, live = await requests.load(viewer, fields)

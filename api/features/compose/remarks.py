@@ -1,0 +1,28 @@
+"""What the files of a project say, and its model no longer shows.
+
+The model equals Docker Compose's, in which a command that was cut short or a variable that was not
+set has left no trace. The loader records those, and a release is refused if they would do harm.
+Commands that only read a project, such as `logs` and `down`, are not affected.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+
+@dataclass(slots=True)
+class LoadRemarks:
+    """The loader's remarks about one project. They may contain values, so never print them all."""
+
+    cut_commands: list[tuple[str, str]] = field(default_factory=list)
+    """The service and the key of each command that ends at a shell operator."""
+    escaped_values: list[tuple[str, str]] = field(default_factory=list)
+    """The env file and the name of each variable that seems to be escaped for a shell."""
+    incomplete_entries: dict[str, str] = field(default_factory=dict)
+    """The variable that was not set, by the NAME=VALUE of `environment` that refers to it."""
+    incomplete_commands: dict[str, str] = field(default_factory=dict)
+    """The secret variable that was not set, by the service whose command refers to it."""
+    missing_files: dict[str, str] = field(default_factory=dict)
+    """An optional env file that does not exist, by the service that names it."""
