@@ -153,7 +153,7 @@ async def pods_to_evict(client: Client, node: str, options: DrainOptions) -> lis
 def blocking_reason(pod: Any, options: DrainOptions) -> str:
     """Return why a pod blocks the drain, SKIP if it stays on the node, or "" if it can go."""
     from holdfast.api.objects import owners
-    from holdfast.api.objects.pods import mirrors
+    from holdfast.api.objects.pods import mirrors, scratch
     from holdfast.api.objects.storage import claims
 
     if claims.is_move_helper(pod):
@@ -168,7 +168,10 @@ def blocking_reason(pod: Any, options: DrainOptions) -> str:
         return "managed by a DaemonSet: add --ignore-daemonsets"
     if owner is None and not finished and not options.force:
         return "has no controller to replace it: add --force"
-    has_empty_dir = any(volume.volumeSource.HasField("emptyDir") for volume in pod.spec.volumes)
+    has_empty_dir = any(
+        volume.volumeSource.HasField("emptyDir") and not scratch.is_only_for_start(pod.spec, volume)
+        for volume in pod.spec.volumes
+    )
     if has_empty_dir and not finished and not options.delete_emptydir_data:
         return "has an emptyDir volume: add --delete-emptydir-data"
     return ""

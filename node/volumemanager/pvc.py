@@ -121,9 +121,9 @@ async def ensure_directory(
     if not await asyncio.to_thread(path.is_dir):
         claim = volume.spec.claimRef
         raise VolumeError(
-            f'the data of volume "{name}" is missing: node {pod.spec.nodeName} has no directory'
-            f" {path}. Restore that directory, or start with an empty one: holdfast annotate pvc"
-            f" {claim.name} -n {claim.namespace} {directories.ACCEPT_LOSS}=true"
+            f"{directories.missing_text(name)}: node {pod.spec.nodeName} has no directory {path}."
+            " Restore that directory or a backup, or else start with an empty one: holdfast"
+            f" annotate pvc {claim.name} -n {claim.namespace} {directories.ACCEPT_LOSS}=true"
         )
 
 

@@ -9,7 +9,8 @@ from collections.abc import Iterable
 from enum import StrEnum
 from typing import TYPE_CHECKING
 
-from holdfast.api.features.backups import backups, restores
+from holdfast.api.features.backups import restores
+from holdfast.api.features.backups.restore import choice
 from holdfast.api.objects import conditions
 
 if TYPE_CHECKING:
@@ -58,8 +59,5 @@ def successor_name(claim: PersistentVolumeClaim) -> str:
 
 
 def newest_backup(claim: PersistentVolumeClaim, available: Iterable[Backup]) -> Backup | None:
-    """Return the newest good backup that holds files of a claim with this name."""
-    meta = claim.metadata
-    good = filter(backups.is_good, available)
-    holding = (each for each in good if backups.saved_volume(each, meta.namespace, meta.name))
-    return max(holding, key=backups.age_order, default=None)
+    """Return the best backup that holds files of a claim with this name."""
+    return choice.newest_of_claim(available, claim.metadata.namespace, claim.metadata.name)

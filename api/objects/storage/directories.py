@@ -61,6 +61,11 @@ def state(volume: core.PersistentVolume, pods: Sequence[core.Pod]) -> DirectoryS
     return DirectoryState.PENDING if unused else DirectoryState.CREATED
 
 
+def missing_text(volume: str) -> str:
+    """Return the words by which a pod's mount error says that a volume's directory is lost."""
+    return f'the data of volume "{volume}" is missing'
+
+
 def build_volume(name: str, directory: str, node: str) -> core.PersistentVolume:
     """Return a built-in volume without a size, class or claim."""
     from holdfast.api.core.v1.core_pb2 import PersistentVolume  # The CLI starts without it.

@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import copy
 import hashlib
 import os
-import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
@@ -18,16 +16,15 @@ from holdfast.api.bulk.pending_references import PendingObject, correct_warnings
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backups
 from holdfast.api.features.backups.restore.objects import RestoreScope
-from holdfast.api.objects.storage import claims
-from holdfast.cli import session, shared_flags
-from holdfast.cli.features.backups import repositories
+from holdfast.cli import confirmation, session, shared_flags
+from holdfast.cli.features.backups import repositories, resume
 from holdfast.cli.progress import StatusLine
 from holdfast.cli.waits import duration_option
 
 if TYPE_CHECKING:
-    from holdfast.api.backups.v1.backups_pb2 import Backup
     from holdfast.api.bulk.batching import BulkKey
     from holdfast.api.client import Client
+    from holdfast.api.features.backups.restore.choice import RestoreSources
     from holdfast.api.features.backups.restore.data import ClaimProgress
     from holdfast.api.features.backups.restore.plan import RestoreItem, RestorePlan
     from holdfast.cli.session import ClusterTarget
@@ -45,6 +42,7 @@ class _Flags:
     schedule: str | None
     url: str | None
     repository: str | None
+    source_cluster: str
     credentials: repositories.CredentialFiles
     namespaces: str | None
     to_namespace: str | None
@@ -56,6 +54,7 @@ class _Flags:
     or_earlier: bool
     storage_classes: tuple[str, ...]
     overwrite: bool
+    replace_data: bool
     reuse_volumes: bool
     dry_run: bool
     yes: bool
@@ -66,14 +65,20 @@ class _Flags:
 
 @click.command("restore")
 @click.argument("backup", required=False)
-@click.option("--schedule", metavar="NAME", help="Restore the newest backup of this schedule.")
+@click.option("--schedule", metavar="NAME", help="Restore only from this schedule's backups.")
 @click.option(
     "--from", "url", metavar="URL", help="Add this repository, read-only, and restore from it."
 )
 @click.option(
     "--repository",
     metavar="NAME",
-    help="Restore the newest backup of this repository. With --from, the name to give it.",
+    help="Restore only from this repository. With --from, the name to give it.",
+)
+@click.option(
+    "--source-cluster",
+    metavar="ID",
+    default="",
+    help="Restore only from this cluster's backups. Without it, the error lists the IDs.",
 )
 @repositories.credential_flags
 @click.option("--namespaces", metavar="A,B", help="Restore only these namespaces.")
@@ -81,8 +86,8 @@ class _Flags:
 @click.option(
     "--as-replacement",
     is_flag=True,
-    help="With --to-namespace, also take over the original's hosts, ports and Jobs. Use it only if"
-    " the original no longer runs.",
+    help="Take the place of an original that no longer runs: resume a cluster's backups, or with"
+    " --to-namespace, take over a namespace's hosts, ports and Jobs.",
 )
 @click.option(
     "--allow-egress",
@@ -106,12 +111,17 @@ class _Flags:
     "--overwrite", is_flag=True, help="Replace existing objects, except claims, pods and Jobs."
 )
 @click.option(
+    "--replace-data",
+    is_flag=True,
+    help="Give existing claims new volumes with the backup's data, and restart their pods.",
+)
+@click.option(
     "--reuse-volumes",
     is_flag=True,
     help="Bind claims to their old CSI, NFS or static volumes, and leave the data there as it is.",
 )
 @click.option("--dry-run", is_flag=True, help="Only print the plan.")
-@click.option("-y", "--yes", is_flag=True, help="Do not ask for confirmation.")
+@confirmation.yes_flag
 @click.option("-v", "--verbose", is_flag=True, help="Name every object in the plan.")
 @click.option("--wait/--no-wait", default=True, help="Wait until the claims have their data.")
 @duration_option(
@@ -121,25 +131,13 @@ class _Flags:
 def command(target: ClusterTarget, **given: Any) -> None:
     """Restore objects and volume data from a backup.
 
-    Restores all that BACKUP holds, the namespace given with -n, or one claim. It prints a plan and
-    asks first, and leaves existing objects alone. If it is interrupted, run it again. For a file
-    from `backup save`, use `holdfast backup restore`.
+    Restores all that BACKUP holds, the namespace given with -n, or one claim. Without BACKUP, each
+    namespace gets its newest good backup. It prints a plan and asks first, and leaves existing
+    objects alone. If it is interrupted, run it again. For a file from `backup save`, use `holdfast
+    backup restore`.
     """
     flags = _Flags(**given)
-    if flags.backup and flags.schedule:
-        raise click.UsageError("give either BACKUP or --schedule")
-    if not (flags.backup or flags.schedule or flags.url or flags.repository):
-        raise click.UsageError("name a backup, or give --schedule, --repository or --from")
-    if flags.url is None and flags.credentials != repositories.CredentialFiles():
-        raise click.UsageError("the flags for credentials need --from")
-    if flags.to_claim is not None and flags.claim is None:
-        raise click.UsageError("--to-claim needs --claim")
-    if flags.claim is not None and flags.reuse_volumes:
-        raise click.UsageError("--reuse-volumes cannot be used with --claim")
-    if flags.as_replacement and (flags.to_namespace is None or flags.claim is not None):
-        raise click.UsageError("--as-replacement needs --to-namespace, without --claim")
-    if flags.allow_egress and (flags.to_namespace is None or flags.claim is not None):
-        raise click.UsageError("--allow-egress needs --to-namespace, without --claim")
+    _check_combination(target, flags)
     claim = None
     if flags.claim is not None:
         new_name = flags.claim if flags.to_claim is None else flags.to_claim
@@ -155,9 +153,33 @@ def command(target: ClusterTarget, **given: Any) -> None:
         flags.as_replacement,
         _only(flags),
         allows_egress=flags.allow_egress,
+        replaces_data=flags.replace_data,
     )
     secret = {} if flags.url is None else repositories.secret_data(flags.url, flags.credentials)
     session.run(target, lambda client: _restore(client, flags, scope, secret), MANAGER)
+
+
+def _check_combination(target: ClusterTarget, flags: _Flags) -> None:
+    if flags.backup and (flags.schedule or flags.source_cluster):
+        other = "--schedule" if flags.schedule else "--source-cluster"
+        raise click.UsageError(f"give either BACKUP or {other}")
+    if not (flags.backup or flags.schedule or flags.url or flags.repository):
+        raise click.UsageError("name a backup, or give --schedule, --repository or --from")
+    if flags.url is None and flags.credentials != repositories.CredentialFiles():
+        raise click.UsageError("the flags for credentials need --from")
+    if flags.to_claim is not None and flags.claim is None:
+        raise click.UsageError("--to-claim needs --claim")
+    if flags.claim is not None and flags.reuse_volumes:
+        raise click.UsageError("--reuse-volumes cannot be used with --claim")
+    if flags.replace_data and flags.reuse_volumes:
+        raise click.UsageError("give either --replace-data or --reuse-volumes")
+    is_part = flags.namespaces or target.namespace_flag or flags.only
+    if flags.as_replacement and (flags.claim or (is_part and flags.to_namespace is None)):
+        raise click.UsageError(
+            "--as-replacement needs --to-namespace, without --claim, or the whole cluster"
+        )
+    if flags.allow_egress and (flags.to_namespace is None or flags.claim is not None):
+        raise click.UsageError("--allow-egress needs --to-namespace, without --claim")
 
 
 def _checked(flag: str, name: str, rule: Callable[[str], str]) -> str:
@@ -215,37 +237,46 @@ def _class_pair(text: str) -> tuple[str, str]:
 async def _restore(
     client: Client, flags: _Flags, scope: RestoreScope, secret_data: dict[str, bytes]
 ) -> None:
+    from holdfast.cli.features.backups import restore_checks, restore_steps
+
     repository, is_added = await _open_repository(client, flags, secret_data)
     is_confirmed = False
     try:
-        backup = await _find_backup(client, flags, repository, scope)
-        async with StatusLine(f"reading backup {backup.metadata.name}"):
-            backup, plan = await _plan(client, backup, scope, or_earlier=flags.or_earlier)
-            warnings = [*_backup_warnings(backup, scope), *await _class_warnings(client, plan)]
-            warnings += await _label_warnings(client, plan)
-        is_confirmed = _confirm(backup, plan, warnings, flags)
+        sources = await _find_sources(client, flags, repository, scope)
+        async with StatusLine(f"reading backup {sources.main.metadata.name}"):
+            sources, plan = await _plan(client, sources, scope, or_earlier=flags.or_earlier)
+            await restore_steps.check(client, plan)
+            warnings = await restore_checks.warnings(client, sources, scope, plan)
+        is_confirmed = _confirm(sources, plan, warnings, flags)
     finally:
         if is_added and not is_confirmed:
             await repositories.remove(client, repository)
-    if is_confirmed:
-        await carry_out(client, plan, waits=flags.wait, timeout_s=flags.timeout)
+    if not is_confirmed:
+        return
+    await restore_steps.remove_replaced_claims(client, plan)
+    await carry_out(client, plan, waits=flags.wait, timeout_s=flags.timeout)
+    if flags.as_replacement and not scope.namespaces:
+        await resume.resume(client, unlock=sources.main.spec.repository)
+    else:
+        restore_steps.point_to_resumption(plan, scope)
+    restore_steps.report_kept_claims(plan)
 
 
 async def _plan(
-    client: Client, first: Backup, scope: RestoreScope, *, or_earlier: bool
-) -> tuple[Backup, RestorePlan]:
-    """Return the backup to restore, and its plan."""
+    client: Client, sources: RestoreSources, scope: RestoreScope, *, or_earlier: bool
+) -> tuple[RestoreSources, RestorePlan]:
+    """Return the backups to restore, and their plan."""
     from holdfast.api.features.backups.client import list_backups
     from holdfast.api.features.backups.restore import choice, reading
 
     if not or_earlier:
-        return first, await reading.make_plan(client, first, scope)
+        return sources, await reading.plan_from(client, sources, scope)
     wanted, problem = set(scope.namespaces), ""
     available = (item for item in await list_backups(client) if wanted <= {*item.status.namespaces})
-    candidates = choice.going_back(available, first)[:SEARCHED_MAX]
+    candidates = choice.going_back(available, sources.main)[:SEARCHED_MAX]
     for backup in candidates:
         try:
-            return backup, await reading.make_plan(client, backup, scope)
+            return choice.RestoreSources(backup), await reading.make_plan(client, backup, scope)
         except ApiError as error:
             if error.reason is not Reason.NOT_FOUND:
                 raise
@@ -269,20 +300,26 @@ async def _open_repository(
     return name, existing is None
 
 
-async def _find_backup(
+async def _find_sources(
     client: Client, flags: _Flags, repository: str, scope: RestoreScope
-) -> Backup:
+) -> RestoreSources:
     from holdfast.api.features.backups.client import list_backups
     from holdfast.api.features.backups.restore import choice
 
     available = await list_backups(client, flags.backup or "")
     if not flags.backup:
-        return choice.newest(
+        sources = choice.for_each_namespace(
             available,
             repository=repository,
             schedule=flags.schedule or "",
+            cluster=flags.source_cluster,
             namespaces=scope.namespaces,
         )
+        if scope.claim is None:
+            return sources
+        (namespace,) = scope.namespaces
+        with_files = choice.newest_of_claim(sources.earlier, namespace, scope.claim[0])
+        return choice.RestoreSources(with_files or sources.main)
     backup = next((item for item in available if repository in ("", item.spec.repository)), None)
     if backup is None:
         hint = "`holdfast backup list` shows those you may read"
@@ -291,70 +328,24 @@ async def _find_backup(
         raise ApiError(Reason.NOT_FOUND, f'backup "{flags.backup}" not found: {hint}')
     if reason := backups.unreadable_reason(backup):
         raise ApiError(Reason.BAD_REQUEST, reason)
-    return backup
+    return choice.RestoreSources(backup)
 
 
-def _backup_warnings(backup: Backup, scope: RestoreScope) -> list[str]:
-    """Return the backup's warnings, except those about the claims of other namespaces."""
-    selected = copy.deepcopy(backup)
-    status = selected.status
-    if scope.namespaces:
-        status.ClearField("omittedCount")
-    if scope.namespaces:
-        for entries in (status.volumes, status.skipped, status.omitted):
-            for index in reversed(range(len(entries))):
-                if entries[index].namespace not in scope.namespaces:
-                    del entries[index]
-    omitted = (f"the backup does not hold {text}" for text in backups.omissions(selected))
-    return list(filter(None, (backups.damage(backup), *backups.warnings(selected), *omitted)))
-
-
-async def _class_warnings(client: Client, plan: RestorePlan) -> list[str]:
-    """Return a warning for each storage class that new claims need, and that nothing provides."""
-    from holdfast.api.features.backups.restore.plan import RestoreAction
-
-    created = plan.with_action(RestoreAction.CREATE)
-    specs = [item.tree.get("spec", {}) for item in created if item.key.resource == claims.CLAIMS]
-    missing = {spec.get("storageClassName") for spec in specs if not spec.get("volumeName")}
-    restored = {item.key.name for item in created if item.key.resource == claims.CLASSES}
-    missing -= {None, "", *restored}
-    if missing:
-        try:
-            missing -= {item.metadata.name for item in (await client.list(claims.CLASSES)).objects}
-        except ApiError as error:
-            if error.reason is not Reason.FORBIDDEN:
-                raise
-            return []
-    return [
-        f'the storage class "{name}" does not exist, so its claims wait until you create it or'
-        " volumes for them; to use another class, give --storage-class"
-        for name in sorted(missing)
-    ]
-
-
-async def _label_warnings(client: Client, plan: RestorePlan) -> list[str]:
-    """Return a warning about the labels of the old cluster's nodes that no node has here."""
-    nodes = (await client.list("nodes")).objects if plan.node_labels else ()
-    present = {f"{key}={value}" for node in nodes for key, value in node.metadata.labels.items()}
-    missing = [f"{text} ({node})" for text, node in plan.node_labels.items() if text not in present]
-    text = "no node has these labels of the old nodes, so set those that you need"
-    return [f"{text}: {phrases.join_first(missing, 10)}"] if missing else []
-
-
-def _confirm(backup: Backup, plan: RestorePlan, warnings: list[str], flags: _Flags) -> bool:
+def _confirm(
+    sources: RestoreSources, plan: RestorePlan, warnings: list[str], flags: _Flags
+) -> bool:
     """Print the plan, and return whether to carry it out."""
     from holdfast.api.features.backups.restore.plan import WRITES
     from holdfast.cli.features.backups import restore_output as output
 
-    click.echo("\n".join(output.plan_lines(backup, plan, verbose=flags.verbose)))
+    title, *lines = output.plan_lines(sources.main, plan, verbose=flags.verbose)
+    click.echo("\n".join((title, *output.source_lines(sources), *lines)))
     for warning in warnings:
         session.warn(warning)
     if flags.dry_run:
         return False
-    if plan.with_action(*WRITES) and not flags.yes:
-        if not sys.stdin.isatty():
-            raise click.UsageError("nothing was restored: add --yes to carry out this plan")
-        click.confirm("Restore?", abort=True, err=True)
+    if plan.with_action(*WRITES):
+        confirmation.confirm("Restore?", yes=flags.yes, action="carry out this plan")
     return True
 
 
@@ -363,6 +354,7 @@ async def carry_out(client: Client, plan: RestorePlan, *, waits: bool, timeout_s
     from holdfast.api.features.backups.restore.plan import WRITES, RestoreAction, displaced_claims
     from holdfast.api.features.backups.restore.runner import RestoreRunner
     from holdfast.cli.features.backups import restore_output as output
+    from holdfast.cli.features.backups import restore_steps
 
     to_write = plan.with_action(*WRITES)
     total = len(to_write)
@@ -378,9 +370,10 @@ async def carry_out(client: Client, plan: RestorePlan, *, waits: bool, timeout_s
     if outcome.failures:
         message = (
             f"{len(outcome.failures)} of the objects failed; when you have removed the cause,"
-            f" restore the backup {plan.backup} again"
+            " run this command again"
         )
         raise ApiError(Reason.NOT_READY, message)
+    await restore_steps.restart_stateful_sets(client, plan)
     restored = plan.with_action(RestoreAction.CREATE, RestoreAction.RESTORED)
     keys = [item.key for item in restored if item.data_bytes is not None]
     if keys and waits:
@@ -395,8 +388,7 @@ async def carry_out(client: Client, plan: RestorePlan, *, waits: bool, timeout_s
         listed = phrases.join_first([f"{key.namespace}/{key.name}" for key in displaced], 10)
         message = (
             f"the data of {listed} was not restored, because a newer claim has the same name:"
-            " restore it beside that claim with --claim and --to-claim, or delete the claim and"
-            " restore again"
+            " add --replace-data, or restore it beside that claim with --claim and --to-claim"
         )
         raise ApiError(Reason.NOT_READY, message)
 

@@ -18,6 +18,7 @@ from holdfast.api.objects.storage import claims
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup
     from holdfast.api.bulk.batching import BulkKey
+    from holdfast.api.features.backups.restore.choice import RestoreSources
     from holdfast.api.features.backups.restore.data import ClaimProgress
 
 NAMED_MAX = 20
@@ -42,6 +43,8 @@ def plan_lines(backup: Backup, plan: RestorePlan, *, verbose: bool) -> Iterator[
             is_whole = verbose or action is RestoreAction.REPLACE
             yield from _section(title, [_name(item) for item in items], is_whole=is_whole)
     created = plan.with_action(RestoreAction.CREATE)
+    replaced = [f"{i.key.namespace}/{i.key.name}" for i in created if i.replaces is not None]
+    yield from _section("REPLACE the data of these claims, and restart their pods", replaced)
     fills = [_fill(item) for item in created if item.data_bytes is not None]
     yield from _section("Fill with data", fills, is_whole=verbose)
     hidden = [f"{resource} in {name}" if name else resource for resource, name in plan.withheld]
@@ -61,6 +64,26 @@ def plan_lines(backup: Backup, plan: RestorePlan, *, verbose: bool) -> Iterator[
     yield from message_lines("Hold back from the copy", plan.held_back)
     notes = [f"{describe(item.key)}: {item.note}" for item in written if item.note]
     yield from _section("Note", notes)
+
+
+def source_lines(sources: RestoreSources) -> Iterator[str]:
+    """Yield the lines that say which namespaces come from which other backups, and which do not."""
+    others = sorted(sources.namespaces.items())
+    yield from _section("From other backups", [f"{name}: {_dated(item)}" for name, item in others])
+    passed_over = [
+        f"{name}: {_dated(item)}: {backups.defects(item, name)[0]}"
+        for name, item in sorted(sources.passed_over.items())
+    ]
+    yield from _section("Newer, but not good, so restored only if you name them", passed_over)
+    deleted = [
+        f"{name} (to get it back: holdfast restore {item.metadata.name} -n {name})"
+        for name, item in sorted(sources.deleted.items())
+    ]
+    yield from _section("Leave out these namespaces, which had been deleted", deleted)
+
+
+def _dated(backup: Backup) -> str:
+    return f"{backup.metadata.name}, taken at {times.time_text(backups.taken_at(backup))}"
 
 
 def message_lines(title: str, messages: Mapping[BulkKey, str]) -> Iterator[str]:
@@ -106,4 +129,6 @@ def _fill(item: RestoreItem) -> str:
     name, source = f"{item.key.namespace}/{item.key.name}", restores.SOURCE_CLAIM
     origin = annotation(item.tree, source)
     size = backups.size_text(item.data_bytes or 0)
-    return f"{name} ({size})" if origin == name else f"{name} ({size}, from {origin})"
+    details = [size, *([] if origin == name else [f"from {origin}"])]
+    details += [f"in the backup {item.origin}"] if item.origin else []
+    return f"{name} ({', '.join(details)})"

@@ -63,7 +63,7 @@ async def show(client: Client, namespace: str) -> None:
         ("Excluded", ", ".join(template.excludedClaims)),
         *(("Before", shlex.join(hook.before)) for hook in template.hooks),
         *(("After", shlex.join(hook.after)) for hook in template.hooks),
-        ("Runs as", status.creator.username),
+        ("Set by", status.creator.username),
         ("Newest", newest if status.lastSuccessfulBackup else "none yet"),
         ("Next", "suspended" if spec.suspend else next_at and times.time_text(next_at)),
         ("Problem", failure.message if failure else ""),

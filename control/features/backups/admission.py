@@ -2,8 +2,8 @@
 
 A backup copies Secrets and files, and runs commands in pods. Its creator must therefore be allowed
 to do both in its namespaces. A schedule creates its Backups as the user who last changed its spec,
-so the check is repeated for each. A repository decides where control nodes and agents write, so it
-needs these permissions in all namespaces.
+and without hooks once that user is gone (see `ownership`). A repository decides where control nodes
+and agents write, so it needs these permissions in all namespaces.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -129,7 +129,9 @@ class BackupStrategy(_BackupKindStrategy):
         conditions.set_condition(
             status.conditions, backups.RECONCILING, "True", context.now, BackupPhase.PENDING
         )
-        _record_creator(status, context.caller)
+        # A schedule whose author is gone must not gain the controller's right to save the CA's key.
+        is_orphan = context.caller.is_controller and new.spec.schedule
+        _record_creator(status, Identity(context.caller.name) if is_orphan else context.caller)
 
     def before_update(self, new: Backup, old: Backup) -> None:
         super().before_update(new, old)

@@ -61,8 +61,9 @@ def scope_problem(view: ClusterView, namespaces: Sequence[str]) -> str:
 def select(view: ClusterView, namespaces: Sequence[str]) -> list[tuple[Kind, Sequence[CacheEntry]]]:
     """Return the objects of some namespaces, or of the whole cluster if there are none.
 
-    With namespaces come the Namespaces, the PersistentVolumes of their claims, and the definitions
-    of their custom resources. The entries are immutable, so they stay those of one revision.
+    With namespaces come the Namespaces, the PersistentVolumes of their claims, the definitions of
+    their custom resources, and their teams' schedules. The entries are immutable, so they stay
+    those of one revision.
     """
     selected: dict[str, Sequence[CacheEntry]] = {}
     for resource in served_kinds.resources(view, namespaced=True):
@@ -79,6 +80,11 @@ def select(view: ClusterView, namespaces: Sequence[str]) -> list[tuple[Kind, Seq
             "namespaces": namespaces,
             claims.VOLUMES: [entry.message.spec.volumeName for entry in selected[claims.CLAIMS]],
             CRD_RESOURCE: [name for name in selected if selected[name] and kinds.is_custom(name)],
+            backups.SCHEDULES: [
+                entry.key.name
+                for entry in view.list(backups.SCHEDULES)
+                if backups.team_of(entry.message) in namespaces
+            ],
         }
         for resource, names in related.items():
             entries = (view.get(resource, "", name) for name in sorted(set(names)))
@@ -157,7 +163,7 @@ def _to_object(path: str, content: bytes) -> ArchivedObject:
 
 
 class ArchiveSelection:
-    """Chooses from an archive, in its order, what `select` would have chosen from the cluster."""
+    """Chooses from an archive, in its order, what `select` would have chosen, except schedules."""
 
     def __init__(self, namespaces: Sequence[str]) -> None:
         self._namespaces = frozenset(namespaces)

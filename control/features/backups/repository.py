@@ -23,7 +23,7 @@ from holdfast.api.errors import ApiError
 from holdfast.api.features.backups.restic import layout
 from holdfast.api.features.backups.restic.failures import ResticCause, ResticError
 from holdfast.api.features.backups.restic.repository import Restic, ResticSnapshot
-from holdfast.control.features.backups import archive, manifest
+from holdfast.control.features.backups import archive, manifest, repository_mounts
 from holdfast.control.features.backups.archive import ArchiveDecoder, ArchivedObject
 
 if TYPE_CHECKING:
@@ -61,6 +61,10 @@ class OpenedRepository:
                 message = f"the repository {settings.url} has vanished: if it is lost, remove the "
                 message += "BackupRepository and add it again"
                 raise ResticError(error.cause, message) from None
+            if settings.url.startswith("/") and (
+                problem := await asyncio.to_thread(repository_mounts.problem, Path(settings.url))
+            ):
+                raise ResticError(error.cause, problem) from None
             await _init(self.objects)
             repository_id = await self.objects.config_id()
         if settings.id not in ("", repository_id):

@@ -53,7 +53,7 @@ class TeamBackups:
     async def set_schedule(
         self, request: wire.TeamScheduleChange, caller: identity.Identity
     ) -> BackupSchedule:
-        """Create or replace the team's schedule, which then runs as the caller."""
+        """Create or replace the team's schedule, whose hooks then run as the caller."""
         async with self._lock:
             schedule = team_rules.offered_schedule(self._cache, request.spec, caller)
             name, verb = schedule.metadata.name, IntentVerb.CREATE

@@ -10,9 +10,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from holdfast.api.features.backups import backups
+from holdfast.api.features.backups.restore import resumption
 from holdfast.api.objects.storage.claims import CLAIMS
 from holdfast.api.recovery_steps import shell_line
-from holdfast.control.features.backups import schedule_health, team_rules
+from holdfast.control.features.backups import ownership, schedule_health, team_rules
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import BackupSchedule
@@ -29,7 +30,8 @@ def add_schedule(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagno
     found = team_rules.schedule_of(view, namespace)
     if found is None or not context.may("list", CLAIMS, namespace):
         return
-    schedule = found.message
+    if resumption.is_waiting(schedule := found.message):
+        return  # `recovery_health` reports it.
     history = backups.schedule_history(view, schedule, backups.cluster_uid(view))
     newest = view.get(backups.BACKUPS, "", schedule.status.lastSuccessfulBackup)
     show = shell_line("holdfast", "backup", "schedule", "-n", namespace)
@@ -47,14 +49,15 @@ def add_schedule(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagno
     elif since := schedule_health.missed_at(schedule, history, context.now):
         reason, hint = "BackupMissed", "tell an administrator"
         cause = f"the backup that was due {context.ago(since)} has not started"
+    elif why := ownership.stopped_hooks(view, schedule):
+        reason, cause = "HooksStopped", f"its backups go on without their hooks, because {why}"
+        hint = "look at the schedule's settings, and set them again with --replace"
     elif newest is not None and backups.warnings(newest.message):
         reason, since = "BackupIncomplete", newest.message.status.completionTime.seconds
         cause = f"in its newest scheduled backup, {backups.summary(newest.message)}"
-        hint = "if files changed while they were read, set the schedule again with --max-pause 30s"
+        hint = "look at the schedule's settings, and at the backup in `holdfast backup list`"
     if reason:
-        is_quiet = reason == "BackupIncomplete" and not (
-            newest and backups.unprotected(newest.message)
-        )
+        is_quiet = reason == "BackupIncomplete" and not (newest and backups.defects(newest.message))
         diagnosis.report(
             reason, cause, hint, command, since=since, blocks=False, is_quiet=is_quiet, topic=_TOPIC
         )
@@ -63,5 +66,5 @@ def add_schedule(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagno
 def _resumption(context: DiagnosisContext, schedule: BackupSchedule, show: str) -> tuple[str, str]:
     """Return the hint and the command for a schedule that has stopped."""
     if team_rules.offered_repository(context.cluster, backups.team_of(schedule)):
-        return "look at its settings, and set them again with --replace to run it as you", show
+        return "look at its settings, and set them again with --replace", show
     return "ask an administrator to offer a repository, or remove the schedule", f"{show} --remove"

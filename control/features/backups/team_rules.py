@@ -16,7 +16,7 @@ from holdfast.api import cron
 from holdfast.api.backups.v1.backups_pb2 import Backup, BackupSchedule, BackupSpec
 from holdfast.api.errors import ApiError, Reason, invalid
 from holdfast.api.features.backups import backups, rules
-from holdfast.api.identity import ACCOUNT_PREFIX, Identity
+from holdfast.api.identity import Identity
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.control.features.backups.admission import SET_BY, permission_problem
 
@@ -110,12 +110,9 @@ def withdrawal(view: ClusterView, schedule: BackupSchedule) -> str:
     """Return why a team's schedule may no longer take or delete backups, or ""."""
     if not (namespace := backups.team_of(schedule)):
         return ""
-    repository, creator = schedule.spec.template.repository, schedule.status.creator
+    repository = schedule.spec.template.repository
     if offered_repository(view, namespace) != repository:
         return f'the repository "{repository}" is no longer offered to the namespace'
-    user = backups.creator(creator)
-    if _is_removed(view, user) or permission_problem(user, [namespace], view):
-        return f"it runs as {user.name}, who may no longer back up the namespace"
     return ""
 
 
@@ -159,12 +156,3 @@ def _exceeded_limits(spec: BackupScheduleSpec) -> FieldErrors:
             path = f"spec.template.hooks[{index}].timeoutSeconds"
             errors.forbidden(path, "only an administrator can set time limits")
     return errors
-
-
-def _is_removed(view: ClusterView, user: Identity) -> bool:
-    """Return whether a service account is gone. Bindings may still name it, or its groups."""
-    if not user.name.startswith(ACCOUNT_PREFIX):
-        return False
-    namespace, _, name = user.name.removeprefix(ACCOUNT_PREFIX).partition(":")
-    account = view.get("serviceaccounts", namespace, name)
-    return account is None or user.uid not in ("", account.message.metadata.uid)

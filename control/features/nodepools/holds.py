@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from holdfast.api.objects import eviction, owners, readiness
-from holdfast.api.objects.pods import mirrors
+from holdfast.api.objects.pods import mirrors, scratch
 from holdfast.api.objects.surge import should_replace_first
 from holdfast.control.cache.indexes import NODE, OWNER
 from holdfast.control.planning import snippets
@@ -51,7 +51,8 @@ def _pin(pod: Pod) -> str:
         return "has no controller to replace it"
     if pod.spec.restartPolicy != "Always":
         return "has not finished its work"
-    for source in (volume.volumeSource for volume in pod.spec.volumes):
+    used = (each for each in pod.spec.volumes if not scratch.is_only_for_start(pod.spec, each))
+    for source in (volume.volumeSource for volume in used):
         is_on_disk = source.HasField("emptyDir") and not source.emptyDir.medium
         if is_on_disk or source.HasField("hostPath"):
             return "has an emptyDir or hostPath volume"

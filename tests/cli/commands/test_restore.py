@@ -11,9 +11,11 @@ from holdfast.api.bulk import lookups
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.client import Client
 from holdfast.api.features.backups.restore import plan
+from holdfast.api.features.backups.restore.choice import RestoreSources
 from holdfast.api.features.backups.restore.objects import BackupContents, RestoreScope
 from holdfast.api.features.backups.restore.runner import RestoreRunner
-from holdfast.cli.features.backups.restore import _backup_warnings, carry_out
+from holdfast.cli.features.backups.restore import carry_out
+from holdfast.cli.features.backups.restore_checks import backup_warnings
 
 POD_SPEC = "{restartPolicy: Never, containers: [{name: main, image: busybox}]}"
 
@@ -49,7 +51,9 @@ def field(cluster, name, path):
         ("b --schedule s", "either BACKUP or --schedule"),
         ("b --to-namespace copy", "needs exactly one namespace"),
         ("b -n a --to-namespace Copy", '"Copy" is invalid'),
-        ("b --as-replacement", "needs --to-namespace"),
+        ("b --source-cluster c", "either BACKUP or --source-cluster"),
+        ("b --replace-data --reuse-volumes", "either --replace-data or"),
+        ("b -n a --as-replacement", "needs --to-namespace"),
         ("b --to-claim copy", "needs --claim"),
         ("b --or-earlier", "needs --only"),
         ("b --only secret/", "must be TYPE or TYPE/NAME"),
@@ -80,8 +84,8 @@ def test_only_the_restored_namespaces_claims_give_warnings():
     backup = Backup()
     for namespace in ("shop", "other"):
         backup.status.volumes.add(namespace=namespace, claim="data", warning="files changed")
-    assert len(_backup_warnings(backup, RestoreScope())) == 2
-    (warning,) = _backup_warnings(backup, RestoreScope({"shop": "copy"}))
+    assert len(backup_warnings(RestoreSources(backup), RestoreScope())) == 2
+    (warning,) = backup_warnings(RestoreSources(backup), RestoreScope({"shop": "copy"}))
     assert "shop/data" in warning
 
 

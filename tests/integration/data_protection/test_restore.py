@@ -118,13 +118,13 @@ def restore_in_the_same_cluster(lab, disk):
     assert_application_is_back(lab, "copy")
 
     lab.holdfast("patch", "configmap/settings", "-n", "shop", "-p", '{"data":{"color":"blue"}}')
-    assert "configmaps shop/settings" in run(lab, "restore first -n shop --yes")
+    assert "configmaps shop/settings" in lab.refused("restore", "first", "-n", "shop", "--yes")
     assert get(lab, "configmap/settings")["data"] == {"color": "blue"}
     assert "Wrote 1 of 1 objects" in run(lab, "restore first -n shop --overwrite --yes")
     assert get(lab, "configmap/settings")["data"] == {"color": "red"}
 
     one_claim = "restore first -n shop --claim data-db-0 --yes"
-    assert "never overwritten" in lab.refused(*one_claim.split())
+    assert "--replace-data" in lab.refused(*one_claim.split())
     disk.mkdir()
     run(lab, "apply -f -", STATIC_VOLUME.format(path=disk))
     run(lab, f"{one_claim} --to-claim old --storage-class standard=manual")

@@ -118,10 +118,15 @@ def named_copies(objects: Mapping[BulkKey, JsonObject]) -> set[BulkKey]:
 
 
 def known_repositories(objects: Mapping[BulkKey, JsonObject], urls: Iterable[str]) -> set[BulkKey]:
-    """Return the BackupRepositories that have one of the URLs, and the Secrets made for them."""
+    """Return the BackupRepositories that have one of the URLs or IDs, and their Secrets.
+
+    A repository keeps its ID when it is mounted or copied to another place.
+    """
     known, keys = {url.rstrip("/") for url in urls}, set()
     for key, tree in objects.items():
-        if key.resource == backups.REPOSITORIES and tree["spec"]["url"].rstrip("/") in known:
+        if key.resource != backups.REPOSITORIES:
+            continue
+        if known & {tree["spec"]["url"].rstrip("/"), value_at(tree, "status", "id") or None}:
             keys |= {key, BulkKey("secrets", "kube-system", f"backup-repository-{key.name}")}
     return keys
 

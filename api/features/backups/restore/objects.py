@@ -33,7 +33,7 @@ JsonObject = dict[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class BackupContents:
-    """What the caller has read of one backup."""
+    """What the caller has read of one backup, or has combined from several."""
 
     name: str
     objects: Mapping[BulkKey, JsonObject]
@@ -41,6 +41,12 @@ class BackupContents:
     """The size of the saved files, for each claim whose data the backup holds."""
     withheld: tuple[tuple[str, str], ...] = ()
     """The resource and namespace of the objects that the caller may not read."""
+    origins: Mapping[BulkKey, str] = field(default_factory=dict)
+    """The objects that come from another backup than `name`, each with that backup's name."""
+
+    def origin_of(self, key: BulkKey) -> str:
+        """Return the name of the backup that an object, or a claim's files, come from."""
+        return self.origins.get(key, self.name)
 
 
 class CopiedPods(NamedTuple):
@@ -74,6 +80,8 @@ class RestoreScope:
     """Whether a copy's pods may connect to anything, such as the original's outside services."""
     copied_pods: CopiedPods = field(default_factory=CopiedPods)
     """The pods that otherwise reach only their namespace and DNS."""
+    replaces_data: bool = False
+    """Whether an existing claim is deleted, and created again with the files of the backup."""
 
     @property
     def closes_copies(self) -> bool:

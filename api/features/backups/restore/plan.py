@@ -40,7 +40,12 @@ from holdfast.api.features.backups.restore.objects import (
     label,
     value_at,
 )
-from holdfast.api.features.backups.restore.storage import ClaimData, StoragePlanner
+from holdfast.api.features.backups.restore.storage import (
+    ClaimData,
+    StoragePlanner,
+    is_being_restored,
+)
+from holdfast.api.features.gateway import site_ca
 from holdfast.api.features.images import images
 from holdfast.api.objects import dependencies, labels, network_policy
 from holdfast.api.objects.storage import claims, replicated
@@ -123,6 +128,10 @@ class RestoreItem:
     """How an object under a new name was changed, so that it cannot act on its original."""
     history_of: BulkKey | None = None
     """The Deployment that needs the object only for `rollout undo`."""
+    origin: str = ""
+    """The backup that it comes from, if that is not the plan's."""
+    replaces: JsonObject | None = None
+    """The existing claim that must be deleted before this one is created."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -168,7 +177,7 @@ def needing_pool(items: Sequence[RestoreItem]) -> list[BulkKey]:
 def prepare(
     contents: BackupContents, scope: RestoreScope, repository_urls: Iterable[str] = ()
 ) -> RestorePlan:
-    """Return the plan for a cluster that has nothing but the repositories with these URLs.
+    """Return the plan for a cluster that has nothing but the repositories with these URLs or IDs.
 
     Raises ApiError if the scope is not in the backup.
     """
@@ -194,7 +203,7 @@ def prepare(
             skipped[reason, key.resource] += 1
             continue
         wanted, rollback_note, _ = running.get(key, (objects[key], "", ()))
-        tree, note = rewriting.rewrite(key, wanted, contents.name, scope)
+        tree, note = rewriting.rewrite(key, wanted, contents.origin_of(key), scope)
         note = "; ".join(filter(None, (rollback_note, note)))
         met_dependencies.record(key, tree, objects)
         data_bytes = None
@@ -205,6 +214,7 @@ def prepare(
             if storage.data_of(key) is ClaimData.BACKUP:
                 data_bytes = contents.volume_bytes[key]
         item = RestoreItem(scope.target_of(key), tree, objects[key], note, data_bytes)
+        item = replace(item, origin=contents.origins.get(key, ""))
         try:
             items.append(_as_copy(item, key, None if scope.claim else renamed.get(key.namespace)))
         except HeldBackError as error:
@@ -225,10 +235,16 @@ def with_history(plan: RestorePlan, contents: BackupContents, scope: RestoreScop
         if scope.only or workload not in items or scope.target_of(workload) != workload:
             continue
         for key in [key for key in trees if key not in items]:
-            tree, _ = rewriting.rewrite(key, trees[key], contents.name, scope)
+            tree, _ = rewriting.rewrite(key, trees[key], contents.origin_of(key), scope)
             if number := annotation(trees[key], REVISION):
                 tree["metadata"]["annotations"][REVISION] = number
-            items[key] = RestoreItem(key, tree, contents.objects[key], history_of=workload)
+            items[key] = RestoreItem(
+                key,
+                tree,
+                contents.objects[key],
+                history_of=workload,
+                origin=contents.origins.get(key, ""),
+            )
             skipped[exclusions.GENERATED, key.resource] -= 1
     return replace(plan, items=sorted(items.values(), key=_position), skipped=+skipped)
 
@@ -252,7 +268,14 @@ def decide(
         current = existing.get(item.key)
         is_shared = is_copy and item.key.resource == CRD_RESOURCE
         overwrite = scope.overwrite and not is_shared and not item.history_of
-        action = _action(item, current, plan.backup, overwrite=overwrite)
+        action = _action(item, current, item.origin or plan.backup, overwrite=overwrite)
+        if (
+            scope.replaces_data
+            and current is not None
+            and _has_data_to_replace(item, current, action)
+        ):
+            items.append(replace(item, replaces=current))
+            continue
         chosen = replace(item, action=action, existing=current)
         # The CRDs that come with a namespace serve the other namespaces too.
         if not (scope.namespaces and item.key.resource == CRD_RESOURCE):
@@ -273,8 +296,8 @@ def decide(
         raise ApiError(Reason.FORBIDDEN, message)
     if scope.claim and (kept := decided.with_action(RestoreAction.KEEP)):
         message = (
-            f"{describe(kept[0].key)} exists, and its data is never overwritten: delete it first,"
-            " or restore under another name"
+            f"{describe(kept[0].key)} exists, so nothing was restored: add --replace-data to"
+            " replace its data, or --to-claim NAME to restore beside it"
         )
         raise ApiError(Reason.ALREADY_EXISTS, message)
     return decided
@@ -302,6 +325,18 @@ def displaced_claims(plan: RestorePlan) -> list[BulkKey]:
         and item.existing["metadata"].get("uid") != item.saved["metadata"].get("uid")
         and not annotation(item.existing, RESTORED_FROM)
     ]
+
+
+def unrestored_claims(plan: RestorePlan) -> list[RestoreItem]:
+    """Return the existing claims that keep their data, although the backup has files for them."""
+    return [item for item in plan.with_action(RestoreAction.KEEP) if item.data_bytes is not None]
+
+
+def _has_data_to_replace(item: RestoreItem, current: JsonObject, action: RestoreAction) -> bool:
+    """Return whether the backup has files for an existing claim that is not getting them now."""
+    is_filling = action is RestoreAction.RESTORED and is_being_restored(current)
+    is_deleted = bool(value_at(current, "metadata", "deletionTimestamp"))
+    return item.data_bytes is not None and (is_deleted or not is_filling)
 
 
 def _as_copy(item: RestoreItem, source: BulkKey, namespace: NamespaceCopy | None) -> RestoreItem:
@@ -426,6 +461,10 @@ def _action(
         return RestoreAction.REPLACE
     is_same = item.key.resource != claims.CLAIMS and _is_same(item, current)
     may_replace = overwrite or (item.key.resource == NAMESPACES and _is_blank_namespace(current))
+    if item.key == ("secrets", site_ca.NAMESPACE, site_ca.NAME):  # A rotation may have retired it.
+        may_replace = may_replace and current["metadata"]["uid"] != item.saved["metadata"].get(
+            "uid"
+        )
     if may_replace and not is_same and item.key.resource not in _NEVER_REPLACED:
         return RestoreAction.REPLACE
     source = annotation(item.tree, restores.SOURCE_CLAIM)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 import orjson
@@ -12,7 +13,8 @@ from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.backups import backups
 from holdfast.api.features.backups import client as backup_calls
-from holdfast.api.features.backups.restore import copy_checks, plan
+from holdfast.api.features.backups.restore import combination, copy_checks, plan, pod_waits
+from holdfast.api.features.backups.restore.choice import RestoreSources
 from holdfast.api.features.backups.restore.objects import BackupContents, JsonObject, RestoreScope
 from holdfast.api.objects.storage import claims, replicated
 
@@ -26,10 +28,18 @@ OBJECTS_BYTES_MAX = 512 << 20
 
 async def make_plan(client: Client, backup: Backup, scope: RestoreScope) -> plan.RestorePlan:
     """Return what restoring a part of the backup would do. Writes nothing, and raises ApiError."""
-    contents = await _read_backup(client, backup, scope)
+    return await plan_from(client, RestoreSources(backup), scope)
+
+
+async def plan_from(
+    client: Client, sources: RestoreSources, scope: RestoreScope
+) -> plan.RestorePlan:
+    """Return the plan of a restore from one or more backups, as `make_plan` does."""
+    contents = await _read_sources(client, sources, scope)
     has_repositories = any(key.resource == backups.REPOSITORIES for key in contents.objects)
     listed = (await client.list(backups.REPOSITORIES)).objects if has_repositories else ()
-    prepared = plan.prepare(contents, scope, {item.spec.url for item in listed})
+    known = {text for item in listed for text in (item.spec.url, item.status.id) if text}
+    prepared = plan.prepare(contents, scope, known)
     prepared = plan.with_history(prepared, contents, scope)
     groups: dict[tuple[str, str], list[BulkKey]] = {}
     for item in prepared.items:
@@ -46,7 +56,7 @@ async def make_plan(client: Client, backup: Backup, scope: RestoreScope) -> plan
             if error.reason is not Reason.FORBIDDEN:
                 raise
             forbidden.add(group)
-    decided = plan.decide(prepared, scope, existing, forbidden)
+    decided = pod_waits.without_needless(plan.decide(prepared, scope, existing, forbidden))
     await copy_checks.check_egress(client, decided, scope)
     if keys := plan.needing_pool(decided.with_action(plan.RestoreAction.CREATE)):
         with tolerating(Reason.FORBIDDEN):  # The claims then say what they wait for.
@@ -60,14 +70,34 @@ async def make_plan(client: Client, backup: Backup, scope: RestoreScope) -> plan
     return decided
 
 
-async def _read_backup(client: Client, backup: Backup, scope: RestoreScope) -> BackupContents:
+async def _read_sources(
+    client: Client, sources: RestoreSources, scope: RestoreScope
+) -> BackupContents:
+    groups: dict[str, list[str]] = {}
+    for namespace, backup in sources.namespaces.items():
+        groups.setdefault(backup.metadata.name, []).append(namespace)
+    own = [name for name in scope.namespaces if name not in sources.namespaces]
+    contents, left_bytes = await _read_backup(client, sources.main, own, OBJECTS_BYTES_MAX)
+    for names in groups.values():
+        backup = sources.of(names[0])
+        # A backup of namespaces also holds their teams' schedules, which no namespace selects.
+        selected = [] if backup.spec.namespaces and not scope.namespaces else names
+        other, left_bytes = await _read_backup(client, backup, selected, left_bytes)
+        is_newer = backups.age_order(backup) > backups.age_order(sources.main)
+        contents = combination.with_namespaces(contents, other, names, is_newer=is_newer)
+    return combination.with_earlier_files(contents, sources)
+
+
+async def _read_backup(
+    client: Client, backup: Backup, namespaces: Sequence[str], left_bytes: int
+) -> tuple[BackupContents, int]:
+    """Return some or all namespaces of a backup, and what then remains of `left_bytes`."""
     name = backup.metadata.name
     objects: dict[BulkKey, JsonObject] = {}
     withheld: list[tuple[str, str]] = []
-    size_bytes = 0
-    async for reply in backup_calls.read_objects(client, name, list(scope.namespaces)):
-        size_bytes += reply.ByteSize()
-        if size_bytes > OBJECTS_BYTES_MAX:
+    async for reply in backup_calls.read_objects(client, name, namespaces):
+        left_bytes -= reply.ByteSize()
+        if left_bytes < 0:
             limit = backups.size_text(OBJECTS_BYTES_MAX)
             message = f"the objects exceed {limit}: restore a few namespaces at a time"
             raise ApiError(Reason.BAD_REQUEST, message)
@@ -79,7 +109,7 @@ async def _read_backup(client: Client, backup: Backup, scope: RestoreScope) -> B
         for volume in backup.status.volumes
         if volume.snapshot
     }
-    return BackupContents(name, objects, volume_bytes, tuple(withheld))
+    return BackupContents(name, objects, volume_bytes, tuple(withheld)), left_bytes
 
 
 async def _read_existing(client: Client, keys: list[BulkKey]) -> dict[BulkKey, JsonObject]:

@@ -15,7 +15,7 @@ from typing import Any
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.features.backups import backups
 from holdfast.api.features.backups.backups import LOST_RESOURCES
-from holdfast.api.features.backups.restore import settings
+from holdfast.api.features.backups.restore import resumption, settings
 from holdfast.api.features.backups.restore.objects import (
     JOBS,
     NAMESPACES,
@@ -27,6 +27,7 @@ from holdfast.api.features.backups.restore.objects import (
     value_at,
 )
 from holdfast.api.features.federation import placements
+from holdfast.api.features.gateway import site_ca
 from holdfast.api.features.images import images
 from holdfast.api.features.network import cluster_network
 from holdfast.api.kinds.columns.storage import LEGACY_CLASS_ANNOTATION
@@ -41,6 +42,7 @@ _STATE_ANNOTATIONS = (
     images.SOURCE_NAMESPACE,
     LOST_RESOURCES,
     rollouts.ACTION,
+    site_ca.STANDS_FOR,
     "deployment.kubernetes.io/revision",
     "holdfast.dev/last-backup",
     "holdfast.dev/leaving-since",
@@ -69,6 +71,8 @@ def rewrite(
     discard(tree["metadata"]["labels"], labels.LEAVING)
     for template in _claim_templates(key.resource, tree):
         replace_storage_class(template, scope)
+    if key.resource == backups.SCHEDULES:
+        resumption.record_suspension(tree, saved)
     rule = _RULES.get(key.resource)
     note = rule(tree, scope) if rule else ""
     discard(tree, "status")

@@ -141,7 +141,7 @@ class RestoreRunner:
         tree = codec.to_json(stored)
         if exclusions.is_default_account(item.key, tree):
             return await self._replace(item)
-        if annotation(tree, RESTORED_FROM) == self._plan.backup:
+        if annotation(tree, RESTORED_FROM) == (item.origin or self._plan.backup):
             return stored
         raise error
 

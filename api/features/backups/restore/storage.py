@@ -61,7 +61,7 @@ class StoragePlanner:
     def data_of(self, key: BulkKey) -> ClaimData:
         """Return where the data of a claim in the backup comes from."""
         saved = self._contents.objects[key]
-        if key not in self._contents.volume_bytes and _was_being_restored(saved):
+        if key not in self._contents.volume_bytes and is_being_restored(saved):
             return ClaimData.NONE_YET
         name = value_at(saved, "spec", "volumeName") or ""
         volume = self._contents.objects.get(BulkKey(claims.VOLUMES, "", name))
@@ -94,15 +94,15 @@ class StoragePlanner:
         ):
             discard(spec, "volumeName")
         if data is ClaimData.NONE_YET:
-            if _was_being_restored(saved):
+            if is_being_restored(saved):
                 annotations.setdefault(restores.SOURCE_CLAIM, f"{key.namespace}/{key.name}")
             return ""
         discard(spec, "dataSource", "dataSourceRef")
         if data is ClaimData.LOST:
             discard(spec, "volumeName")
             return "it comes back EMPTY, because the backup does not hold its data"
-        group, kind = claims.FROM_BACKUP
-        spec["dataSourceRef"] = {"apiGroup": group, "kind": kind, "name": self._contents.name}
+        (group, kind), backup = claims.FROM_BACKUP, self._contents.origin_of(key)
+        spec["dataSourceRef"] = {"apiGroup": group, "kind": kind, "name": backup}
         annotations[restores.SOURCE_CLAIM] = f"{key.namespace}/{key.name}"
         if key in self._awaited:
             annotations[restores.WAIT_FOR_POD] = "true"
@@ -144,7 +144,8 @@ class StoragePlanner:
         return key if is_bound else None
 
 
-def _was_being_restored(claim: JsonObject) -> bool:
+def is_being_restored(claim: JsonObject) -> bool:
+    """Return whether a claim still waits for the data of a backup."""
     return any(
         condition["type"] == restores.CONDITION and condition.get("reason") not in restores.FINAL
         for condition in value_at(claim, "status", "conditions") or ()

@@ -205,7 +205,7 @@ class OrderFulfiller:
         key = keys.new()
         metadata = ObjectMeta(namespace=SETTINGS_NAMESPACE, name=shared)
         secret = Secret(metadata=metadata, data={ACCOUNT_KEY: keys.to_pem(key)})
-        await self._write("secrets", secret, "The account key", replaces=None)
+        await self.write("secrets", secret, "The account key", replaces=None)
         return key, True
 
     async def _store(self, order: CertificateOrder, data: dict[str, bytes]) -> bool:
@@ -214,7 +214,7 @@ class OrderFulfiller:
         # Only the revision that `is_wanted` has just seen may be replaced.
         entry = self.cache.get("secrets", order.namespace, order.secret)
         secret = secrets.build_secret(order, data, entry.message if entry else None)
-        await self._write("secrets", secret, "The Secret", replaces=entry)
+        await self.write("secrets", secret, "The Secret", replaces=entry)
         return True
 
     async def _save_history(
@@ -227,7 +227,7 @@ class OrderFulfiller:
         metadata = ObjectMeta(namespace=SETTINGS_NAMESPACE, name=name, ownerReferences=[owner])
         config_map = ConfigMap(metadata=metadata, data={orders.DATA_KEY: recent.to_json()})
         entry = self.cache.get("configmaps", SETTINGS_NAMESPACE, name)
-        await self._write("configmaps", config_map, "The history of orders", replaces=entry)
+        await self.write("configmaps", config_map, "The history of orders", replaces=entry)
 
     def _namespace_owner(self, order: CertificateOrder) -> OwnerReference:
         """Return the reference by which an object is deleted with the order's namespace."""
@@ -236,7 +236,7 @@ class OrderFulfiller:
         uid = entry.message.metadata.uid
         return OwnerReference(apiVersion="v1", kind="Namespace", name=order.namespace, uid=uid)
 
-    async def _write(
+    async def write(
         self,
         resource: str,
         message: Secret | ConfigMap,
@@ -244,6 +244,7 @@ class OrderFulfiller:
         *,
         replaces: CacheEntry | None,
     ) -> None:
+        """Create or update an object. Raises OrderFailedError, whose text begins with `subject`."""
         metadata = message.metadata
         intent = Intent(IntentVerb.CREATE, resource, metadata.namespace, metadata.name, message)
         if replaces is not None:

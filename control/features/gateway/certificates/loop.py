@@ -22,7 +22,7 @@ from holdfast.control.access import trust
 from holdfast.control.controllers.reconcile import ReconcileKey
 from holdfast.control.controllers.updates import event_about
 from holdfast.control.controllers.workqueue import ReconcileResult, WorkQueue
-from holdfast.control.features.gateway.certificates import issuers, orders, requesters
+from holdfast.control.features.gateway.certificates import issuers, orders, requesters, site_ca
 from holdfast.control.features.gateway.certificates.dns01.records import ChallengeRecords
 from holdfast.control.features.gateway.certificates.fulfillment import CONTROLLER, OrderFulfiller
 from holdfast.control.features.gateway.certificates.orders import (
@@ -43,14 +43,13 @@ from holdfast.control.taskgroup import run_together
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
+    from holdfast.api.core.v1.core_pb2 import Secret
     from holdfast.control.access.ca import CertificateAuthority
     from holdfast.control.cache import Cache, CacheUpdate
     from holdfast.control.features.federation.peers import Peers
     from holdfast.control.features.gateway.distributor import RoutingTerm
     from holdfast.control.registry import Registry
 
-CA_NAME = "holdfast-hosts"
-"""The common name of the issuer cluster-ca, from which its key is derived. It must never change."""
 ORDERS_IN_PROGRESS_MAX = 8
 INTERVAL_S = 1.0
 """The least time between two reconciles of a Secret."""
@@ -91,12 +90,13 @@ class CertificateLoop:
             cache=cache,
             registry=registry,
             routing=routing,
-            ca=cluster_ca.derive(CA_NAME),
+            ca=site_ca.issuer(cluster_ca, self._stored_ca()),
             clock=clock,
             term=term,
             is_wanted=self._is_wanted,
             records=self._records,
         )
+        self._is_ca_stored = self._is_ca_used = False
         self._index = requesters.RequesterIndex()
         self._renewals = RenewalPoller(
             cache, registry, clock, record, term, lambda key: key in self._index
@@ -132,8 +132,9 @@ class CertificateLoop:
     def _affected(self, update: CacheUpdate) -> Sequence[ReconcileKey]:
         entry = update.entry
         resource, namespace, name = entry.key
-        if entry.key == trust.KEY:
-            self._fulfiller = replace(self._fulfiller, ca=self._cluster_ca.derive(CA_NAME))
+        if entry.key in (trust.KEY, site_ca.KEY):
+            ca = site_ca.issuer(self._cluster_ca, self._stored_ca())
+            self._fulfiller, self._is_ca_stored = replace(self._fulfiller, ca=ca), False
             return self._index.secrets()
         if template_namespaces.is_template(self._cache, resource, namespace, name):
             return ()
@@ -161,7 +162,25 @@ class CertificateLoop:
         except Exception:
             log.exception("reconcile failed", controller=CONTROLLER, key=tuple(key))
             self._queue.finish(key, ReconcileResult.FAILED, self._clock())
+        if self._is_ca_used and not self._is_ca_stored:
+            await self._store_ca()
         return True
+
+    def _stored_ca(self) -> Secret | None:
+        entry = self._cache.get(*site_ca.KEY)
+        return entry.message if entry else None
+
+    async def _store_ca(self) -> None:
+        """Keep the issuer cluster-ca where backups find it. The next reconcile tries again."""
+        self._is_ca_stored, entry = True, self._cache.get(*site_ca.KEY)
+        if secret := site_ca.secret_to_write(self._cluster_ca, self._stored_ca()):
+            try:
+                await self._fulfiller.write(
+                    "secrets", secret, "The root of cluster-ca", replaces=entry
+                )
+            except OrderFailedError as error:
+                self._is_ca_stored = False
+                log.warning("backups lack the issuer cluster-ca", why=str(error))
 
     def _take_turn(self) -> ReconcileKey | None:
         """Return a Secret that was waiting for its turn, if it may be ordered now."""
@@ -196,6 +215,7 @@ class CertificateLoop:
     def _reconcile(self, key: ReconcileKey) -> None:
         self._renewals.add(key)
         status, now = self._evaluate(key), self._clock()
+        self._is_ca_used |= status.order is not None and not status.order.issuer.is_acme
         order = status.order if status.state is CertificateState.DUE else None
         if order and order.issuer.is_acme and not self._fulfiller.can_answer(order):
             message = f'The Secret "{key.name}" is ordered once a gateway serves HTTP for its hosts'

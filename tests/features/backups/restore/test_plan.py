@@ -250,7 +250,7 @@ def test_a_claim_that_was_restored_from_another_claim_is_not_taken_for_this_one(
         return plan.decide(prepared, scope, existing, ()).items[0].action
 
     assert decide("shop/data") is RestoreAction.RESTORED
-    with pytest.raises(ApiError, match="its data is never overwritten"):
+    with pytest.raises(ApiError, match="add --replace-data"):
         decide("shop/logs")
 
 

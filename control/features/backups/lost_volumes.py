@@ -1,0 +1,138 @@
+"""Leads from a claim whose data is lost to the backup that has it (I17).
+
+The loss shows in the claim, in its pods or in their workload, so each of them gets the step.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from holdfast.api.features.backups import backups, restores
+from holdfast.api.features.backups.restore import choice, replacement
+from holdfast.api.kinds.columns.storage import node_of
+from holdfast.api.kinds.indexes import CLAIM
+from holdfast.api.objects.storage import claims, directories
+from holdfast.api.recovery_steps import RecoveryStep, shell_line
+from holdfast.control.features.backups.lost_objects import offer_steps
+from holdfast.control.planning import pod_problems, workloads
+from holdfast.control.planning.diagnosis.result import hint_of
+
+if TYPE_CHECKING:
+    from holdfast.api.backups.v1.backups_pb2 import Backup
+    from holdfast.api.core.v1 import core_pb2 as core
+    from holdfast.control.cache import CacheEntry
+    from holdfast.control.planning.diagnosis.context import DiagnosisContext
+    from holdfast.control.planning.diagnosis.result import Diagnosis
+    from holdfast.control.planning.diagnosis.rules import HealthRules
+
+_CLAIM_REASONS = ("Lost", "DataNodeGone", "FailedMount")
+
+
+def register(rules: HealthRules) -> None:
+    """Extend the rules of claims, and of the kinds that use them."""
+    rules.extend([claims.CLAIMS], _add_to_claim)
+    rules.extend(["pods", *workloads.ROLLING], _add_to_user)
+
+
+def _add_to_claim(
+    context: DiagnosisContext, entry: CacheEntry[core.PersistentVolumeClaim], diagnosis: Diagnosis
+) -> None:
+    if not diagnosis.problems:
+        return
+    if _is_lost(context, entry):
+        offer_steps(diagnosis, _replacement_steps(context, entry), *_CLAIM_REASONS)
+    volume = context.cluster.get(claims.VOLUMES, "", entry.message.spec.volumeName)
+    if volume is not None and (period := directories.lost_period(volume.message)):
+        # Later backups have the data that went back in time.
+        offer_steps(diagnosis, _replacement_steps(context, entry, period), "VolumeRewound")
+
+
+def _add_to_user(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
+    for problem in (*diagnosis.problems, *diagnosis.inherited):
+        if problem.pod is None:
+            continue
+        for name in claims.used_by(problem.pod.message):
+            claim = context.cluster.get(claims.CLAIMS, entry.key.namespace, name)
+            if claim is None:
+                _offer_last(diagnosis, _return_steps(context, entry, name), problem.reason)
+            elif _is_lost(context, claim):
+                offer_steps(diagnosis, _replacement_steps(context, claim), problem.reason)
+
+
+def _is_lost(context: DiagnosisContext, entry: CacheEntry[core.PersistentVolumeClaim]) -> bool:
+    """Return whether a claim's volume, the node of that volume, or its directory is gone."""
+    view, (_, namespace, name) = context.cluster, entry.key
+    volume = view.get(claims.VOLUMES, "", entry.message.spec.volumeName)
+    if volume is None or entry.message.status.phase == "Lost":
+        return entry.message.status.phase == "Lost"
+    if (node := node_of(volume.message)) and view.get("nodes", "", node) is None:
+        return True
+    pods = view.by_index("pods", CLAIM, f"{namespace}/{name}")
+    errors = (pod_problems.mount_error(pod.message) for pod in pods)
+    return any(directories.missing_text(volume.key.name) in error for error in errors)
+
+
+def _replacement_steps(
+    context: DiagnosisContext,
+    entry: CacheEntry[core.PersistentVolumeClaim],
+    period: tuple[float, float] | None = None,
+) -> list[RecoveryStep]:
+    """Return the step that gives a claim the files of a backup, which is from `period` if any."""
+    claim, (_, namespace, name) = entry.message, entry.key
+    if entry.is_deleting or not replacement.is_replaceable(claim):
+        return []
+    start, end = period or (claim.metadata.creationTimestamp.seconds, context.now)
+    # A restored claim has its first data in the backup that it came from.
+    is_own_source = restores.source_claim(claim) == (namespace, name) and period is None
+    source = claims.backup_of(claim) if is_own_source else ""
+    backup = _backup_with(context, namespace, name, (start, end), source)
+    return _steps(context, backup, namespace, name, replacement.FLAG) if backup else []
+
+
+def _return_steps(context: DiagnosisContext, user: CacheEntry, name: str) -> list[RecoveryStep]:
+    """Return the step that brings back a deleted claim."""
+    backup = _backup_with(context, user.key.namespace, name, (0, context.now), "")
+    return _steps(context, backup, user.key.namespace, name) if backup else []
+
+
+def _backup_with(
+    context: DiagnosisContext, namespace: str, claim: str, period: tuple[float, float], source: str
+) -> Backup | None:
+    """Return the best backup of a claim among this cluster's from a period, and `source`."""
+    if not context.may("list", claims.CLAIMS, namespace):  # as for `backup list`
+        return None
+    cluster, (start, end) = backups.cluster_uid(context.cluster), period
+    candidates = (
+        entry.message
+        for entry in context.cluster.list(backups.BACKUPS)
+        if entry.key.name == source
+        or (
+            entry.message.status.cluster == cluster
+            and start <= backups.taken_at(entry.message) <= end
+        )
+    )
+    return choice.newest_of_claim(candidates, namespace, claim)
+
+
+def _steps(
+    context: DiagnosisContext, backup: Backup, namespace: str, claim: str, *flags: str
+) -> list[RecoveryStep]:
+    name, age = backup.metadata.name, context.ago(backups.taken_at(backup))
+    text = f"restore the files of the claim {claim} as they were {age}"
+    if backups.shortcoming(backup, [claim]):
+        text += ", although no backup has them as of one moment"
+    command = shell_line("holdfast", "restore", name, "-n", namespace, "--claim", claim, *flags)
+    return [RecoveryStep(text, (command,))]
+
+
+def _offer_last(diagnosis: Diagnosis, steps: list[RecoveryStep], reason: str) -> None:
+    """Add steps after the others, because a deleted volume that can be taken back is newer."""
+    for problems in (diagnosis.problems, diagnosis.inherited) if steps else ():
+        for index, problem in enumerate(problems):
+            if problem.reason == reason:
+                ordered = tuple(dict.fromkeys((*problem.steps, *steps)))
+                problems[index] = replace(problem, step=hint_of(ordered[0]), steps=ordered)
+                diagnosis.hints = [*dict.fromkeys((*map(hint_of, ordered), *diagnosis.hints))]
