@@ -9,9 +9,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
+
+from holdfast.api.objects.storage import writable
 
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1.volume_tasks_pb2 import VolumeLocation
@@ -30,15 +32,16 @@ _THAWED = {_V1_FILE: "THAWED", _V2_FILE: "0"}
 @contextlib.asynccontextmanager
 async def paused(
     context: VolumeContext, locations: Sequence[VolumeLocation], limit_s: float
-) -> AsyncIterator[None]:
-    """Pause the pods that use the volumes, for the duration of the block.
+) -> AsyncIterator[Callable[[], int]]:
+    """Pause the pods that can write to the volumes, for the duration of the block.
 
-    After `limit_s` the pods resume, the block is cancelled and TimeoutError is raised. Raises
-    OSError if the pods cannot be paused. One pause at a time runs on a node, and waiting for it
-    does not count against the limit.
+    It provides a function that returns the milliseconds since the pause began. After `limit_s` the
+    pods resume, the block is cancelled and TimeoutError is raised. Raises OSError if the pods
+    cannot be paused. One pause at a time runs on a node, and waiting for it does not count against
+    the limit.
     """
     async with context.pause_lock:
-        files = _freezer_files(context.cgroups, context.pods_using(locations))
+        files = _freezer_files(context.cgroups, _writers(context, locations))
         record = context.work_dir / _RECORD
         record.write_text("".join(f"{file}\n" for file in files))
         thawed = _THAWED[_V2_FILE if context.cgroups.version == 2 else _V1_FILE]
@@ -50,15 +53,17 @@ async def paused(
             start_new_session=True,
         )
         # The cancelled block may need time to clean up, for which the pods need not wait.
-        deadline = asyncio.get_running_loop().time() + limit_s
-        resuming = asyncio.get_running_loop().call_at(deadline, _set_state, files, _THAWED)
+        loop = asyncio.get_running_loop()
+        began = loop.time()
+        deadline = began + limit_s
+        resuming = loop.call_at(deadline, _set_state, files, _THAWED)
         try:
             async with asyncio.timeout_at(deadline):
                 _set_state(files, _FROZEN)
                 while not all(map(_is_frozen, files)):  # noqa: ASYNC110 (cgroup v1 has no event)
                     await asyncio.sleep(_POLL_S)
-                yield
-            if asyncio.get_running_loop().time() >= deadline:
+                yield lambda: round((loop.time() - began) * 1000)
+            if loop.time() >= deadline:
                 raise TimeoutError
         finally:
             resuming.cancel()
@@ -84,6 +89,17 @@ def resume_all(work_dir: Path) -> None:
         files = map(Path, record.read_text().splitlines())
         _set_state([file for file in files if file.name in _THAWED], _THAWED)
         record.unlink()
+
+
+def _writers(context: VolumeContext, locations: Sequence[VolumeLocation]) -> list[str]:
+    """Return the UIDs of the node's pods that mount any of the volumes for writing."""
+    wanted = {(location.namespace, location.claim) for location in locations}
+    pods = ((uid, context.machines[uid].pod) for uid in context.pods_using(locations))
+    return [
+        uid
+        for uid, pod in pods
+        if any((pod.metadata.namespace, name) in wanted for name in writable.claims_of(pod))
+    ]
 
 
 def _freezer_files(cgroups: CgroupManager, uids: Sequence[str]) -> list[Path]:

@@ -14,8 +14,6 @@ regular file always come from the snapshot, and an entry that no longer matches 
 from __future__ import annotations
 
 import contextlib
-import ctypes
-import errno
 import itertools
 import os
 import stat
@@ -29,7 +27,7 @@ from holdfast.api.features.backups.restic.failures import ResticCause, ResticErr
 from holdfast.api.features.backups.restic.repository import DATA, Restic
 from holdfast.api.rpc.v1.volume_files_pb2 import SupplementedFile
 from holdfast.node.features.backups import supplement
-from holdfast.node.volumedata import directories, inodes
+from holdfast.node.volumedata import directories, file_copies, inodes
 from holdfast.node.volumedata.context import ReportBytes, VolumeContext
 from holdfast.node.volumedata.threads import run_to_end
 
@@ -41,8 +39,6 @@ BLOCK_BYTES = 4096
 CHUNK_BYTES = 1024 * BLOCK_BYTES
 """How much of a file is in memory at once."""
 _ZEROS = bytes(BLOCK_BYTES)
-_FALLOC_FL_KEEP_SIZE, _FALLOC_FL_PUNCH_HOLE = 1, 2
-_LIBC = ctypes.CDLL(None, use_errno=True)
 
 
 async def extract(
@@ -203,16 +199,12 @@ def append_sparse(descriptor: int, data: bytes) -> None:
 
 def punch_holes(descriptor: int, stop: threading.Event) -> None:
     """Free a file's zero blocks if its file system can, until `stop` is set."""
-    mode = _FALLOC_FL_PUNCH_HOLE | _FALLOC_FL_KEEP_SIZE
     for offset in range(0, os.fstat(descriptor).st_size, CHUNK_BYTES):
         if stop.is_set():
             return
         for start, end in _runs(os.pread(descriptor, CHUNK_BYTES, offset), of_zeros=True):
-            extent = ctypes.c_int64(offset + start), ctypes.c_int64(end - start)
-            if _LIBC.fallocate64(descriptor, mode, *extent):
-                if (error_number := ctypes.get_errno()) == errno.ENOTSUP:
-                    return
-                raise OSError(error_number, os.strerror(error_number))
+            if not file_copies.punch_hole(descriptor, offset + start, offset + end):
+                return
 
 
 def _runs(data: bytes, *, of_zeros: bool) -> Iterator[tuple[int, int]]:

@@ -13,7 +13,7 @@ import contextlib
 import errno
 import os
 import stat
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from google.protobuf.message import DecodeError
@@ -29,15 +29,33 @@ BYTES_MAX = 32 << 20
 _FRAMING_BYTES = 8
 """At least what protobuf adds to an entry of a list."""
 
+_CountHoles = Callable[[int, os.stat_result], int]
 
-def scan(root: Path) -> tuple[SnapshotSupplement, bool]:
+
+def count_hole_bytes(handle: int, status: os.stat_result) -> int:
+    """Return how much of a regular file is holes."""
+    unallocated_bytes = status.st_size - status.st_blocks * 512
+    if unallocated_bytes > 0:  # A compressed file is also smaller than its size.
+        # The seek fails if the file has just been emptied.
+        with (
+            contextlib.suppress(OSError),
+            inodes.opened(inodes.path_of(handle), os.O_RDONLY) as file,
+        ):
+            if os.lseek(file, 0, os.SEEK_HOLE) < status.st_size:
+                return unallocated_bytes
+    return 0
+
+
+def scan(
+    root: Path, count_holes: _CountHoles = count_hole_bytes
+) -> tuple[SnapshotSupplement, bool]:
     """Return a volume's supplement, and whether all of it fit. Pods may be changing the volume."""
     supplement, size_bytes = SnapshotSupplement(), 0
     positions: dict[tuple[int, int], int] = {}
     for parent, name, path in _entries(root):
         with contextlib.suppress(FileNotFoundError), inodes.opened(name, parent=parent) as handle:
             status = os.fstat(handle)
-            if (file := _describe(handle, status)) is None:
+            if (file := _describe(handle, status, count_holes)) is None:
                 continue
             file.paths.append(path)
             size_bytes += file.ByteSize() + _FRAMING_BYTES
@@ -88,11 +106,13 @@ def _entries(root: Path) -> Iterator[tuple[int, bytes, bytes]]:
             raise OSError(errno.ELOOP, "the directories are nested too deeply") from None
 
 
-def _describe(handle: int, status: os.stat_result) -> SupplementedFile | None:
+def _describe(
+    handle: int, status: os.stat_result, count_holes: _CountHoles
+) -> SupplementedFile | None:
     """Return a file's entry without its paths, or None if restic keeps all of the file."""
     kind, attribute_names = stat.S_IFMT(status.st_mode), inodes.attribute_names(handle)
     link_target = os.readlink(b"", dir_fd=handle) if kind == stat.S_IFLNK else b""
-    hole_bytes = _hole_bytes(handle, status) if kind == stat.S_IFREG else 0
+    hole_bytes = count_holes(handle, status) if kind == stat.S_IFREG else 0
     is_linked_special = status.st_nlink > 1 and kind not in (stat.S_IFREG, stat.S_IFDIR)
     is_text = all(map(_is_utf8, (link_target, *attribute_names)))
     if is_text and not (hole_bytes or is_linked_special or kind == stat.S_IFSOCK):
@@ -104,19 +124,6 @@ def _describe(handle: int, status: os.stat_result) -> SupplementedFile | None:
         size_bytes=status.st_size,
         hole_bytes=hole_bytes,
     )
-
-
-def _hole_bytes(handle: int, status: os.stat_result) -> int:
-    unallocated_bytes = status.st_size - status.st_blocks * 512
-    if unallocated_bytes > 0:  # A compressed file is also smaller than its size.
-        # The seek fails if the file has just been emptied.
-        with (
-            contextlib.suppress(OSError),
-            inodes.opened(inodes.path_of(handle), os.O_RDONLY) as file,
-        ):
-            if os.lseek(file, 0, os.SEEK_HOLE) < status.st_size:
-                return unallocated_bytes
-    return 0
 
 
 def _is_utf8(text: bytes) -> bool:

@@ -9,19 +9,16 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import shutil
+from functools import partial
 from pathlib import Path
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1.volume_tasks_pb2 import VolumeCopy, VolumeTask, VolumeTaskUpdate
-from holdfast.node.features.volumes.mirror import DirectoryMirror
-from holdfast.node.volumedata import changes, directories, pause
+from holdfast.node.volumedata import capture, directories
 from holdfast.node.volumedata.context import ReportBytes, VolumeContext
+from holdfast.node.volumedata.mirror import DirectoryMirror
 from holdfast.node.volumedata.threads import run_to_end
 from holdfast.node.volumes import roots
-
-LIVE_PASSES_MAX = 3
-"""How many passes run before the pods are paused. Each has less to copy than the one before."""
 
 
 async def copy(context: VolumeContext, task: VolumeTask, _report: ReportBytes) -> VolumeTaskUpdate:
@@ -67,27 +64,11 @@ async def remove(
 
 
 async def _fill(context: VolumeContext, request: VolumeCopy, source: Path, stage: Path) -> None:
-    disk = await asyncio.to_thread(shutil.disk_usage, stage)
-    mirror = DirectoryMirror(source, stage, context.reserved_disk_bytes(disk.total))
-
-    async def sync(started_ns: int) -> bool:
-        return await run_to_end(lambda: mirror.sync(started_ns), mirror.stop.set)
-
-    for _ in range(LIVE_PASSES_MAX):
-        if await sync(await asyncio.to_thread(changes.begin_watching, [source])):
-            return
-    problem = f'the files of claim "{request.source.claim}" keep changing'
-    if limit_s := request.max_pause_s:
-        try:
-            async with pause.paused(context, [request.source], limit_s):
-                if await sync(await asyncio.to_thread(changes.now_ns)):
-                    return
-            problem += ", even while its pods are paused"
-        except TimeoutError:
-            problem += f", and a pause of {limit_s} s was too short to copy the changes"
-    else:
-        problem += ", and maxPauseSeconds is 0"
-    raise ApiError(Reason.CONFLICT, problem)
+    mirror = DirectoryMirror(source, stage, partial(capture.require_room, context, stage))
+    result = await capture.capture(context, [request.source], [mirror], request.max_pause_s)
+    if result.problem:
+        message = f'the files of claim "{request.source.claim}" keep changing, {result.problem}'
+        raise ApiError(Reason.CONFLICT, message)
 
 
 def _missing(context: VolumeContext, path: Path) -> ApiError:

@@ -10,10 +10,10 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.features.backups.restic.repository import Restic
 from holdfast.api.rpc.v1 import volume_tasks_pb2 as tasks
 from holdfast.node.features.backups import restore, supplement
-from holdfast.node.features.volumes.mirror import DirectoryMirror
 from holdfast.node.specs.mounts import SubPath
 from holdfast.node.volumedata import changes
 from holdfast.node.volumedata.directories import confined
+from holdfast.node.volumedata.mirror import DirectoryMirror
 from holdfast.node.volumemanager import mounter
 from holdfast.node.volumes import mountpoints, ownership, subpaths
 from tests.integration.node import test_volume_moves as moves

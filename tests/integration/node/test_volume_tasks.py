@@ -21,10 +21,13 @@ from holdfast.api.features.backups.restic.repository import Restic
 from holdfast.api.rpc.v1 import volume_tasks_pb2 as tasks
 from holdfast.node.cgroups import CgroupManager
 from holdfast.node.features.backups import restore
-from holdfast.node.volumedata import pause
+from holdfast.node.volumedata import capture, pause
 from holdfast.node.volumedata.context import VolumeContext
 from holdfast.node.volumedata.executor import VolumeTaskExecutor
+from holdfast.node.volumedata.mirror import DirectoryMirror
+from tests.async_waiting import until
 from tests.machines.light.disks import small_disk
+from tests.node.volumedata import sample_tree
 
 pytestmark = pytest.mark.integration
 
@@ -39,6 +42,15 @@ for number in itertools.count():
             file.write(f"{number:012}")
         os.rename(name + ".new", name)
     time.sleep(0.002)
+"""
+MAPPING_WRITER = """
+import itertools, mmap, sys, time
+files = [open(name, "r+b") for name in sys.argv[1:]]
+maps = [mmap.mmap(file.fileno(), 0) for file in files]
+for number in itertools.count():
+    for mapped in maps:
+        mapped[-12:] = b"%012d" % number
+    time.sleep(0.001)
 """
 
 
@@ -87,16 +99,17 @@ class Node:
         await self.run(task_id, restore=request)
 
     @contextlib.contextmanager
-    def writing_pod(self):
-        """Run a process in a pod's cgroup that counts in the file "a", and then in "z"."""
+    def writing_pod(self, script=WRITER, *arguments, read_only=False):
+        """Run a process in a pod's cgroup. By default it counts in the file "a", then in "z"."""
         pod = core.Pod()
         pod.metadata.namespace = "shop"
-        pod.spec.volumes.add(name="db").volumeSource.persistentVolumeClaim.claimName = "db"
+        claim = pod.spec.volumes.add(name="db").volumeSource.persistentVolumeClaim
+        claim.claimName, claim.readOnly = "db", read_only
         self.machines["writer"] = SimpleNamespace(pod=pod)
         cgroups = self.context.cgroups
         group = cgroups.mount / ("freezer" if cgroups.version == 1 else "") / cgroups.path("writer")
         group.mkdir(parents=True)
-        writer = subprocess.Popen([sys.executable, "-c", WRITER], cwd=self.source)
+        writer = subprocess.Popen([sys.executable, "-c", script, *arguments], cwd=self.source)
         try:
             (group / "cgroup.procs").write_text(str(writer.pid))
             yield
@@ -166,17 +179,91 @@ async def test_an_empty_volume_is_saved_but_a_missing_one_is_not(node):
         await node.back_up()
 
 
-async def test_a_pause_makes_the_backup_of_a_busy_volume_one_of_a_single_moment(node):
-    (node.source / "m").write_bytes(os.urandom(20 << 20))
+async def test_a_busy_volume_is_saved_as_of_one_moment_and_not_uploaded_in_the_pause(node):
+    (node.source / "cold").mkdir()
+    sample_tree.write(node.source / "cold")
+    written, cgroups = sample_tree.describe(node.source / "cold"), node.context.cgroups
     with node.writing_pod():
         await node.wait_for_writes()
-        live = await node.back_up()
-        assert (live.point_in_time, live.warning) == (False, "files changed while they were read")
-        paused = await node.back_up(parent=live.snapshot, max_pause_s=120)
-        assert paused.point_in_time
+        saving = asyncio.create_task(node.back_up(max_pause_s=120))
+        while not saving.done():
+            await asyncio.sleep(0.005)
+            runs_restic = any(node.context.work_dir.glob("run-*"))
+            assert not (runs_restic and pause.is_paused(cgroups, "writer"))
         await node.wait_for_writes()
-    await node.restore(paused.snapshot)
+    result = saving.result()
+    assert (result.point_in_time, result.warning) == (True, "")
+    assert result.base_snapshot not in ("", result.snapshot)
+    await node.restore(result.snapshot)
     assert int((node.target / "a").read_text()) - int((node.target / "z").read_text()) in (0, 1)
+    assert sample_tree.describe(node.target / "cold") == written
+
+
+async def test_mapped_files_in_two_claims_of_a_pod_are_saved_as_of_one_moment(node):
+    other = tasks.VolumeLocation(namespace="shop", claim="log", directory="log")
+    node.context.builtin_path("log").mkdir()
+    files = node.source / "pages", node.context.builtin_path("log") / "pages"
+    for file in files:
+        file.write_bytes(bytes(1 << 20) + b"0" * 12)
+    request = tasks.VolumeBackup(repository=access_to(node.repository), max_pause_s=120)
+    for location in (SOURCE, other):
+        request.volumes.add(location=location)
+    with node.writing_pod(MAPPING_WRITER, *files):
+        await until(lambda: int(files[1].read_bytes()[-12:]), most_s=60)
+        results = (await node.run(backup=request)).backups
+    restic, numbers = Restic(request.repository, node.context.work_dir), []
+    for result in results:
+        assert result.point_in_time
+        chunks = [chunk async for chunk in restic.dump(result.snapshot, "/data/pages")]
+        numbers.append(int(b"".join(chunks)[-12:]))
+    assert numbers[0] - numbers[1] in (0, 1)
+
+
+async def test_without_room_for_a_stage_the_changes_are_saved_in_the_pause(node):
+    node.context.reserved_disk_bytes = lambda capacity: capacity
+    with node.writing_pod():
+        await node.wait_for_writes()
+        result = await node.back_up(max_pause_s=120)
+    assert result.point_in_time
+    node.context.reserved_disk_bytes = lambda _capacity: 0
+    await node.restore(result.snapshot)
+    assert int((node.target / "a").read_text()) - int((node.target / "z").read_text()) in (0, 1)
+
+
+async def test_a_busy_volume_that_may_not_be_paused_is_saved_with_a_warning(node):
+    with node.writing_pod():
+        await node.wait_for_writes()
+        result = await node.back_up(max_pause_s=0)
+    assert result.snapshot and not result.point_in_time
+    assert result.warning == "files changed while they were read, and maxPauseSeconds is 0"
+
+
+async def test_a_writer_that_the_node_cannot_pause_is_noticed(node):
+    node.context.work_dir.mkdir()
+    node.target.mkdir()
+    file = node.source / "rows"
+    file.write_text("first")
+    mirror = DirectoryMirror(node.source, node.target, lambda _bytes: file.write_text("again"))
+    result = await capture.capture(node.context, [SOURCE], [mirror], 120)
+    assert result.problem == "even while this node's pods are paused"
+
+
+async def test_a_pod_that_only_reads_is_not_paused(node):
+    node.context.work_dir.mkdir()
+    with node.writing_pod(read_only=True):
+        async with pause.paused(node.context, [SOURCE], 60):
+            assert not pause.is_paused(node.context.cgroups, "writer")
+
+
+async def test_the_files_that_restic_has_read_again_are_known(node):
+    for name in ("same", "edited", "removed"):
+        (node.source / name).write_text(name)
+    first = await node.back_up()
+    (node.source / "removed").rename(node.source / "new\n")
+    (node.source / "edited").write_text("again")
+    second = await node.back_up(parent=first.snapshot)
+    restic = Restic(access_to(node.repository), node.context.work_dir)
+    assert await restic.written_paths(first.snapshot, second.snapshot) == ["edited", "new\n"]
 
 
 async def test_pods_resume_when_the_pause_is_over_its_limit(node):

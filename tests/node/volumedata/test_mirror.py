@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.node.features.volumes.mirror import DEPTH_MAX, DirectoryMirror
 from holdfast.node.volumedata import changes
+from holdfast.node.volumedata.mirror import DEPTH_MAX, DirectoryMirror
 
 
 @pytest.fixture

@@ -143,11 +143,13 @@ class Restic:
         parent: str = "",
         on_bytes: OnBytes | None = None,
         beside: Sequence[str] = (),
+        ignore_inodes: bool = False,
     ) -> SavedSnapshot:
         """Save the directory that `launcher` provides as `DATA` (see `process.start`).
 
         Files that have not changed since the snapshot `parent` are not read. It may be gone.
-        `beside` names further directories that `launcher` provides.
+        With `ignore_inodes`, only their sizes and mtimes decide that. `beside` names further
+        directories that `launcher` provides.
         """
 
         async def attempt(*options: str) -> SavedSnapshot:
@@ -157,12 +159,32 @@ class Restic:
 
         self._require_writable()
         if parent:
+            ignoring = ("--ignore-inode", "--ignore-ctime") if ignore_inodes else ()
             try:
-                return await self._unlocking(lambda: attempt("--parent", parent))
+                return await self._unlocking(lambda: attempt("--parent", parent, *ignoring))
             except ResticError as error:
                 if error.cause is not ResticCause.NO_SNAPSHOT:
                     raise
         return await self._unlocking(lambda: attempt("--force"))
+
+    async def written_paths(self, old: str, new: str) -> list[str] | None:
+        """Return the entries of `DATA` that are new or have other contents in the snapshot `new`.
+
+        The paths are relative to `DATA`, and bytes that are not UTF-8 become U+FFFD. The result is
+        None if restic could not compare all directories.
+        """
+        paths, is_complete = [], False
+        async with self._start(("diff", "--json", "--no-lock", "--", old, new)) as restic:
+            async for line in process.read_lines(restic.stdout):
+                message = _json_object(line)
+                is_complete |= message.get("message_type") == "statistics"
+                path = message.get("path", "")
+                if path.startswith(f"/{DATA}/") and message.get("modifier") != "-":
+                    paths.append(path.removeprefix(f"/{DATA}/"))
+            await self._require_success(restic)
+            # It skips a directory that it cannot load, and still exits with 0.
+            has_skipped = any(line.startswith("error") for line in restic.errors)
+        return paths if is_complete and not has_skipped else None
 
     async def dump(self, snapshot: str, path: str) -> AsyncGenerator[bytes, None]:
         """Yield a file of a snapshot. It is complete only if the iteration ends without an error.

@@ -122,6 +122,8 @@ def _resolve_snapshots(
             message = f'node "{node}" reported a snapshot of claim "{claim}" that it has not saved'
             raise ApiError(Reason.INTERNAL, message)
         result.snapshot = snapshots[result.snapshot].id
+        base = snapshots.get(result.base_snapshot)
+        result.base_snapshot = base.id if base else ""
         result.added_bytes = sum(item.added_bytes for item in snapshots.values())
 
 
