@@ -16,7 +16,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.cli import session, shared_flags
 from holdfast.cli.failures import ErrorCollector
 from holdfast.cli.input import manifests, resource_args
-from holdfast.cli.output import printer, write_results
+from holdfast.cli.output import deleted_volumes, printer, write_results
 from holdfast.cli.progress import StatusLine
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import duration_option
@@ -98,7 +98,12 @@ def command(target: ClusterTarget, words: tuple[str, ...], **opts: Any) -> None:
         )
         if not to_delete and not failures.count:
             click.echo("No resources found", err=True)
+        is_quiet = delete_flags.names_only or delete_flags.dry_run != "none"
+        volumes = {} if is_quiet else await deleted_volumes.volumes_of(client, to_delete)
         await _delete_all(client, to_delete, delete_flags, failures)
+        has_waited = delete_flags.wait and delete_flags.options.grace_s != 0
+        for line in await deleted_volumes.ways_back(client, volumes, has_waited=has_waited):
+            click.echo(line, err=True)
 
     session.run(target, work, "kubectl-delete")
     failures.exit_if_failed()

@@ -1,8 +1,9 @@
 """Compares the built-in volumes on the node's disk with those in the cluster.
 
 It reports the volumes that the cluster has forgotten on the Node, and one that has gone back in
-time on its PersistentVolume. `volumemanager.ledger` describes how the latter is recognized. A node
-without volumes makes no requests.
+time on its PersistentVolume. `volumemanager.ledger` describes how the latter is recognized. A
+deleted volume that has a PersistentVolume again loses its record. A node without volumes makes no
+requests.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from holdfast.api.messages import copy_of
 from holdfast.api.objects.storage import claims, directories, forgotten
 from holdfast.api.objects.storage.forgotten import VolumeOrigin
 from holdfast.api.side_work import log_failure
-from holdfast.node.volumemanager import ledger
+from holdfast.node.volumemanager import deletion_records, ledger
 from holdfast.node.volumemanager.ledger import LedgerEntry, LedgerState, VolumeDirectories
 
 INTERVAL_S = 20.0
@@ -97,6 +98,7 @@ class VolumeAuditor:
             self._removed.clear()
             return
         self._expect_volumes()
+        records = await asyncio.to_thread(deletion_records.read, self._data)
         self._apply_removals()  # The list must be newer than these events.
         listed = await client.list(claims.VOLUMES, fields=f"spec.nodeName={self._node}")
         by_directory = {forgotten.directory_of(volume): volume for volume in listed.objects}
@@ -106,7 +108,13 @@ class VolumeAuditor:
             if claims.is_builtin(volume) and forgotten.DIRECTORY.fullmatch(name)
         }
         self._entries = ledger.updated(self._entries, volumes, disk.present, int(self._clock()))
-        await self._publish(client, disk, by_directory)
+        for record in records:
+            volume = volumes.get(record.handle)
+            if volume is not None and not volume.metadata.HasField("deletionTimestamp"):
+                await asyncio.to_thread(
+                    deletion_records.take_back, self._data, record.handle, record
+                )
+        await self._publish(client, disk, {*by_directory, *(record.handle for record in records)})
         await self._record_use(client, disk, volumes, RECORD_EVERY_S * pace)
 
     def _apply_removals(self) -> None:
@@ -115,9 +123,7 @@ class VolumeAuditor:
             self._entries[name] = entry._replace(state=state)
         self._removed.clear()
 
-    async def _publish(
-        self, client: Client, disk: VolumeDirectories, known: Mapping[str, core.PersistentVolume]
-    ) -> None:
+    async def _publish(self, client: Client, disk: VolumeDirectories, known: set[str]) -> None:
         """List the forgotten volumes. One that a forgotten pod still uses must not be adopted."""
         now, origins = self._clock(), []
         unknown = sorted(disk.present.difference(known, disk.linked, disk.arriving))

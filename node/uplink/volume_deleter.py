@@ -1,8 +1,8 @@
-"""Delete the data of built-in local volumes when their PersistentVolumes are deleted.
+"""Carry out the reclaim policy of built-in local volumes when their objects are deleted.
 
 Built-in volumes are directories that Holdfast provisions on a node's disk, without a CSI driver. A
-finalizer holds the PersistentVolume until its node has removed the data. Most nodes have no
-volumes, so the watch starts only when the first one appears.
+finalizer holds the PersistentVolume until its node has erased the data, or has recorded it as a
+deleted volume. Most nodes have no volumes, so the watch starts only when the first one appears.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ CONCURRENCY_MAX = 2
 """The most deletions at once, since they load the disk."""
 
 Remove = Callable[[core.PersistentVolume], Awaitable[None]]
-"""Removes a volume's data. It raises OSError if that is not possible yet."""
+"""Erases or records a volume's data. It raises ApiError or OSError if that is not possible yet."""
 
 log = structlog.get_logger()
 
@@ -107,10 +107,11 @@ class LocalVolumeDeleter:
         while True:
             try:
                 async with self._gate:
-                    if not await self._is_still_due(name, volume.metadata.uid):
+                    if (current := await self._read_if_due(name, volume.metadata.uid)) is None:
                         return
-                    await self._remove(volume)
-                await self._remove_finalizer(name, volume.metadata.uid)
+                    await self._remove(current)
+                # If it was discarded meanwhile, this conflicts, and the next attempt erases it.
+                await self._remove_finalizer(current)
             except (OSError, ApiError) as error:
                 log.warning("volume not removed", volume=name, why=str(error))
                 await asyncio.sleep(backoff.next_s(0.5))
@@ -118,26 +119,24 @@ class LocalVolumeDeleter:
                 log.info("volume removed", volume=name)
                 return
 
-    async def _is_still_due(self, name: str, uid: str) -> bool:
-        """Return whether the volume's data must still be deleted. Raises ApiError.
+    async def _read_if_due(self, name: str, uid: str) -> core.PersistentVolume | None:
+        """Return the volume if its data must still be deleted. Raises ApiError.
 
-        The reclaim policy may have changed to Retain while the deletion was queued.
+        It may have been discarded, or have got the policy Retain, while the deletion was queued.
         """
         try:
             current = await self._client.get(claims.VOLUMES, name)
         except ApiError as error:
             # A node gets Forbidden for a volume that is gone.
             if error.reason in (Reason.NOT_FOUND, Reason.FORBIDDEN):
-                return False
+                return None
             raise
-        return bool(current.metadata.uid == uid) and _is_due(current)
+        return current if current.metadata.uid == uid and _is_due(current) else None
 
-    async def _remove_finalizer(self, name: str, uid: str) -> None:
+    async def _remove_finalizer(self, volume: core.PersistentVolume) -> None:
+        remove_where(volume.metadata.finalizers, lambda f: f == claims.NODE_DATA_FINALIZER)
         with tolerating(Reason.NOT_FOUND):
-            current = await self._client.get(claims.VOLUMES, name)
-            if current.metadata.uid == uid:
-                remove_where(current.metadata.finalizers, lambda f: f == claims.NODE_DATA_FINALIZER)
-                await self._client.update(claims.VOLUMES, current)
+            await self._client.update(claims.VOLUMES, volume)
 
 
 def _is_due(volume: core.PersistentVolume) -> bool:

@@ -14,7 +14,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects.storage import claims
 from holdfast.api.rpc.v1.volume_tasks_pb2 import VolumeLocation, VolumeTask, VolumeTaskUpdate
 from holdfast.node.volumedata import directories
-from holdfast.node.volumemanager import pvc
+from holdfast.node.volumemanager import deletion_records, pvc
 
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1.repository_relay_pb2 import RepositoryReply, RepositoryRequest
@@ -85,10 +85,12 @@ class VolumeContext:
     def spare_bytes(self, path: Path) -> int:
         """Return how much more fits on a directory's disk before pods are evicted. Raises OSError.
 
-        The result is negative if the disk is already too full.
+        Deleted volumes give way, so their space counts as free. The result is negative if the disk
+        is already too full.
         """
         disk = shutil.disk_usage(path)
-        return disk.free - self.reserved_disk_bytes(disk.total)
+        free_bytes = disk.free + deletion_records.used_bytes(self.data)
+        return free_bytes - self.reserved_disk_bytes(disk.total)
 
     def builtin_path(self, directory: str) -> Path:
         """Return the path of a built-in volume, which need not exist. Raises ApiError."""

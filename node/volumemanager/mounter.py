@@ -25,7 +25,7 @@ from holdfast.node.csi.publisher import CsiPublisher
 from holdfast.node.object_cache import UNREACHABLE_REASONS, NodeObjectCache
 from holdfast.node.specs import logpaths, mounts
 from holdfast.node.specs.environment import ContainerConfigError
-from holdfast.node.volumemanager import pvc
+from holdfast.node.volumemanager import deletion_records, pvc
 from holdfast.node.volumes import (
     atomic_writer,
     files,
@@ -260,6 +260,7 @@ async def _mount_claim(
     )
     if claims.is_builtin(pv):
         await asyncio.to_thread(pvc.check_not_held, pv, link)
+        await asyncio.to_thread(deletion_records.take_back, data_dir, source.local.path)
         await pvc.ensure_directory(pod, pv, volume_sources.objects, data_dir)
         with contextlib.suppress(OSError):  # `VolumeSizeReporter` retries it, and logs the error.
             await asyncio.to_thread(pvc.limit_size, pv, data_dir)

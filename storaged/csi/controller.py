@@ -13,9 +13,10 @@ from typing import TYPE_CHECKING, Protocol
 
 from holdfast.api.csi.v1 import csi_pb2 as csi
 from holdfast.api.features.storagepool import keys
+from holdfast.api.objects.storage import deleted
 from holdfast.storaged.ceph import config
 from holdfast.storaged.commands import EngineError, ignoring
-from holdfast.storaged.csi import claim_records, fencing, handles, requests
+from holdfast.storaged.csi import claim_records, deletion_records, fencing, handles, requests
 
 if TYPE_CHECKING:
     from holdfast.storaged.pool.member import PoolMember
@@ -92,6 +93,15 @@ class ReplicatedController:
         """Delete a volume. The users that were shut out of it stay, because they may return."""
         await self._backend(request.volume_id).delete(request.volume_id)
         await claim_records.remove(self._admin, request.volume_id)
+        await deletion_records.remove(self._admin, request.volume_id)
+
+    async def modify_volume(self, request: csi.ControllerModifyVolumeRequest) -> None:
+        """Record a volume as deleted. The driver does not offer this call for anything else."""
+        self._backend(request.volume_id)
+        records = deleted.decode(request.mutable_parameters.get(deleted.ANNOTATION, ""))
+        if [record.handle for record in records] != [request.volume_id]:
+            raise handles.VolumeRequestError("mutable_parameters: a volume cannot be modified")
+        await deletion_records.write(self._admin, records[0])
 
     async def publish_volume(
         self, request: csi.ControllerPublishVolumeRequest
@@ -99,6 +109,7 @@ class ReplicatedController:
         """Create the attachment's user. The node gets the key from the leader."""
         requests.check_use(request.volume_id, request.volume_capability)
         permissions, context = await self._backend(request.volume_id).access(request.volume_id)
+        await deletion_records.remove(self._admin, request.volume_id)
         user = request.secrets.get(keys.USER_FIELD, "")
         entity = f"client.{user}"
         key = keys.derive_for_attachment(self._member.assignment.root_secret, user)

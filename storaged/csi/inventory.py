@@ -13,9 +13,10 @@ from holdfast.api.csi.v1 import csi_pb2 as csi
 from holdfast.api.features.storagepool import adoption, keys
 from holdfast.api.features.storagepool.pools import UNKNOWN_MAX
 from holdfast.api.messages import copy_of
+from holdfast.api.objects.storage import deleted
 from holdfast.api.rpc.v1.storage_reports_pb2 import PoolInventory, PoolInventoryRequest
 from holdfast.storaged.commands import EngineError
-from holdfast.storaged.csi import claim_records, handles
+from holdfast.storaged.csi import claim_records, deletion_records, handles
 
 if TYPE_CHECKING:
     from holdfast.storaged.ceph.user import CephUser
@@ -64,6 +65,10 @@ class InventoryTaker:
                 volume_id=user.partition(".")[0], secrets={keys.USER_FIELD: user}
             )
             await self._controller.unpublish_volume(detach)
+        adopted = deleted.decode(request.adopted)
+        records = await deletion_records.read_all(self._admin)
+        for record in set(records).intersection(adopted):
+            await deletion_records.remove(self._admin, record.handle)
         found = {
             handle: backend
             for backend in self._backends
@@ -73,13 +78,15 @@ class InventoryTaker:
         }
         missing = (h for h in request.handles if h not in found and not adoption.is_snapshot(h))
         users = set(await self._controller.list_users()).difference(request.users)
+        records = [each for each in records if each.handle in found and each not in adopted]
         answer = PoolInventory(
             id=request.id,
             complete=True,
             missing=sorted(missing)[:UNKNOWN_MAX],
             unknown_users=sorted(users)[:UNKNOWN_MAX],
+            deleted=deleted.encode(deleted.within_limits(records)),
         )
-        names = set(map(adoption.object_name, request.handles))
+        names = {*map(adoption.object_name, request.handles), *(each.name for each in records)}
         for handle in sorted(h for h in found if adoption.object_name(h) not in names)[
             :UNKNOWN_MAX
         ]:

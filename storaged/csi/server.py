@@ -71,6 +71,7 @@ class ReplicatedDriver:
             "ControllerPublishVolume": controller.publish_volume,
             "ControllerUnpublishVolume": controller.unpublish_volume,
             "ControllerExpandVolume": controller.expand_volume,
+            "ControllerModifyVolume": controller.modify_volume,
             "CreateSnapshot": controller.create_snapshot,
             "DeleteSnapshot": controller.delete_snapshot,
             "NodeStageVolume": mounter.stage_volume,

@@ -38,7 +38,7 @@ PersistentVolume yet.
 PROVISIONER_FINALIZER = "external-provisioner.volume.kubernetes.io/finalizer"
 """The finalizer that keeps a volume until its driver has deleted the data."""
 NODE_DATA_FINALIZER = "holdfast.dev/data-on-node"
-"""The finalizer that keeps a volume until the node agent has deleted the data."""
+"""The finalizer that keeps a volume until its node has erased the data or marked it deleted."""
 BEING_COPIED = "holdfast.dev/being-copied"
 """The finalizer that keeps a built-in volume while its node may have an unfinished copy for it."""
 CLONE_SOURCE = "holdfast.dev/clone-source"
@@ -64,6 +64,8 @@ affinity may change.
 """
 MOVE_HELPER_PREFIX = "holdfast-move-"
 """The name prefix of the claims and pods in kube-system through which a move fills volumes."""
+RESTORE_HELPER_PREFIX = "holdfast-restore-"
+"""The name prefix of those through which a restore or a standby does."""
 REBOUND_TO = "holdfast.dev/rebound-to"
 """The claim annotation that names the volume by which a move or a standby has replaced its own.
 

@@ -7,5 +7,5 @@ def register(commands: CommandTable) -> None:
     """Add the commands of this feature, without importing them."""
     commands["volume"] = (
         f"{__package__}.volume",
-        "List built-in volumes, or move one to another node.",
+        "List built-in volumes, move one, or take a deleted one back.",
     )

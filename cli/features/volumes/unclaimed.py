@@ -1,6 +1,6 @@
-"""The work of `holdfast volume adopt` and `discard`, on built-in volumes that no claim uses.
+"""The work of `holdfast volume adopt` and `discard`, on forgotten and released local volumes.
 
-Such a volume is either forgotten, and then first gets a PersistentVolume, or Released. All
+A forgotten one first gets a PersistentVolume. Only an administrator can do any of this. All
 functions raise ApiError.
 """
 
@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.kinds.columns.storage import node_of
-from holdfast.api.objects.storage import claims, directories, forgotten, matching
+from holdfast.api.objects.storage import claims, deleted, directories, forgotten, matching
 from holdfast.api.objects.storage.forgotten import VolumeOrigin
 
 if TYPE_CHECKING:
@@ -72,10 +72,13 @@ def is_unclaimed(volume: core.PersistentVolume) -> bool:
 
 async def find(client: Client, name: str, node: str) -> UnclaimedVolume:
     """Return the unclaimed volume of this name. `node` may be empty if there is only one."""
-    candidates = await list_all(client, (await client.list(claims.VOLUMES)).objects)
+    candidates = []
+    with tolerating(Reason.FORBIDDEN):
+        candidates = await list_all(client, (await client.list(claims.VOLUMES)).objects)
     found = [item for item in candidates if item.name == name and node in ("", item.node)]
     if not found:
-        message = f'there is no forgotten or released volume "{name}"{node and f" on node {node}"}'
+        place = node and f" on node {node}"
+        message = f'there is no deleted, forgotten or released volume "{name}"{place}'
         raise ApiError(Reason.NOT_FOUND, f"{message}: `holdfast volume list` shows them")
     if len(found) > 1:
         nodes = " and ".join(item.node for item in found)
@@ -119,12 +122,7 @@ async def discard(client: Client, found: UnclaimedVolume, timeout_s: float) -> N
     """Have the node delete the volume's data, and wait for that."""
     volume = found.released or await _build(client, found)
     name = volume.metadata.name
-    volume.metadata.annotations.pop(forgotten.ADOPT_FOR, None)
-    volume.spec.persistentVolumeReclaimPolicy = "Delete"
-    # The volume now belongs to a claim that is gone, so its reclaim policy deletes it (I12).
-    reference = volume.spec.claimRef
-    reference.namespace, reference.name = reference.namespace or "default", reference.name or name
-    reference.uid = "discarded"
+    deleted.discard(volume)
     await (client.update if found.released else client.create)(claims.VOLUMES, volume)
 
     async def is_deleted() -> bool:

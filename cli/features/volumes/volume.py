@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import math
-import sys
-from collections.abc import Sequence
+import time
+from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING, Any
 
 import click
 
+from holdfast.api.errors import Reason, tolerating
 from holdfast.api.features.volumes import moves
 from holdfast.api.objects.storage import claims
-from holdfast.cli import completers, session
+from holdfast.api.phrases import join_first
+from holdfast.cli import completers, confirmation, session, shared_flags
 from holdfast.cli.progress import StatusLine
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import duration_option
@@ -20,6 +22,7 @@ if TYPE_CHECKING:
     from holdfast.api.client import Client
     from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMove, VolumeMoveSpec
 
+_NAMED_MAX = 10
 _SECONDS_MAX = 2**31 - 1
 _node_option = click.option(
     "--node",
@@ -35,7 +38,7 @@ _timeout_option = duration_option(
 
 @click.group("volume")
 def command() -> None:
-    """List built-in and replicated volumes, move them, and adopt forgotten ones."""
+    """List built-in and replicated volumes, move them, and take deleted ones back."""
 
 
 @command.command("list")
@@ -43,9 +46,33 @@ def command() -> None:
 async def list_volumes(client: Client, target: ClusterTarget) -> None:
     """List the built-in and replicated volumes, and whether their size is enforced.
 
-    A second table has the built-in volumes that no claim uses: those that the cluster has
-    forgotten, and the released ones. With -n, it lists only those of that namespace's claims.
+    Further tables have the volumes that no claim uses: the forgotten and released ones, and the
+    deleted ones. With -n, it lists only those of that namespace's claims. If you may not list
+    PersistentVolumes, you see the deleted volumes of your namespaces.
     """
+    from holdfast.api.client import deleted_volumes
+    from holdfast.cli.features.volumes import deleted
+
+    namespace = target.namespace_flag
+    gone = await deleted_volumes.list_all(client, namespace or "")
+    tables: list[list[tuple[str, ...]]] = []
+    with tolerating(Reason.FORBIDDEN):
+        tables = await _volume_tables(client, namespace, {volume.name for volume in gone})
+    kind = "built-in or replicated" if tables else "deleted"
+    tables.append([deleted.TITLES, *(deleted.row(volume, time.time()) for volume in gone)])
+    filled = [table for table in tables if len(table) > 1]
+    for index, table in enumerate(filled):
+        if index:
+            click.echo()
+        _print_table(table)
+    if not filled:
+        click.echo(f"No {kind} volumes found.", err=True)
+
+
+async def _volume_tables(
+    client: Client, namespace: str | None, deleted_names: Collection[str]
+) -> list[list[tuple[str, ...]]]:
+    """Return the tables of the volumes that claims use, and of the unclaimed ones."""
     from holdfast.api.kinds.columns.storage import node_of
     from holdfast.api.objects.storage import matching, replicated, size_limits
     from holdfast.cli.features.volumes import unclaimed
@@ -60,23 +87,19 @@ async def list_volumes(client: Client, target: ClusterTarget) -> None:
             "enforced" if replicated.is_replicated(volume) else size_limits.explanation(volume),
         )
         for volume in volumes
-        if not unclaimed.is_unclaimed(volume)
+        if not (unclaimed.is_unclaimed(volume) or volume.metadata.name in deleted_names)
         if claims.is_builtin(volume) or replicated.is_replicated(volume)
-        if target.namespace_flag in (None, volume.spec.claimRef.namespace)
+        if namespace in (None, volume.spec.claimRef.namespace)
     )
     others = sorted(
         (item.name, item.node, item.state, item.former_claim or "<unknown>")
         for item in await unclaimed.list_all(client, volumes)
-        if target.namespace_flag in (None, item.origin.namespace)
+        if namespace in (None, item.origin.namespace)
     )
-    if rows:
-        _print_table([("NAMESPACE", "CLAIM", "NODE", "SIZE", "LIMIT"), *rows])
-    if rows and others:
-        click.echo()
-    if others:
-        _print_table([("UNCLAIMED VOLUME", "NODE", "STATE", "CLAIM"), *others])
-    if not (rows or others):
-        click.echo("No built-in or replicated volumes found.", err=True)
+    return [
+        [("NAMESPACE", "CLAIM", "NODE", "SIZE", "LIMIT"), *rows],
+        [("UNCLAIMED VOLUME", "NODE", "STATE", "CLAIM"), *others],
+    ]
 
 
 def _print_table(table: Sequence[Sequence[str]]) -> None:
@@ -97,14 +120,22 @@ def _print_table(table: Sequence[Sequence[str]]) -> None:
 @_node_option
 @_timeout_option
 def adopt(target: ClusterTarget, volume: str, claim: str, node: str, timeout: float) -> None:
-    """Give a forgotten or released built-in VOLUME to a claim.
+    """Give a deleted, forgotten or released built-in VOLUME to a claim.
 
-    If the claim has another volume, its pods are replaced, and that volume is kept. If it has none
-    or does not exist yet, VOLUME is reserved for it. The adopted volume has the policy Retain.
+    If the claim has another volume, its pods are replaced, and that volume is not erased. For a
+    deleted volume, a claim that does not exist is created. Any other volume is reserved for it, and
+    gets the policy Retain.
     """
-    from holdfast.cli.features.volumes import unclaimed
+    from holdfast.cli.features.volumes import deleted, unclaimed
 
     async def work(client: Client) -> None:
+        if gone := await deleted.find(client, volume, node):
+            if gone.namespace_gone and not target.namespace_flag:
+                message = f"the namespace {gone.namespace} that had {volume} was deleted"
+                raise click.UsageError(f"{message}: name the one that gets it with -n")
+            namespace = target.namespace_flag or gone.namespace
+            click.echo(await deleted.adopt(client, gone, namespace, claim or gone.claim, timeout))
+            return
         found = await unclaimed.find(client, volume, node)
         if not (name := claim or found.origin.claim):
             raise click.UsageError(f"it is unknown which claim had {volume}: name one with --claim")
@@ -115,24 +146,49 @@ def adopt(target: ClusterTarget, volume: str, claim: str, node: str, timeout: fl
 
 
 @command.command("discard")
-@click.argument("volume")
+@click.argument("volume", required=False, default="")
 @session.flags
+@click.option("--all", "everything", is_flag=True, help="Erase the namespace's deleted volumes.")
+@shared_flags.all_namespaces
+@click.option("--replicated", is_flag=True, help="With --all, erase only those in the pool.")
 @_node_option
 @_timeout_option
-@click.option("-y", "--yes", is_flag=True, help="Do not ask for confirmation.")
-def discard(target: ClusterTarget, volume: str, node: str, timeout: float, *, yes: bool) -> None:
-    """Delete the data of a forgotten or released built-in VOLUME."""
-    from holdfast.cli.features.volumes import unclaimed
+@confirmation.yes_flag
+def discard(target: ClusterTarget, volume: str, node: str, timeout: float, **flags: bool) -> None:
+    """Erase a deleted, forgotten or released built-in VOLUME for good."""
+    from holdfast.api.client import deleted_volumes
+    from holdfast.cli.features.volumes import deleted, unclaimed
+
+    if bool(volume) == flags["everything"]:
+        raise click.UsageError("name either a VOLUME or --all")
+    if volume and (flags["all_namespaces"] or flags["replicated"]):
+        raise click.UsageError("--all-namespaces and --replicated need --all")
+
+    def confirm(names: Sequence[str]) -> None:
+        question = f"Erase all data in {join_first(names, _NAMED_MAX)} for good?"
+        confirmation.confirm(question, yes=flags["yes"], action="delete the data")
 
     async def work(client: Client) -> None:
-        found = await unclaimed.find(client, volume, node)
-        if not yes:
-            if not sys.stdin.isatty():
-                raise click.UsageError("nothing was changed: add --yes to delete the data")
-            click.confirm(f"Delete all data in {volume} on {found.node}?", abort=True, err=True)
+        if not volume:
+            namespace = "" if flags["all_namespaces"] else target.namespace
+            listed = await deleted_volumes.list_all(client, namespace)
+            chosen = [each for each in listed if node in ("", each.node)]
+            chosen = [each for each in chosen if not (flags["replicated"] and each.node)]
+        elif gone := await deleted.find(client, volume, node):
+            chosen = [gone]
+        else:
+            found = await unclaimed.find(client, volume, node)
+            confirm([f"{volume} on {found.node}"])
             found = await unclaimed.find(client, volume, found.node)  # A claim may have it by now.
-        await unclaimed.discard(client, found, timeout)
-        click.echo(f"volume {volume} discarded")
+            await unclaimed.discard(client, found, timeout)
+            click.echo(f"volume {volume} discarded")
+            return
+        if not chosen:
+            click.echo("No deleted volumes found.", err=True)
+            return
+        confirm([f"{each.name} ({each.namespace}/{each.claim})" for each in chosen])
+        await deleted.discard(client, chosen, timeout)
+        click.echo("\n".join(f"volume {each.name} discarded" for each in chosen))
 
     session.run(target, work)
 

@@ -3,9 +3,10 @@
 With the Retain policy, the object and its data are kept. With Delete, the volume's provisioner
 removes both once it is Released. That is a CSI driver (through `csi.deleter` or its sidecar), an
 external provisioner or the built-in one. For a built-in volume this controller deletes the object,
-and the node agent removes the finalizer NODE_DATA_FINALIZER once the data is gone. If the node no
-longer exists, this controller removes that finalizer. The data of statically provisioned volumes is
-never deleted. A deleted volume remains while it is bound to a claim or attached to a node.
+and the node agent removes the finalizer NODE_DATA_FINALIZER once it has recorded the data as a
+deleted volume, or erased it. If the node no longer exists, this controller removes that finalizer.
+The data of statically provisioned volumes is never deleted. A deleted PersistentVolume remains
+while it is bound to a claim or attached to a node.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -17,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api.kinds.columns.storage import node_of
 from holdfast.api.objects import readiness
-from holdfast.api.objects.storage import claims, csi, directories
+from holdfast.api.objects.storage import claims, csi, deleted, directories
 from holdfast.control.cache.indexes import CLAIM, CLAIMS_AT
 from holdfast.control.controllers import updates
 from holdfast.control.controllers.reconcile import (
@@ -47,6 +48,7 @@ SHARED = (
     " volumes may share its directory"
 )
 """The status message of a volume whose data is not deleted because others may share it."""
+UPGRADE_RECHECK_S = 10.0
 
 
 class VolumeLifecycleController:
@@ -73,10 +75,7 @@ class VolumeLifecycleController:
         claim = _claim_of(view, volume)
         if volume.metadata.HasField("deletionTimestamp"):
             return _finalize(view, entry, claim, now)
-        if (
-            claims.is_builtin(volume)
-            and (annotation_update := _record_directory(view, entry)).actions
-        ):
+        if (annotation_update := _annotate(view, entry, claim)).actions:
             return annotation_update
         if not volume.spec.claimRef.uid:
             return _set_phase(entry, "Available", now)
@@ -93,8 +92,37 @@ class VolumeLifecycleController:
         return _unbind(entry)
 
 
-def _record_directory(view: ClusterView, entry: CacheEntry) -> Decision:
-    """Annotate a built-in volume (a directory on a node) with whether its directory exists yet.
+def is_reclaimed(view: ClusterView, volume: core.PersistentVolume) -> bool:
+    """Return whether a volume has the reclaim policy Delete, and no claim keeps it any more."""
+    is_over = volume.spec.claimRef.uid or volume.metadata.HasField("deletionTimestamp")
+    deletes = volume.spec.persistentVolumeReclaimPolicy == "Delete"
+    return bool(deletes and is_over and _claim_of(view, volume) is None)
+
+
+def _annotate(
+    view: ClusterView, entry: CacheEntry, claim: core.PersistentVolumeClaim | None
+) -> Decision:
+    """Record what a built-in volume's node or pool must know, also once the claim is gone."""
+    wanted: dict[str, str] = {}
+    if claims.is_builtin(entry.message):
+        wanted[directories.ANNOTATION] = _directory_state(view, entry)
+    if claim is not None and deleted.handle_of(entry.message):
+        namespace = view.get("namespaces", "", claim.metadata.namespace)
+        wanted[deleted.NAMESPACE_UID] = namespace.message.metadata.uid if namespace else ""
+        wanted[deleted.ERASE] = "true" if deleted.is_temporary(claim) else ""
+
+    def record(copy: core.PersistentVolume) -> None:
+        for key, value in wanted.items():
+            if value:
+                copy.metadata.annotations[key] = value
+            else:
+                copy.metadata.annotations.pop(key, None)
+
+    return updates.update_object(entry, record) if wanted else NOTHING
+
+
+def _directory_state(view: ClusterView, entry: CacheEntry) -> directories.DirectoryState:
+    """Return whether the directory of a built-in volume exists yet.
 
     Earlier releases of Holdfast do not write the annotation. This function covers the volumes that
     they provisioned, and the nodes that still run them.
@@ -104,12 +132,8 @@ def _record_directory(view: ClusterView, entry: CacheEntry) -> Decision:
     pods = [pod_entry.message for pod_entry in pod_entries]
     state = directories.state(volume, pods)
     if state is directories.DirectoryState.PENDING and any(map(readiness.pod_ready, pods)):
-        state = directories.DirectoryState.CREATED
-
-    def record(copy: Any) -> None:
-        copy.metadata.annotations[directories.ANNOTATION] = state
-
-    return updates.update_object(entry, record)
+        return directories.DirectoryState.CREATED
+    return state
 
 
 def _finalize(
@@ -124,12 +148,23 @@ def _finalize(
             return _set_phase(entry, "Bound", now)
         if is_attached(view, entry.key.name):
             return NOTHING
+        if awaits_upgrade(view, volume):
+            return Decision(requeue_at=now + UPGRADE_RECHECK_S)
         return updates.remove_finalizer(entry, claims.VOLUME_PROTECTION)
     if claims.NODE_DATA_FINALIZER in finalizers:
         is_retained = volume.spec.persistentVolumeReclaimPolicy != "Delete"
         if is_retained or view.get("nodes", "", node_of(volume)) is None:
             return updates.remove_finalizer(entry, claims.NODE_DATA_FINALIZER)
     return NOTHING
+
+
+def awaits_upgrade(view: ClusterView, volume: core.PersistentVolume) -> bool:
+    """Return whether the volume's node still has an agent that would erase data that is to stay."""
+    if not (claims.is_builtin(volume) and is_reclaimed(view, volume) and deleted.is_kept(volume)):
+        return False
+    node = view.get("nodes", "", node_of(volume))
+    features = node.message.status.declaredFeatures if node else ()
+    return claims.CLAIMS_FEATURE in features and deleted.FEATURE not in features
 
 
 def is_attached(view: ClusterView, name: str) -> bool:

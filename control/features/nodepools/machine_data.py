@@ -17,7 +17,7 @@ from holdfast.api.features.storagepool import pools as storage_pools
 from holdfast.api.features.volumes import moves, snapshots
 from holdfast.api.kinds import CUSTOM
 from holdfast.api.objects import affinity
-from holdfast.api.objects.storage import claims
+from holdfast.api.objects.storage import claims, deleted
 from holdfast.control.cache.indexes import CLAIM, CLAIMS_AT, NODE, NODE_AT
 
 if TYPE_CHECKING:
@@ -120,6 +120,9 @@ class MachineDataIndex:
             for place, keys in self._by_value.get(value, {}).items():
                 if value == name or (node and place.term and self._selects(place, node)):
                     yield _INDEXED[min(keys).resource].format(min(keys))
+        if node and (records := deleted.listed_in(node.message.metadata, is_node=True)):
+            last = deleted.oldest_first(records)[-1]
+            yield f"the deleted volume {last.name}, until that expires or is discarded"
         for volume in self.host_path_volumes(name):
             yield f"the data of persistentvolume/{volume}"
 

@@ -13,7 +13,7 @@ from holdfast.api.features.storagepool import disruption, pools
 from holdfast.api.features.volumes import snapshots
 from holdfast.api.objects import readiness
 from holdfast.api.objects.field_errors import FieldErrors
-from holdfast.api.objects.storage import claims, replicated
+from holdfast.api.objects.storage import claims, deleted, replicated
 from holdfast.api.phrases import format_count
 from holdfast.control.features.network.admission import set_annotation
 from holdfast.control.features.network.nodes import is_behind_nat
@@ -71,6 +71,12 @@ def _deletion_obstacle(pool: StoragePool, context: RequestContext) -> str:
         message = (
             f"the storage pool still holds {' and '.join(held)}: delete what you do not need, "
             "and take the other volumes out with `holdfast volume move`"
+        )
+    elif records := deleted.listed_in(pool.metadata, is_node=False):
+        message = (
+            f"the storage pool still holds {format_count(len(records), 'deleted volume')}, which "
+            "`holdfast volume list` shows: take back what you need, and erase the rest with "
+            "`holdfast volume discard --all -A --replicated`"
         )
     elif pool.status.unknownVolumes:
         message = (

@@ -13,13 +13,14 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from holdfast.api.features.storagepool import faults, keys, pools
-from holdfast.api.features.storagepool.adoption import object_name
+from holdfast.api.features.storagepool.adoption import is_snapshot, object_name
 from holdfast.api.features.storagepool.faults import VolumeFault
 from holdfast.api.messages import remove_where
-from holdfast.api.objects.storage import claims, csi, replicated
+from holdfast.api.objects.storage import claims, csi, deleted, replicated
 from holdfast.api.phrases import truncate
 from holdfast.api.rpc.v1.storage_reports_pb2 import PoolInventory, PoolInventoryRequest
 from holdfast.control.features.storagepool import mounts
+from holdfast.control.features.storagepool.deleted_volumes import PoolDeletionList
 from holdfast.control.features.storagepool.status import MESSAGE_BYTES_MAX
 from holdfast.control.features.storagepool.usage import pool_contents
 
@@ -40,6 +41,7 @@ class InventoryTracker:
     """The inventories of one term. `last_id` must exceed earlier terms'. Times are monotonic."""
 
     def __init__(self, last_id: int) -> None:
+        self.deleted = PoolDeletionList()
         self._request = PoolInventoryRequest(id=last_id)
         self._node = ""
         """The node that has yet to answer the request, or ""."""
@@ -51,9 +53,11 @@ class InventoryTracker:
         self._is_cut_short = False
         self._due_at = self._synced_at = -math.inf
 
-    def note_erased(self, handle: str) -> None:
-        """Record that the driver has deleted a volume or a snapshot."""
+    def note_erased(self, handle: str, record: deleted.DeletionRecord | None = None) -> None:
+        """Record that the driver has erased a volume or a snapshot, or keeps it with `record`."""
         self._erased.add(handle)
+        if record or not is_snapshot(handle):
+            self.deleted.note(handle, record)
 
     def request_for(self, node: str, reported: PoolInventory) -> PoolInventoryRequest | None:
         """Return the request to put into a node's assignment."""
@@ -78,16 +82,19 @@ class InventoryTracker:
                 self._due_at, self._message = now, PENDING
         if not self._node:
             self._erased &= handles
+        adopted = [] if self._node else self.deleted.adopted(view)
         observers = reports.observed_at.keys() & reports.by_node.keys()
         able = [name for name in observers if reports.by_node[name].HasField("keys")]
-        if able and (now >= self._due_at or self._node not in ("", *able)):
+        if able and (adopted or now >= self._due_at or self._node not in ("", *able)):
             self._node, self._due_at = max(able), math.inf
             self._request = PoolInventoryRequest(
                 id=self._request.id + 1,
                 handles=handles,
                 users=_users(view),
                 revoked_users=self._result.unknown_users if self._result else (),
+                adopted=deleted.encode(deleted.within_limits(adopted)),
             )
+            self.deleted.begin_inventory()
         elif observers and not able and reports.is_complete:
             self._message = ""  # The daemons of earlier releases make no inventory.
 
@@ -100,6 +107,7 @@ class InventoryTracker:
                 self._message = truncate(f"{PENDING}: {answer.error}", MESSAGE_BYTES_MAX)
             return
         self._result, self._node, self._message = answer, "", ""
+        self.deleted.end_inventory(answer.deleted)
         self._is_cut_short = len(answer.unknown) >= pools.UNKNOWN_MAX
         # An attachment keeps its user even if its PersistentVolume was removed by force.
         uids = (entry.message.metadata.uid for entry in view.list(csi.ATTACHMENTS))

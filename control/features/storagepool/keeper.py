@@ -154,9 +154,16 @@ class PoolKeeper:
                 self._cache, entry.message, has_it=self._uses_reserve
             )
             await self._commit(self._writes(entry))
+            await self.list_deleted_volumes()
             for writes in list(loss.handovers(self._cache)):
                 await self._commit(writes, atomic=True)
             await asyncio.sleep(SYNC_S)
+
+    async def list_deleted_volumes(self) -> None:
+        """Bring the pool's annotation up to date. The next round repeats a failed write."""
+        entry = self._cache.get(*pools.KEY)
+        if entry and (write := self.inventory.deleted.annotation_write(entry)):
+            await self._commit([write])
 
     def _writes(self, entry: CacheEntry[StoragePool]) -> Iterator[Intent]:
         pool = entry.message
@@ -199,6 +206,9 @@ class PoolKeeper:
         if pool.status.ownerID == self._owner_id:
             now = self._manager.clock()
             yield from self.inventory.claim_writes(self._cache, now)
+            space = pool.status.data.space
+            if erasure := self.inventory.deleted.next_erasure(self._cache, space, now):
+                yield erasure
             for name, report in self.reports.by_node.items():
                 for result in report.mounts:
                     yield from mounts.writes(self._cache, name, result, now)

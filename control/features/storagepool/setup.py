@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import grpc
 
+from holdfast.api.csi.v1.csi_pb2 import ControllerModifyVolumeRequest, DeleteVolumeResponse
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.storagepool import pools
 from holdfast.api.imports import preload
-from holdfast.api.objects.storage import claims
+from holdfast.api.objects.storage import claims, deleted
 from holdfast.api.objects.storage.replicated import DRIVER
 from holdfast.api.rpc.v1.storage_reports_pb2 import (
     PoolMeasurement,
@@ -23,12 +25,13 @@ from holdfast.api.rpc.v1.storage_reports_pb2 import (
 )
 from holdfast.control.access.authorization import authorize
 from holdfast.control.cluster.manager import ControllerInputs, ControlManager, LeaderTerm, RpcGuards
-from holdfast.control.features.storagepool import caller
+from holdfast.control.features.storagepool import caller, deleted_volumes
 from holdfast.control.informer import wait_until
 from holdfast.control.rpc.interceptors import leader_only, unary
 from holdfast.control.sessions.drivers import CsiCaller, CsiDriverError
 
 if TYPE_CHECKING:
+    from holdfast.api.csi.v1.csi_pb2 import DeleteVolumeRequest
     from holdfast.api.identity import Identity
     from holdfast.control.features.storagepool.keeper import PoolKeeper
 
@@ -97,11 +100,31 @@ class StorageService:
         gate = self._keeper.snapshot_gate
         if method == "CreateSnapshot" and (excess := gate.admit(self._cache, request.name)):
             raise CsiDriverError(_FAILED_PRECONDITION, excess)
+        if method == "DeleteVolume":
+            return await self._delete_volume(self._keeper, request)
         reports, inventory = self._keeper.reports, self._keeper.inventory
         reply = await caller.call_controller(self._cache, reports, self._drivers, method, request)
-        if method in ("DeleteVolume", "DeleteSnapshot"):
-            inventory.note_erased(getattr(request, "volume_id", "") or request.snapshot_id)
+        if method == "DeleteSnapshot":
+            inventory.note_erased(request.snapshot_id)
         return reply
+
+    async def _delete_volume(
+        self, keeper: PoolKeeper, request: DeleteVolumeRequest
+    ) -> DeleteVolumeResponse:
+        """Erase a volume, or have the monitors record it as deleted."""
+        view, handle = self._cache, request.volume_id
+        send = partial(caller.call_controller, view, keeper.reports, self._drivers)
+        if record := deleted_volumes.record_to_keep(view, handle, self._manager.clock()):
+            parameters = {deleted.ANNOTATION: deleted.encode([record])}
+            change = ControllerModifyVolumeRequest(volume_id=handle, mutable_parameters=parameters)
+            await send("ControllerModifyVolume", change)
+        # It may have been discarded meanwhile.
+        if not (record and deleted_volumes.record_to_keep(view, handle, self._manager.clock())):
+            record = None
+            await send("DeleteVolume", request)
+        keeper.inventory.note_erased(handle, record)
+        await keeper.list_deleted_volumes()
+        return DeleteVolumeResponse()
 
     async def _report(self, report: StorageReport, identity: Identity) -> StorageAssignment:
         name, entry = _node_of(identity), self._cache.get(*pools.KEY)

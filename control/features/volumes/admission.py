@@ -1,7 +1,7 @@
 """Requires that the creator of a VolumeMove may evict pods and change claims in its namespace.
 
 The status names the directories that nodes copy and delete, so only Holdfast may write it. A node's
-list of forgotten volumes arrives with its status.
+lists of forgotten and deleted volumes arrive with its status.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -15,7 +15,7 @@ from holdfast.api.features.volumes import moves
 from holdfast.api.identity import ADMINS
 from holdfast.api.objects import conditions
 from holdfast.api.objects.field_errors import FieldErrors
-from holdfast.api.objects.storage import claims, forgotten
+from holdfast.api.objects.storage import claims, deleted, forgotten
 from holdfast.control.access.authorization import decide
 from holdfast.control.features.volumes import rebinding
 from holdfast.control.registry.drafts import RequestContext
@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMove
 
 _PERMISSIONS = (("create", "pods", "eviction"), ("update", claims.CLAIMS, ""))
+_LIST_BYTES_MAX = {forgotten.ANNOTATION: forgotten.BYTES_MAX, deleted.ANNOTATION: deleted.BYTES_MAX}
 
 
 class VolumeMoveStrategy(Strategy):
@@ -86,24 +87,24 @@ class VolumeMoveStrategy(Strategy):
 STRATEGIES = {moves.RESOURCE: VolumeMoveStrategy()}
 
 
-def _accept_forgotten(new: Node, _old: Node, sent: Node, context: RequestContext) -> bool:
+def _accept_lists(new: Node, _old: Node, sent: Node, context: RequestContext) -> bool:
     if not (context.caller.node and sent.metadata.uid):  # A plain status has no metadata.
         return False
-    text, annotations = (
-        sent.metadata.annotations.get(forgotten.ANNOTATION),
-        new.metadata.annotations,
-    )
-    if text == annotations.get(forgotten.ANNOTATION) or len(text or "") > forgotten.BYTES_MAX:
-        return False
-    if text is None:
-        del annotations[forgotten.ANNOTATION]
-    else:
-        annotations[forgotten.ANNOTATION] = text
-    return True
+    annotations, has_changed = new.metadata.annotations, False
+    for key, bytes_max in _LIST_BYTES_MAX.items():
+        text = sent.metadata.annotations.get(key)
+        if text == annotations.get(key) or len(text or "") > bytes_max:
+            continue
+        has_changed = True
+        if text is None:
+            del annotations[key]
+        else:
+            annotations[key] = text
+    return has_changed
 
 
 def register(admission: AdmissionRegistry) -> None:
     """Add the strategy of VolumeMoves, and protect what they write into claims."""
     admission.add_strategies(STRATEGIES)
     admission.add_plugin([claims.CLAIMS], AdmissionPlugin(before_update=rebinding.keep_binding))
-    admission.add_plugin(["nodes"], AdmissionPlugin(annotate_status=_accept_forgotten))
+    admission.add_plugin(["nodes"], AdmissionPlugin(annotate_status=_accept_lists))

@@ -1,8 +1,9 @@
 """The controller that gives a claim the volume that `holdfast volume adopt` has chosen for it.
 
 A claim that has no volume yet is left to the binder, for which the chosen volume is reserved. A
-claim that has another one is rebound, and its pods are deleted in the same commit. The other volume
-is retained, because those pods may have written to it (I12).
+claim that has another one is rebound, and its pods are deleted in the same commit. Those pods may
+have written to the other volume (I12), so it is retained, or else becomes a deleted volume in place
+of the one that was taken back.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -14,7 +15,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.kinds.columns.storage import class_of
 from holdfast.api.objects import readiness
-from holdfast.api.objects.storage import claims, forgotten
+from holdfast.api.objects.storage import claims, deleted, forgotten
 from holdfast.control.cache.indexes import CLAIM
 from holdfast.control.controllers import updates
 from holdfast.control.controllers.reconcile import (
@@ -62,8 +63,8 @@ class VolumeAdopter:
             )
         old = view.get(claims.VOLUMES, "", claim.message.spec.volumeName)
         pods = _scheduled_pods(view, claim)
-        if obstacle := _obstacle(old, pods):
-            event = updates.volume_event(volume, "AdoptionWaiting", obstacle, warning=True)
+        if cause := obstacle(view, claim):
+            event = updates.volume_event(volume, "AdoptionWaiting", cause, warning=True)
             return Decision(events=[event], requeue_at=now + RECHECK_S)
         intents = [*_swap(claim, old, volume), *map(Intent.deletion_of, pods)]
         return Decision([*map(WriteAction, intents)], atomic=True)
@@ -84,7 +85,12 @@ def _scheduled_pods(view: ClusterView, claim: CacheEntry) -> list[CacheEntry]:
     return [p for p in pods if p.message.spec.nodeName and not readiness.pod_finished(p.message)]
 
 
-def _obstacle(old: CacheEntry | None, pods: list[CacheEntry]) -> str:
+def obstacle(view: ClusterView, claim: CacheEntry) -> str:
+    """Return why a claim cannot get another volume now, or ""."""
+    if not claims.is_bound(claim.message):
+        return ""
+    old = view.get(claims.VOLUMES, "", claim.message.spec.volumeName)
+    pods = _scheduled_pods(view, claim)
     if old is not None and (move := claims.holding_move(old.message)):
         return f"the claim is being moved by volumemove/{move}"
     if len(pods) > PODS_MAX:
@@ -102,7 +108,9 @@ def _swap(claim: CacheEntry, old: CacheEntry | None, new: CacheEntry) -> list[In
     writes = [Intent.update_of(claim, rebound), Intent.update_of(new, volume)]
     if old is not None and claims.refers_to(old.message, claim.message):
         released = rebinding.released_volume(old)
-        released.spec.persistentVolumeReclaimPolicy = "Retain"
+        was_deleted = new.message.spec.persistentVolumeReclaimPolicy == "Delete"
+        if not (was_deleted and deleted.is_kept(released)):
+            released.spec.persistentVolumeReclaimPolicy = "Retain"
         writes.append(Intent.update_of(old, released))
     return writes
 

@@ -13,7 +13,7 @@ from holdfast.api.objects import readiness
 from holdfast.api.objects.storage import claims, size_limits
 from holdfast.api.recovery_steps import RecoveryStep
 from holdfast.control.controllers.persistentvolume import data_sources
-from holdfast.control.features.volumes import history_health
+from holdfast.control.features.volumes import deleted_health, history_health
 from holdfast.control.features.volumes.snapshots import populator
 from holdfast.control.planning.diagnosis import storage
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
@@ -40,6 +40,9 @@ def register(rules: HealthRules) -> None:
     rules.add(snapshots.SNAPSHOTS, diagnose_snapshot, condition=None)
     rules.extend([claims.CLAIMS], _add_to_claim)
     rules.extend([claims.CLAIMS], history_health.add_lost_writes)
+    rules.extend([claims.CLAIMS], deleted_health.add_to_claim)
+    rules.extend([claims.VOLUMES], deleted_health.add_to_volume)
+    rules.missing_claims.append(deleted_health.add_to_missing_claim)
     rules.cluster_rules.append(history_health.diagnose_forgotten)
     rules.populators.append((add_copy_progress, ""))
 

@@ -1,21 +1,34 @@
-"""Reports for `holdfast plan` what a VolumeMove would do.
+"""Reports for `holdfast plan` what a VolumeMove would do, and what becomes of deleted claims' data.
 
 Pure module: no I/O, clock or randomness.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+import contextlib
+from collections.abc import AsyncIterator, Iterable, Iterator
 from typing import TYPE_CHECKING
 
 from holdfast.api.features.volumes import moves
 from holdfast.api.objects import readiness
+from holdfast.api.objects.storage import claims, deleted
 from holdfast.control.features.volumes.moves import move_rules
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
-from holdfast.control.planning.simulation.hooks import PlanHooks
+from holdfast.control.planning.simulation.hooks import PlanHooks, SimulatedChange
 
 if TYPE_CHECKING:
+    from holdfast.api.core.v1.core_pb2 import PersistentVolume
     from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMove
+    from holdfast.control.cache import CacheEntry
+
+_CLAIM_OWNERS = (claims.CLAIMS, "namespaces", "statefulsets.apps")
+"""The resources whose writes can delete claims."""
+_KEPT = (
+    f"would stay for {deleted.KEEP_DAYS} days, unless the disk fills, and `holdfast volume adopt` "
+    "would take it back"
+)
+_ERASED = "would be erased for good"
+_RETAINED = "would stay until an administrator deletes it"
 
 
 def plan_remarks(
@@ -51,6 +64,41 @@ def _effect(context: DiagnosisContext, move: VolumeMove) -> str:
     return f"{text}, and evict {format_names(pods)}" if pods else text
 
 
+@contextlib.asynccontextmanager
+async def compare_claims(change: SimulatedChange) -> AsyncIterator[None]:
+    """Remark on the data of the claims that the change would delete."""
+    before: list[tuple[CacheEntry, CacheEntry]] = []
+    if any(resource in change.resources for resource in _CLAIM_OWNERS):
+        context = change.context
+        for claim in context.list(claims.CLAIMS):
+            volume = context.cluster.get(claims.VOLUMES, "", claim.message.spec.volumeName)
+            if volume is not None and not _is_going(context, claim):
+                before.append((claim, volume))
+    yield
+    names: dict[str, list[str]] = {}
+    for claim, volume in before:
+        if _is_going(change.context, claim):
+            name = f"persistentvolumeclaim/{claim.key.name}"
+            names.setdefault(_fate(volume.message), []).append(name)
+    change.reply.remarks.extend(
+        f"the data of {format_names(each)} {fate}" for fate, each in sorted(names.items())
+    )
+
+
+def _is_going(context: DiagnosisContext, claim: CacheEntry) -> bool:
+    current = context.cluster.get(*claim.key)
+    namespace = context.cluster.get("namespaces", "", claim.key.namespace)
+    return current is None or current.is_deleting or bool(namespace and namespace.is_deleting)
+
+
+def _fate(volume: PersistentVolume) -> str:
+    deletes = volume.spec.persistentVolumeReclaimPolicy == "Delete"
+    if not (deletes and claims.is_provisioned(volume)) or claims.may_share_data(volume):
+        return _RETAINED
+    return _KEPT if deleted.is_kept(volume) else _ERASED
+
+
 def register(hooks: PlanHooks) -> None:
-    """Add the remarks about VolumeMoves."""
+    """Add the remarks about VolumeMoves and deleted claims."""
+    hooks.comparisons.append(compare_claims)
     hooks.add_remarks(plan_remarks)

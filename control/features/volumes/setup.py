@@ -1,4 +1,4 @@
-"""Adds snapshots, clones and moves of volumes to a control node."""
+"""Adds snapshots, clones, moves and deleted volumes to a control node."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from holdfast.control.cluster.manager import (
     Running,
 )
 from holdfast.control.features.volumes import snapshot_class
+from holdfast.control.features.volumes.deleted_service import DeletedVolumeService
 from holdfast.control.features.volumes.local_driver import LocalCsiDriver
 from holdfast.control.features.volumes.moves.component import MoveDependencies, run_moves
 from holdfast.control.registry.shipped_crds import CrdBundle
@@ -19,7 +20,7 @@ VOLUME_SNAPSHOTS = CrdBundle(snapshots.GROUP, "volume_snapshots", formats.DATA_P
 
 
 def register(manager: ControlManager) -> None:
-    """Add the snapshot API, the driver of the built-in class and the leader's components."""
+    """Add the APIs, the driver of the built-in class and the leader's components."""
     hooks, cache, registry, clock = manager.hooks, manager.cache, manager.registry, manager.clock
 
     def add_local_driver(inputs: ControllerInputs) -> None:
@@ -31,6 +32,7 @@ def register(manager: ControlManager) -> None:
         return run_moves(dependencies, term.number)
 
     hooks.crds.append(VOLUME_SNAPSHOTS)
+    hooks.services.append(DeletedVolumeService(cache, registry, clock).handlers)
     hooks.controller_inputs.append(add_local_driver)
     hooks.leader_components |= {
         "volume-moves": move_volumes,

@@ -85,6 +85,8 @@ class HealthRules:
         """By reason, the readers of the Events about faults of a pod that no status shows."""
         self.populators: list[tuple[Addition, str]] = []
         """What reports a claim that waits for its data, and the type of its condition, if any."""
+        self.missing_claims: list[Callable[[DiagnosisContext, str, str, Diagnosis], None]] = []
+        """Each gets the namespace and name of a claim that a pod lacks, and adds its advice."""
         self.routes: dict[str, RouteReader] = {}
         """The resources that lead requests to Services."""
         self.scalers: list[ScalerFinder] = []

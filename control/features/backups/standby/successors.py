@@ -16,7 +16,7 @@ from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.features.backups import restores
 from holdfast.api.kinds.columns.storage import class_of
-from holdfast.api.objects.storage import claims, matching
+from holdfast.api.objects.storage import claims, deleted, matching
 from holdfast.control.features.backups.standby.decisions import DATA, VolumeSource
 from holdfast.control.features.volumes import rebinding
 from holdfast.control.registry.intents import Intent
@@ -71,7 +71,7 @@ def swap(
     rebinding.reserve(volume, rebound)
     volume.metadata.annotations[claims.RESTORED_FOR] = rebound.metadata.uid
     volume.spec.persistentVolumeReclaimPolicy = old.message.spec.persistentVolumeReclaimPolicy
-    released.spec.persistentVolumeReclaimPolicy = "Delete"  # Or each backup would leave a volume.
+    deleted.discard(released)  # Or each backup would leave a volume.
     return [
         Intent.update_of(claim, rebound),
         Intent.update_of(new, volume),

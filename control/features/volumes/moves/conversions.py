@@ -22,7 +22,7 @@ from holdfast.api.features.volumes import moves
 from holdfast.api.features.volumes.moves import MoveStep
 from holdfast.api.messages import remove_where
 from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
-from holdfast.api.objects.storage import claims, colocation, directories
+from holdfast.api.objects.storage import claims, colocation, deleted, directories
 from holdfast.control.controllers import updates
 from holdfast.control.controllers.persistentvolume import data_sources, local_provisioner
 from holdfast.control.controllers.reconcile import (
@@ -140,9 +140,12 @@ def switch(view: ClusterView, move: VolumeMove, moved: MovedVolume) -> Iterator[
         write = Intent.update_of(entry, new := entry.copy_message())
         rebinding.reserve(new, update.message)
         yield Intent.deletion_of(_require(view, claims.CLAIMS, NAMESPACE, helper_name(move, moved)))
+    released = rebinding.released_volume(old)
     if old.message.spec.persistentVolumeReclaimPolicy == "Retain":
         new.spec.persistentVolumeReclaimPolicy = "Retain"
-    yield from (update, write, Intent.update_of(old, rebinding.released_volume(old)))
+    else:
+        deleted.discard(released)  # The new volume has all its data.
+    yield from (update, write, Intent.update_of(old, released))
 
 
 def disown_fields(view: ClusterView, move: VolumeMove) -> Iterator[Intent]:
