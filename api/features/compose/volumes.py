@@ -381,7 +381,7 @@ def _mount_file(pod: PodDraft, section: str, mount: Tree) -> None:
     data_key = _data_key(declared["name"] if declared.get("external") else key)
     if not declared.get("external"):
         with located(f"{conversion.project.source}: {section}.{key}"):
-            content = _content(conversion, declared)
+            content = content_of(conversion, declared)
             if len(content) > COPY_BYTES_MAX:
                 reason = "create it with `holdfast create`, and declare it as external"
                 raise ValueError(f"it is larger than {COPY_BYTES_MAX >> 10} KiB; {reason}")
@@ -398,7 +398,8 @@ def _mount_file(pod: PodDraft, section: str, mount: Tree) -> None:
     _mount(pod, volume, target, readOnly=True, subPath=data_key)
 
 
-def _content(conversion: ComposeConversion, declared: Tree) -> bytes:
+def content_of(conversion: ComposeConversion, declared: Tree) -> bytes:
+    """Return the contents of a secret or config. Raises ApiError or ValueError."""
     if "file" in declared:
         return conversion.files.read(declared["file"])
     if variable := declared.get("environment"):

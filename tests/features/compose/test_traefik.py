@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from holdfast.api import codec
+from holdfast.api.errors import ApiError
 from holdfast.api.features.compose import conversion
 from holdfast.api.features.compose.context import ComposeConversion, ConvertOptions
 from holdfast.api.features.gateway.gateway import COMPRESSION_ANNOTATION
@@ -43,12 +44,14 @@ TRAEFIK = {
 ROUTER = "http.routers.a.rule=Host(`a.test`)"
 
 
-async def _convert(directory: Path, *labels: str) -> tuple[ComposeConversion, list[Any]]:
+async def _convert(
+    directory: Path, *labels: str, **others: Any
+) -> tuple[ComposeConversion, list[Any]]:
     """Return the conversion and its Ingresses, which the API server and the gateway accept."""
     app = {"image": "app", "expose": [9000, 8000], "depends_on": ["proxy"]}
     app["labels"] = [f"traefik.{label}" for label in ("enable=true", *labels)]
     (directory / "compose.yaml").write_text(
-        json.dumps({"services": {"proxy": TRAEFIK, "app": app}})
+        json.dumps({"services": {"proxy": TRAEFIK, "app": app, **others}})
     )
     project, world = corpus.load(directory), await World().boot()
     converted = conversion.convert(
@@ -170,3 +173,92 @@ async def test_only_a_new_service_gets_compression(tmp_path: Path) -> None:
         again = conversion.convert(project, project.select(), options, LocalFiles())
         annotations = again.objects["Ingress", name]["metadata"]["annotations"]
         assert annotations.get(COMPRESSION_ANNOTATION) == value
+
+
+def _with_files(directory: Path, files: dict[str, str], **keys: Any) -> dict[str, Any]:
+    """Return a Traefik whose configuration is in the directory /etc/traefik."""
+    (directory / "conf").mkdir()
+    for name, text in files.items():
+        (directory / "conf" / name).write_text(text)
+    return TRAEFIK | {"volumes": [*TRAEFIK["volumes"], "./conf:/etc/traefik:ro"]} | keys
+
+
+STATIC = """
+entryPoints: {web: {address: ":80", http: {middlewares: [MIDDLEWARE]}}}
+providers: {docker: {}, file: {filename: /etc/traefik/dynamic.toml}}
+"""
+PLAIN = STATIC.replace("MIDDLEWARE", "")
+DYNAMIC = """
+http.middlewares.all.chain.middlewares = ["staff"]
+http.middlewares.staff.basicAuth.users = ["ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ="]
+http.routers.nas = {rule = "Host(`nas.test`)", service = "nas", middlewares = ["all"]}
+"""
+
+
+@pytest.mark.parametrize("middleware", ["login@docker", "all@file"])
+async def test_a_password_in_traefiks_files_stays(tmp_path: Path, middleware: str) -> None:
+    files = {"traefik.yml": STATIC.replace("MIDDLEWARE", middleware), "dynamic.toml": DYNAMIC}
+    _, (ingress,) = await _convert(tmp_path, ROUTER, proxy=_with_files(tmp_path, files))
+    assert parse_options(ingress).auth_secret
+
+
+@pytest.mark.parametrize(
+    ("files", "keys", "reason"),
+    [
+        ({"traefik.yml": PLAIN, "dynamic.toml": ""}, {"ports": ["127.0.0.1:80:80"]}, "public"),
+        ({"a": ""}, {"ports": ["127.0.0.1:80:80"], "command": ["--providers.docker"]}, "public"),
+        ({}, {}, "cannot be read here"),
+        ({"traefik.yml": PLAIN}, {}, "dynamic.toml is not mounted"),
+        ({"traefik.yml": PLAIN, "dynamic.toml": "{{ env }}"}, {}, "not plain"),
+        ({"traefik.yml": PLAIN, "dynamic.toml": DYNAMIC.replace("nas.", "a.")}, {}, '"nas"'),
+        (
+            {"traefik.yml": PLAIN, "dynamic.toml": "tls.options.default.clientAuth.caFiles = 'a'"},
+            {},
+            "client certificates",
+        ),
+        ({"traefik.toml": "entryPoints.http.auth.basic.users = ['a']"}, {}, "auth.basic.users"),
+        ({"a": ""}, {"command": ["--configFile=/own.yml"]}, "/own.yml is not mounted"),
+        ({"a": ""}, {"command": ["--providers.docker.constraints=Label(`a`,`b`)"]}, "constraints"),
+        ({"a": ""}, {"command": ["--providers.redis.endpoints=redis"]}, "providers.redis"),
+        ({"a": ""}, {"build": "."}, "its own image"),
+    ],
+)
+async def test_unknown_protection_means_no_route(
+    tmp_path: Path, files: dict[str, str], keys: Any, reason: str
+) -> None:
+    proxy = _with_files(tmp_path, files, **keys)
+    converted, ingresses = await _convert(tmp_path, ROUTER, proxy=proxy)
+    assert not ingresses and reason in converted.warnings[-1]
+    served = ConvertOptions("default", compression={"app": {"app-1": ""}})
+    with pytest.raises(ApiError, match=r"app\.labels: .*traefik\.enable=false"):
+        conversion.convert(converted.project, ["app"], served, LocalFiles())
+
+
+async def test_no_route_bypasses_a_router_of_another_service(tmp_path: Path) -> None:
+    options = ("rule=Host(`a.test`) && PathPrefix(`/admin`)", "service=app", "middlewares=sso")
+    other = {"image": "sso", "labels": [f"traefik.http.routers.b.{each}" for each in options]}
+    assert not (await _convert(tmp_path, ROUTER, other=other))[1]
+    assert not (await _convert(tmp_path, ROUTER, other=TRAEFIK))[1], "which one serves it?"
+
+
+async def test_limits_and_security_headers_stay(tmp_path: Path) -> None:
+    middlewares = (
+        "slow.rateLimit.average=10",
+        "slow.rateLimit.period=1m",
+        "slow.rateLimit.burst=20",
+        "small.buffering.maxRequestBodyBytes=2000",
+        "safe.headers.frameDeny=true",
+        "safe.headers.contentSecurityPolicy=default-src 'self'; img-src \"a\"",
+        "safe.headers.customResponseHeaders.Server=",
+    )
+    labels = [f"http.middlewares.{each}" for each in middlewares]
+    used = "http.routers.a.middlewares=slow,small,safe"
+    converted, (ingress,) = await _convert(tmp_path, ROUTER, used, *labels)
+    rule = parse_options(ingress).rule
+    assert (round(rule.rate_limit.requests_per_second * 60), rule.rate_limit.burst) == (10, 20)
+    assert (rule.body_bytes_max, rule.response_headers.remove) == (2000, ["server"])
+    assert {header.name: header.value for header in rule.response_headers.set} == {
+        "x-frame-options": "DENY",
+        "content-security-policy": "default-src 'self'; img-src \"a\"",
+    }
+    assert len(converted.warnings) == 1

@@ -1,9 +1,9 @@
 """Serve the routes that a project declares in Traefik's labels with the built-in gateway.
 
-`proxy` reads the labels and Traefik's own settings, `rules` translates a router's rule, `routes`
-combines it with the router's middlewares, and `ingresses` creates the objects. What cannot be
-translated raises ValueError, and the service then gets no route at all, because the missing part
-may be what protects it.
+`proxy` reads the labels and Traefik's own settings, also from its `files`. `rules` translates a
+router's rule, `routes` combines it with the router's middlewares and their `hardening`, and
+`ingresses` creates the objects. What cannot be read or translated raises ValueError, and the
+service then gets no route at all, because the missing part may be what protects it.
 
 Pure module: no I/O, clock or randomness.
 """

@@ -8,7 +8,7 @@ from __future__ import annotations
 import base64
 from collections.abc import Iterable, Mapping
 
-from holdfast.api.features.compose import names
+from holdfast.api.features.compose import extension, names
 from holdfast.api.features.compose.context import ComposeConversion, Tree, compact
 from holdfast.api.features.compose.traefik import proxy
 from holdfast.api.features.compose.traefik.routes import LabelRoute, RouterReader
@@ -21,12 +21,16 @@ from holdfast.api.features.releases import objects
 def convert(conversion: ComposeConversion) -> None:
     """Add the objects for the converted services, and warn about those that get no routes."""
     project = conversion.project
-    traefik = proxy.find(project)
     labels = {name: proxy.labels_of(service) for name, service in project.services.items()}
     merged = {key: value for own in labels.values() for key, value in own.items()}
-    defined = proxy.sections(merged, "http.middlewares")
+    if not merged:
+        return
+    traefik = proxy.find(conversion)
+    defined = proxy.sections(merged, "http.middlewares") | traefik.file_middlewares()
     # One regular expression changes how the gateway orders the other paths of its host.
-    uses_regex = any(".stripprefix." in key or ".addprefix." in key for key in merged)
+    uses_regex = any(
+        ".stripprefix." in key or ".addprefix." in key for key in (*merged, *traefik.dynamic)
+    )
     for name in conversion.services:
         if not labels[name] or not traefik.exposes(labels[name]):
             continue
@@ -35,12 +39,26 @@ def convert(conversion: ComposeConversion) -> None:
         try:
             routes = reader.read(labels[name])
         except ValueError as error:
-            reader.warn(f"the service gets no routes, because {error}")
+            _report_no_routes(conversion, name, str(error))
             continue
         for match, route in _with_stripped_prefixes(routes).items():
             _add_ingress(conversion, name, match, route, uses_regex=uses_regex)
         if routes:
             _add_backend(conversion, name, routes.values())
+
+
+def _report_no_routes(conversion: ComposeConversion, service: str, cause: str) -> None:
+    """Warn, or refuse a release that would succeed and take a served site off the network."""
+    key, has_ingresses = f"services.{service}.labels", conversion.options.compression
+    hosts = extension.settings_of(conversion.project.services[service]).hosts
+    if has_ingresses.get(names.label_value(service)) and not hosts:
+        conversion.refuse(
+            key,
+            f"the service would lose its routes, because {cause}. To close them, set"
+            " traefik.enable=false. To serve everybody, use x-holdfast.hosts",
+        )
+    else:
+        conversion.warn(key, f"the service gets no routes, because {cause}")
 
 
 def _with_stripped_prefixes(routes: Mapping[RuleMatch, LabelRoute]) -> dict[RuleMatch, LabelRoute]:
@@ -123,6 +141,7 @@ def _compression(conversion: ComposeConversion, service: str, ingress: str) -> s
 def _options(route: LabelRoute) -> dict[str, str]:
     backend, handling = route.backend, route.handling
     return {
+        **dict(handling.annotations),
         "force-ssl-redirect": "true" if handling.redirects_to_https else "",
         "ssl-redirect": "" if handling.redirects_to_https else "false",
         "allowlist-source-range": ",".join(handling.source_ranges),

@@ -7,6 +7,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+import contextlib
 import ipaddress
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -15,7 +16,7 @@ from typing import NamedTuple
 
 from holdfast.api.features.compose import short_forms
 from holdfast.api.features.compose.context import ComposeConversion
-from holdfast.api.features.compose.traefik import proxy, rules
+from holdfast.api.features.compose.traefik import hardening, proxy, rules
 from holdfast.api.features.compose.traefik.proxy import Settings, TraefikProxy
 from holdfast.api.features.compose.traefik.rules import RuleMatch
 from holdfast.api.features.gateway.gateway import COMPRESSION_ANNOTATION
@@ -44,10 +45,9 @@ _DISPENSABLE = (
     "errors",
     "headers",
     "inflightreq",
-    "ratelimit",
     "retry",
 )
-"""The types without which the same clients still reach the same pages."""
+"""The types without which the same clients still reach the same pages. See also `hardening`."""
 
 
 class RequestHandling(NamedTuple):
@@ -59,6 +59,8 @@ class RequestHandling(NamedTuple):
     users: tuple[str, ...] = ()
     """The lines of an htpasswd file, if clients must log in."""
     source_ranges: tuple[str, ...] = ()
+    annotations: tuple[tuple[str, str], ...] = ()
+    """The result of `hardening.annotations`."""
 
     @property
     def protection(self) -> tuple[str, ...]:
@@ -72,13 +74,19 @@ def translate_middlewares(
     """Return the effect of the middlewares with these names. Raises ValueError."""
     handling = RequestHandling()
     for name, options in dict(_expand(references, defined)).items():
+        annotations = hardening.annotations(dict(handling.annotations), options)
+        handling = handling._replace(annotations=tuple(sorted(annotations.items())))
         for option, value in options.items():
+            if hardening.TRANSLATED.fullmatch(option):
+                continue
             kind = option.partition(".")[0]
             # A backend may trust a request header that Traefik overwrites or removes.
             sets_header = "customrequestheaders" in option and "x-forwarded-" not in option
-            if kind in _DISPENSABLE and not sets_header:
+            if option == "headers.sslredirect" and proxy.is_true(value):
+                handling = handling._replace(redirects_to_https=True)
+            elif kind in _DISPENSABLE and not sets_header:
                 note = f": {COMPRESSION_ANNOTATION} decides that" if kind == "compress" else ""
-                warn(f'the {kind} middleware "{name}" is ignored{note}')
+                warn(f'{option} of the middleware "{name}" is ignored{note}')
             elif changed := _apply(handling, option, tuple(proxy.items(value))):
                 handling = changed
             else:
@@ -95,7 +103,7 @@ def _expand(
             return
         name = proxy.local_name(pending.pop(0))
         if name not in defined:
-            raise ValueError(f'no label of this project defines the middleware "{name}"')
+            raise ValueError(f'no label or file of this project defines the middleware "{name}"')
         options = defined[name]
         if "chain.middlewares" in options:
             pending[:0] = proxy.items(options["chain.middlewares"])
@@ -161,7 +169,7 @@ class RouterReader:
     name: str
     traefik: TraefikProxy
     defined: Mapping[str, Settings]
-    """The middlewares of all services."""
+    """The middlewares of all services, and of Traefik's files."""
 
     def warn(self, reason: str) -> None:
         """Record that a label is not honored as written."""
@@ -169,6 +177,8 @@ class RouterReader:
 
     def read(self, labels: Settings) -> dict[RuleMatch, LabelRoute]:
         """Return the service's routes. Raises ValueError."""
+        if self.traefik.doubt:
+            raise ValueError(f"its protection is unknown: {self.traefik.doubt}")
         labels = _from_version_1(labels)
         routers = proxy.sections(labels, "http.routers")
         if not routers:
@@ -187,14 +197,51 @@ class RouterReader:
         routes = {
             match: route for match in sorted(candidates) if (route := _merge(candidates[match]))
         }
-        is_ordered = any("priority" in router for router in routers.values())
-        is_ordered |= len({bool(match.host) for match in routes}) > 1
-        if is_ordered and len({route.handling.protection for route in routes.values()}) > 1:
-            raise ValueError("the order of its routers decides which requests are restricted")
+        self._check_bypasses(labels, routes)
         for key in labels:
             if not _HONORED.fullmatch(key):
                 self.warn(f"traefik.{key} is ignored")
         return routes
+
+    def _check_bypasses(self, labels: Settings, routes: Mapping[RuleMatch, LabelRoute]) -> None:
+        """Raise ValueError if a route may serve a request that Traefik gives to a stricter one."""
+        routers = proxy.sections(labels, "http.routers")
+        is_ordered = any("priority" in router for router in routers.values())
+        is_ordered |= len({bool(match.host) for match in routes}) > 1
+        if is_ordered and len({route.handling.protection for route in routes.values()}) > 1:
+            raise ValueError("the order of its routers decides which requests are restricted")
+        for name, router in self._foreign_routers(labels):
+            if self._may_restrict(router, {match.host for match in routes}):
+                raise ValueError(f'the router "{name}" may restrict a part of its requests')
+
+    def _foreign_routers(self, labels: Settings) -> Iterator[tuple[str, Settings]]:
+        """Yield the routers that may lead to this service, and that the gateway does not get."""
+        for name, router in proxy.sections(self.traefik.dynamic, "http.routers").items():
+            references = ",".join(proxy.in_file(router.get("middlewares", "")))
+            if not router.get("service", "").endswith("@internal"):
+                yield name, router | {"middlewares": references}
+        own = proxy.sections(labels, "http.services") or self._implicit_names
+        for other, service in self.conversion.project.services.items():
+            for name, router in proxy.sections(proxy.labels_of(service), "http.routers").items():
+                if other != self.name and proxy.local_name(router.get("service", "")) in own:
+                    yield name, router
+
+    def _may_restrict(self, router: Settings, hosts: set[str]) -> bool:
+        """Return whether a router may keep some clients from a path of one of these hosts."""
+        with contextlib.suppress(ValueError):
+            matched = {match.host for match in rules.parse(router.get("rule", ""))}
+            if "" not in matched | hosts and matched.isdisjoint(hosts):
+                return False
+        with contextlib.suppress(ValueError):
+            references = proxy.items(router.get("middlewares", ""))
+            handling = translate_middlewares(references, self.defined, lambda _: None)
+            return bool(handling.protection or router.get("tls.options", "default") != "default")
+        return True
+
+    @property
+    def _implicit_names(self) -> tuple[str, str]:
+        """The names that Traefik has for a service whose labels define none."""
+        return self.name.lower(), f"{self.name}-{self.conversion.project.name}".lower()
 
     def _variants(self, router: Settings, labels: Settings) -> Iterator[LabelRoute]:
         """Yield a router's route on each of its public entry points."""
@@ -239,8 +286,7 @@ class RouterReader:
     def _backend(self, router: Settings, labels: Settings) -> LabelBackend:
         services = proxy.sections(labels, "http.services")
         wanted = proxy.local_name(router.get("service", ""))
-        implicit = (self.name.lower(), f"{self.name}-{self.conversion.project.name}".lower())
-        is_known = wanted in (services or implicit) if wanted else len(services) <= 1
+        is_known = wanted in (services or self._implicit_names) if wanted else len(services) <= 1
         if not is_known:
             raise ValueError("it must name one of the services that the same labels define")
         options = services.get(wanted) or next(iter(services.values()), {})
