@@ -9,6 +9,7 @@ destination, after a Service's address has been translated to that of an endpoin
 - An ipBlock matches the addresses of pods too.
 - An ingress peer that names the gateway matches the gateway nodes' addresses, whoever uses them.
 - A wider peer that includes the gateway matches only the gateway itself.
+- A baseline policy keeps out only pods, and only where no other policy restricts ingress.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -24,7 +25,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import selectors
 from holdfast.api.ip_families import parse_address
-from holdfast.api.objects import intorstring, network_policy
+from holdfast.api.objects import baseline_policies, intorstring, network_policy
 from holdfast.api.objects.network_policy import EGRESS, INGRESS
 
 if TYPE_CHECKING:
@@ -260,6 +261,7 @@ class _CompiledPolicy:
         self.name = f"{namespace}/{policy.metadata.name}"
         self.selector = selectors.from_message(policy.spec.podSelector)
         self.domains = network_policy.domain_rules(policy)
+        self.is_baseline = baseline_policies.is_baseline(policy)
         self.rules: dict[str, list[_CompiledRule]] = {key: [] for key in policy.spec.policyTypes}
         """The rules of each direction in which the policy isolates."""
         for rule in network_policy.written_rules(policy):
@@ -340,6 +342,9 @@ class PolicyEvaluator:
             for policy in self._in_namespace(pod.namespace)
             if direction in policy.rules and policy.selector.matches(pod.labels)
         ]
+        ordinary = [policy for policy in isolating if not policy.is_baseline]
+        if ordinary or not peer.pod_name:
+            isolating = ordinary
         if not isolating:
             return DirectionDecision(DecisionBasis.NOT_ISOLATED)
         needs_address = False

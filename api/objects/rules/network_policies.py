@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api import names
 from holdfast.api.messages import set_defaults
-from holdfast.api.objects import intorstring, labels, network_policy
+from holdfast.api.objects import baseline_policies, intorstring, labels, network_policy
 from holdfast.api.objects.network_policy import DOMAINS_ANNOTATION, EGRESS, INGRESS
 
 if TYPE_CHECKING:
@@ -42,7 +42,7 @@ def default(policy: networking.NetworkPolicy) -> None:
 
 
 def validate(policy: networking.NetworkPolicy, errors: FieldErrors) -> None:
-    """Validate a NetworkPolicy's spec and its egress rules by DNS name."""
+    """Validate a NetworkPolicy's spec, its egress rules by DNS name and its tier."""
     spec = policy.spec
     labels.validate_selector(spec.podSelector, "spec.podSelector", errors)
     for rule in network_policy.written_rules(policy):
@@ -57,6 +57,7 @@ def validate(policy: networking.NetworkPolicy, errors: FieldErrors) -> None:
         for index, policy_type in enumerate(spec.policyTypes):
             errors.among(f"spec.policyTypes[{index}]", policy_type, (INGRESS, EGRESS))
     _validate_domains(policy, errors)
+    baseline_policies.validate(policy, errors)
 
 
 def _validate_port(port: networking.NetworkPolicyPort, path: str, errors: FieldErrors) -> None:

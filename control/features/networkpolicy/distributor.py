@@ -80,7 +80,8 @@ class PolicyDistributor:
 
     async def run(self, number: int, record: Callable[[RecordedEvent], None]) -> None:
         """Serve the term with this number until cancelled. `record` receives the Events."""
-        term = self._term = _Term(number, PolicySync(self._cache), record)
+        sync = PolicySync(self._cache, self._registry.ranges.pod_ranges)
+        term = self._term = _Term(number, sync, record)
         self._term_started.set()
         try:
             await run_together(term.sync.run(), self._maintain_conditions(term))

@@ -16,7 +16,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
@@ -32,6 +32,7 @@ from holdfast.control.features.networkpolicy.inputs import (
 )
 
 if TYPE_CHECKING:
+    from holdfast.api.ip_families import IpRange
     from holdfast.api.networking.v1 import networking_pb2 as networking
     from holdfast.control.cache import CacheEntry
     from holdfast.control.store.commands import Key
@@ -108,7 +109,9 @@ class _LabelSet:
     """The pods of a namespace that have the same labels, and the selectors that match them."""
 
     labels: dict[str, str]
+    selected_by: set[str]
     policies: set[str]
+    """Those of `selected_by` that are in force."""
     groups: set[str]
     pods: dict[str, IndexedPod] = field(default_factory=dict)  # by UID
 
@@ -124,7 +127,7 @@ class IndexedPod:
 
     @property
     def policies(self) -> set[str]:
-        """The names of the policies that select the pod. Do not modify the set."""
+        """The names of the policies in force for the pod. Do not modify the set."""
         return self.label_set.policies
 
 
@@ -151,10 +154,17 @@ class _Group:
     """How many pods contribute each member. Pods of different nodes can report one address."""
 
 
+def _scope(policy: CompiledPolicy) -> tuple[LabelSelector, bool, bool]:
+    """Return the parts of a policy that decide which policies are in force for a pod."""
+    return policy.pods, policy.is_baseline, policy.message.isolates_ingress
+
+
 class PolicyIndex:
     """The cluster's policies, pods and address groups."""
 
-    def __init__(self) -> None:
+    def __init__(self, pod_ranges: Sequence[IpRange] = ()) -> None:
+        """Baseline policies admit every address outside the cluster's `pod_ranges`."""
+        self._pod_ranges = pod_ranges
         self.policies: dict[str, CompiledPolicy] = {}
         """The policies by "namespace/name"."""
         self.changes = PolicyIndexChanges()
@@ -231,8 +241,11 @@ class PolicyIndex:
         label_set = namespace.label_sets.get(pod.labels)
         if label_set is None:
             labels = dict(pod.labels)
-            policies, groups = namespace.policies, namespace.groups
-            label_set = _LabelSet(labels, policies.matching(labels), groups.matching(labels))
+            policies, groups = (
+                namespace.policies.matching(labels),
+                namespace.groups.matching(labels),
+            )
+            label_set = _LabelSet(labels, policies, self._in_force(policies), groups)
             namespace.label_sets[pod.labels] = label_set
         indexed = self._pods[pod.namespace, pod.name] = IndexedPod(pod, label_set)
         label_set.pods[pod.uid] = self._nodes.setdefault(pod.node, {})[pod.uid] = indexed
@@ -324,7 +337,8 @@ class PolicyIndex:
         self._sources.pop(name, None)
         if policy is not None:
             dns_namespace = self._namespaces.get(network_policy.DNS_NAMESPACE)
-            new = inputs.compile_policy(policy, dns_namespace.labels if dns_namespace else {})
+            dns_labels = dns_namespace.labels if dns_namespace else {}
+            new = inputs.compile_policy(policy, dns_labels, self._pod_ranges)
             self.policies[name], self._sources[name] = new, policy
         if old == new:
             return
@@ -336,7 +350,7 @@ class PolicyIndex:
         if old:
             for group_id in old.groups:
                 yield from self._release_group(group_id)
-        if old is None or new is None or old.pods != new.pods:
+        if old is None or new is None or _scope(old) != _scope(new):
             yield from self._select_pods(name, new)
 
     def _select_pods(self, name: str, policy: CompiledPolicy | None) -> Iterator[None]:
@@ -347,12 +361,23 @@ class PolicyIndex:
             namespace.policies.add(name, policy.pods)
         for label_set in namespace.label_sets.values():
             selected = policy is not None and policy.pods.matches(label_set.labels)
-            if selected != (name in label_set.policies):
-                label_set.policies ^= {name}
+            if selected != (name in label_set.selected_by):
+                label_set.selected_by ^= {name}
+            elif not selected:
+                yield
+                continue
+            if (policies := self._in_force(label_set.selected_by)) != label_set.policies:
+                label_set.policies = policies
                 for indexed in label_set.pods.values():
                     self._mark_changed(indexed.pod)
                     yield
             yield
+
+    def _in_force(self, names: set[str]) -> set[str]:
+        """Return a pod's policies, without the baseline ones if another isolates its ingress."""
+        ordinary = {name for name in names if not self.policies[name].is_baseline}
+        is_isolated = any(self.policies[name].message.isolates_ingress for name in ordinary)
+        return ordinary if is_isolated else set(names)
 
     def _acquire_group(self, group_id: str, selector: GroupSelector) -> Iterator[None]:
         group = self._groups.setdefault(group_id, _Group(selector))

@@ -14,8 +14,8 @@ from hashlib import sha256
 from ipaddress import IPv4Network, IPv6Network, ip_address
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.ip_families import canonical_address
-from holdfast.api.objects import intorstring, network_policy, readiness
+from holdfast.api.ip_families import IpRange, canonical_address
+from holdfast.api.objects import baseline_policies, intorstring, network_policy, readiness
 from holdfast.api.rpc.v1 import policies_pb2 as wire
 from holdfast.api.selectors.labels import EVERYTHING, Labels, LabelSelector, from_message
 
@@ -99,6 +99,7 @@ class CompiledPolicy(NamedTuple):
     message: wire.NodePolicy
     groups: dict[str, GroupSelector]
     """The address groups that `message` refers to, by ID."""
+    is_baseline: bool
 
 
 def network_pod(pod: core.Pod, created: int) -> NetworkPod | None:
@@ -130,7 +131,9 @@ def network_pod(pod: core.Pod, created: int) -> NetworkPod | None:
     )
 
 
-def compile_policy(policy: networking.NetworkPolicy, dns_namespace: Labels) -> CompiledPolicy:
+def compile_policy(
+    policy: networking.NetworkPolicy, dns_namespace: Labels, pod_ranges: Sequence[IpRange]
+) -> CompiledPolicy:
     """Compile a valid, defaulted policy. `dns_namespace` holds the labels of kube-system."""
     meta, spec = policy.metadata, policy.spec
     message = wire.NodePolicy(
@@ -141,6 +144,8 @@ def compile_policy(policy: networking.NetworkPolicy, dns_namespace: Labels) -> C
     compiler = _RuleCompiler(meta.namespace, dns_namespace)
     if message.isolates_ingress:
         message.ingress.extend(map(compiler.ingress_rule, spec.ingress))
+    if is_baseline := baseline_policies.is_baseline(policy):
+        message.ingress.add(cidrs=[cidr for pods in pod_ranges for cidr in _all_except(pods)])
     if message.isolates_egress:
         for rule in spec.egress:
             message.egress.extend(compiler.egress_rules(rule))
@@ -148,7 +153,14 @@ def compile_policy(policy: networking.NetworkPolicy, dns_namespace: Labels) -> C
             domain_rule = message.egress.add(domain_names=[name])
             if protocol:
                 domain_rule.ports.add(protocol=protocol, port=port, end_port=end_port)
-    return CompiledPolicy(from_message(spec.podSelector), message, compiler.groups)
+    return CompiledPolicy(from_message(spec.podSelector), message, compiler.groups, is_baseline)
+
+
+def _all_except(cidr: IpRange) -> list[str]:
+    """Return the other addresses of a range's IP family: the other half of each wider range."""
+    wider = (cidr.supernet(new_prefix=length) for length in range(cidr.prefixlen))
+    halves = (half for network in wider for half in network.subnets())
+    return [str(half) for half in halves if cidr.network_address not in half]
 
 
 class _RuleCompiler:

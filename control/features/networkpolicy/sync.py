@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 from weakref import WeakKeyDictionary
 
-from holdfast.api.ip_families import canonical_address
+from holdfast.api.ip_families import IpRange, canonical_address
 from holdfast.api.objects.network_policy import RESOURCE
 from holdfast.api.rpc.v1 import policies_pb2 as wire
 from holdfast.control.features.networkpolicy.feeds import PolicyFeeds
@@ -57,7 +57,7 @@ _Lookup = asyncio.Future[tuple[IndexedPod, PodWaitTarget] | None]
 class PolicySync:
     """Computes and sends the nodes' rules. Start `run` as a task."""
 
-    def __init__(self, cache: Cache) -> None:
+    def __init__(self, cache: Cache, pod_ranges: Sequence[IpRange]) -> None:
         self.proxies: dict[str, NodeProxy] = {}
         """The proxies by node."""
         self.active = asyncio.Event()
@@ -65,6 +65,7 @@ class PolicySync:
         self.started = asyncio.Event()
         """Set after the first step."""
         self._cache = cache
+        self._pod_ranges = pod_ranges
         self._now = asyncio.get_running_loop().time
         self._wake = asyncio.Event()
         self._feeds: PolicyFeeds | None = None  # None while no policy exists
@@ -209,7 +210,7 @@ class PolicySync:
                 self._unsubscribes.pop()()
             self._feeds, self._changed = None, _no_objects()
             return
-        self._feeds = PolicyFeeds(PolicyIndex())
+        self._feeds = PolicyFeeds(PolicyIndex(self._pod_ranges))
         self._unsubscribes = [self._cache.subscribe(name, self._enqueue) for name in RESOURCES]
         # Changes during the listing overwrite what was listed, so the result is a snapshot.
         for resource, objects in self._changed.items():

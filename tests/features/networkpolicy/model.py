@@ -24,6 +24,7 @@ RESOURCE_OF = {
     networking.NetworkPolicy: RESOURCE,
 }
 
+POD_RANGES = (ip_network("10.0.0.0/29"), ip_network("fd00::/64"))
 GATEWAY_PEER = {"namespaceSelector": {}, "podSelector": {"matchLabels": dict(GATEWAY_LABELS)}}
 
 
@@ -126,7 +127,7 @@ class IncrementalCluster:
     """Feeds objects to the index, and the resulting updates to a `ProxyModel` for each node."""
 
     def __init__(self, *nodes: str) -> None:
-        self.index = PolicyIndex()
+        self.index = PolicyIndex(POD_RANGES)
         self.feeds = PolicyFeeds(self.index)
         self.entries: dict[Key, CacheEntry] = {}
         self.proxies = {node: ProxyModel() for node in nodes}

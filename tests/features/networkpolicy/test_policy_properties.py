@@ -14,9 +14,10 @@ import pytest
 
 from holdfast.api import selectors
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.objects.baseline_policies import BASELINE, TIER_ANNOTATION
 from holdfast.api.objects.network_policy import RESOURCE
 from holdfast.control.features.networkpolicy import feeds
-from tests.features.networkpolicy.model import IncrementalCluster, pod, policy
+from tests.features.networkpolicy.model import POD_RANGES, IncrementalCluster, pod, policy
 
 NODES = ("n1", "n2")
 NAMESPACES = ("a", "b", "kube-system")
@@ -68,7 +69,7 @@ def random_object(rng):
     if roll < 0.15:
         return core.Namespace(metadata={"name": namespace, "labels": random_labels(rng)})
     if roll < 0.45:
-        return policy(
+        message = policy(
             f"policy{rng.randrange(2)}",
             namespace,
             podSelector=random_selector(rng),
@@ -76,6 +77,9 @@ def random_object(rng):
             ingress=random_rules(rng, "from"),
             egress=random_rules(rng, "to"),
         )
+        if message.spec.policyTypes == ["Ingress"] and rng.random() < 0.6:
+            message.metadata.annotations[TIER_ANNOTATION] = BASELINE
+        return message
     name, address = f"pod{rng.randrange(3)}", rng.choice(("", *ADDRESSES))
     message = pod(name, rng.choice(NODES), address, namespace, **random_labels(rng))
     if address and rng.random() < 0.2:
@@ -118,6 +122,9 @@ class NaiveCluster:
             and direction.title() in candidate.spec.policyTypes
             and selectors.from_message(candidate.spec.podSelector).matches(local.metadata.labels)
         ]
+        ordinary = [each for each in isolating if TIER_ANNOTATION not in each.metadata.annotations]
+        if ordinary or not any(ip_address(address) in cidr for cidr in POD_RANGES):
+            isolating = ordinary
         remotes = [owner for (_, owned), owner in self.owners.items() if owned == address]
         for candidate, remote in product(isolating, remotes or [None]):
             for rule in getattr(candidate.spec, direction):

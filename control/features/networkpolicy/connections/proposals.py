@@ -1,7 +1,7 @@
 """Writes the smallest NetworkPolicy that allows one direction of a denied connection.
 
 A proposal allows one port between two workloads. It selects only pods that are already isolated in
-its direction, so applying it cannot deny any connection.
+its direction, and has the tier of the policy that isolates them, so it cannot deny any connection.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api import codec
 from holdfast.api.networking.v1 import networking_pb2 as networking
-from holdfast.api.objects import intorstring, network_policy
+from holdfast.api.objects import baseline_policies, intorstring, network_policy
 from holdfast.api.objects.network_policy import EGRESS
 
 if TYPE_CHECKING:
@@ -56,6 +56,8 @@ def allowing_policy(
     spec.podSelector.CopyFrom(isolating.spec.podSelector)
     spec.podSelector.matchLabels.update(_stable_labels(pod.labels))
     spec.policyTypes.append(direction)
+    if baseline_policies.is_baseline(isolating):
+        policy.metadata.annotations[baseline_policies.TIER_ANNOTATION] = baseline_policies.BASELINE
     is_dns = bool(other.namespace) and not other.pod_name
     if other.domain_name:
         entry = f"{other.domain_name}:{connection.port}/{connection.protocol}"
