@@ -1,5 +1,7 @@
 """The text that an editor shows for an object, and the patch for what the user has changed in it.
 
+The patch keeps what others have changed meanwhile. Do not send it if the edit has conflicts.
+
 Pure module: no I/O, clock or randomness.
 """
 
@@ -7,12 +9,21 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
-from typing import Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holdfast.api import codec
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kinds import Kind
+from holdfast.api.patches.concurrent_edits import ABSENT, EditConflict, ValueVersions, merge_edit
+from holdfast.api.patches.schema import schema_of
 from holdfast.api.patches.three_way import three_way
+from holdfast.api.phrases import join_first
+
+if TYPE_CHECKING:
+    from holdfast.api.messages import ApiObject
+
+CONFLICTS_SHOWN_MAX = 10
+_COUNTERS = ("resourceVersion", "generation")
 
 
 def editable_json(kind: Kind, message: Any) -> dict[str, Any]:
@@ -22,21 +33,73 @@ def editable_json(kind: Kind, message: Any) -> dict[str, Any]:
     return tree
 
 
-def edit_patch(kind: Kind, original: Any, text: str, find: Callable[[str, str], Kind]) -> bytes:
-    """Return the patch from the message `original` to the edited YAML. Raises ApiError.
+class MergedEdit(NamedTuple):
+    """A user's edit, merged with the object as it is stored now."""
 
-    It keeps what others have changed meanwhile. It is a strategic merge patch, or a merge patch for
-    a custom resource. `find` returns the kind for an apiVersion and kind.
+    stored: dict[str, Any]
+    """The `editable_json` of the stored object."""
+    merged: dict[str, Any]
+    """That with the user's changes, except for the `conflicts`."""
+    conflicts: list[EditConflict]
+    changes: dict[str, Any]
+    """The strategic merge patch between the two, or the merge patch for a custom resource."""
+
+    def patch(self) -> bytes:
+        """Return the patch that the server rejects with Conflict if `stored` is outdated."""
+        version = {"resourceVersion": self.stored["metadata"]["resourceVersion"]}
+        tree = self.changes | {"metadata": self.changes.get("metadata", {}) | version}
+        return json.dumps(tree, ensure_ascii=False).encode()
+
+    @property
+    def conflict_message(self) -> str:
+        """A sentence that names the conflicts. It has no values, which may be secret."""
+        paths = join_first([conflict.path for conflict in self.conflicts], CONFLICTS_SHOWN_MAX)
+        return f"nothing was applied, because someone else has also changed {paths}"
+
+
+def parse_edit(
+    kind: Kind, original: ApiObject, text: str, find: Callable[[str, str], Kind]
+) -> dict[str, Any]:
+    """Return the JSON of the YAML that a user has made of `original`. Raises ApiError.
+
+    `find` returns the kind for an apiVersion and kind.
     """
     documents = [document for document in codec.load_yaml(text) if document.tree]
     if len(documents) != 1:
         raise ApiError(Reason.BAD_REQUEST, "the file must hold one object")
-    tree = documents[0].tree
+    tree: dict[str, Any] = documents[0].tree
     edited: Any
     edited_kind, edited = codec.decode_object(tree, find)  # Rejects unknown kinds and fields.
     if edited_kind is not kind or edited.metadata.name != original.metadata.name:
         raise ApiError(Reason.INVALID, "kind and metadata.name cannot be changed by edit")
-    before = editable_json(kind, original)
-    for object_json in (before, tree):  # Do not make resourceVersion a precondition of the patch.
-        object_json["metadata"].pop("resourceVersion", None)
-    return json.dumps(three_way(before, tree, before, kind.message), ensure_ascii=False).encode()
+    return tree
+
+
+def rebase(
+    kind: Kind, original: ApiObject, edited: dict[str, Any], stored: ApiObject
+) -> MergedEdit:
+    """Merge the result of `parse_edit` with the stored object. Raises ApiError."""
+    before, current = editable_json(kind, original), editable_json(kind, stored)
+    # These change by themselves, so it is no conflict if the user has deleted them from the text.
+    edited = _part(before, "status") | edited
+    edited["metadata"] = edited["metadata"] | _part(before["metadata"], *_COUNTERS)
+    conflicts: list[EditConflict] = []
+    merged = merge_edit(ValueVersions(before, edited, current), schema_of(kind.message), conflicts)
+    return MergedEdit(current, merged, conflicts, three_way(current, merged, current, kind.message))
+
+
+def _part(tree: dict[str, Any], *keys: str) -> dict[str, Any]:
+    return {key: tree[key] for key in keys if key in tree}
+
+
+def conflict_texts(conflict: EditConflict) -> list[str]:
+    """Return the original, edited and stored value as people read them, or "" for an absent one."""
+    return list(map(_value_text, conflict.versions))
+
+
+def _value_text(value: object) -> str:
+    if isinstance(value, dict | list):
+        return codec.dump_yaml(value)
+    if value is ABSENT:
+        return ""
+    return (value if isinstance(value, str) else json.dumps(value)).removesuffix("\n") + "\n"

@@ -6,6 +6,7 @@ import os
 import shlex
 import subprocess
 import tempfile
+from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -19,6 +20,9 @@ from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
+    from holdfast.api.kinds import Kind
+    from holdfast.api.messages import ApiObject
+    from holdfast.api.patches.edits import MergedEdit
 
 EDITS_MAX = 10
 """How many times the editor is opened before the command gives up."""
@@ -38,32 +42,59 @@ def command(target: ClusterTarget, words: tuple[str, ...], **opts: Any) -> None:
 
     async def work(client: Client) -> None:
         from holdfast.api import codec
-        from holdfast.api.patches.edits import edit_patch, editable_json
+        from holdfast.api.patches.edits import editable_json
 
         current = await client.get(kind.resource, name, namespace)
         text = codec.dump_yaml(editable_json(kind, current))
-        reason = ""
+        reason = details = ""
         for _ in range(EDITS_MAX):
-            edited = _edit(text, reason)
+            edited = _edit(text, f"{reason}\n{details}".strip())
             if edited is None or edited == text:
                 if reason:
                     raise ApiError(Reason.INVALID, f"edit cancelled, nothing was changed: {reason}")
                 click.echo("Edit cancelled, no changes made.")
                 return
             try:
-                patch = edit_patch(kind, current, edited, discovery.by_kind)
-                patch_type = discovery.patch_type(kind.resource)
-                await client.patch(
-                    kind.resource, name, current.metadata.namespace, patch_type, patch
-                )
+                edit, stored = await _apply(client, kind, current, edited)
             except ApiError as error:
                 text, reason = edited, error.message
                 continue
-            click.echo(write_results.format_line(kind, name, "edited"))
-            return
+            if not edit.conflicts:
+                click.echo(write_results.format_line(kind, name, "edited"))
+                return
+            current, text = stored, codec.dump_yaml(edit.merged)
+            reason, details = edit.conflict_message, "\n".join(_conflict_lines(edit))
         raise ApiError(Reason.INVALID, f"gave up after {EDITS_MAX} edits: {reason}")
 
     session.run(target, work, "kubectl-edit")
+
+
+async def _apply(
+    client: Client, kind: Kind, original: ApiObject, text: str
+) -> tuple[MergedEdit, ApiObject]:
+    from holdfast.api.bulk.edits import apply_edit
+    from holdfast.api.patches import edits
+
+    edited = edits.parse_edit(kind, original, text, discovery.by_kind)
+
+    async def rebase(stored: ApiObject) -> MergedEdit:
+        return edits.rebase(kind, original, edited, stored)
+
+    return await apply_edit(client, kind, original, rebase)
+
+
+def _conflict_lines(edit: MergedEdit) -> Iterator[str]:
+    """Yield what each side has changed, from which the user can repeat their own change."""
+    import difflib
+
+    from holdfast.api.patches.edits import conflict_texts
+
+    yield "The object below has their version of that, and your other changes."
+    for conflict in edit.conflicts:
+        original, edited, stored = (text.splitlines() for text in conflict_texts(conflict))
+        for who, lines in (("Their", stored), ("Your", edited)):
+            yield f"\n{who} change of {conflict.path}:"
+            yield from list(difflib.unified_diff(original, lines, lineterm=""))[2:]
 
 
 def _edit(text: str, reason: str) -> str | None:

@@ -5,17 +5,20 @@ An edit of an existing object becomes a patch, as with `holdfast edit`. Other te
 
 from __future__ import annotations
 
+import json
 from collections import Counter
 from collections.abc import Callable
 from functools import partial
 from typing import Any, NamedTuple
 
 from holdfast.api import codec, kinds
+from holdfast.api.bulk.edits import apply_edit
 from holdfast.api.describe import plans
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.grpc_status import parse_status
 from holdfast.api.kinds import Kind
-from holdfast.api.patches.edits import edit_patch
+from holdfast.api.messages import ApiObject
+from holdfast.api.patches.edits import MergedEdit, conflict_texts, parse_edit, rebase
 from holdfast.api.rpc.v1 import planning_pb2, resources_pb2
 from holdfast.control.cache.served_kinds import by_kind, by_resource
 from holdfast.control.dashboard.fields import JsonFields
@@ -34,17 +37,14 @@ class _Edit(NamedTuple):
     kind: Kind
     message: Any
     """The object to create, or the one that the editor began with."""
-    patch: bytes | None = None
+    changes: dict[str, Any] | None = None
+    """The patch, or None for a new object."""
 
     @property
     def outcome(self) -> str:
-        if self.patch is None:
+        if self.changes is None:
             return "created"
-        return "unchanged" if self.patch == b"{}" else "changed"
-
-    @property
-    def patch_type(self) -> str:
-        return "merge" if kinds.is_custom(self.kind.resource) else "strategic"
+        return "changed" if self.changes else "unchanged"
 
     def line(self, name: str) -> str:
         """Return the result as `holdfast apply` prints it."""
@@ -57,23 +57,51 @@ async def run_edit(viewer: DashboardViewer, fields: JsonFields, send: Send) -> N
     """Plan an edit, or apply it, and send the result. Raises ApiError."""
     text, original = (fields.text(name, YAML_CHARACTERS_MAX) for name in ("yaml", "original"))
     namespace, find = fields.text("namespace") or "default", partial(by_kind, viewer.cache)
-    edits = await run_offloaded(len(text) + len(original), _parse, text, original, namespace, find)
+    edits = await run_offloaded(len(original or text), _decode, original or text, namespace, find)
+    if original:
+        await send(await _change(viewer, edits[0], text, find, applies=fields.flag("apply")))
+        return
+    for edit in edits:
+        edit.message.metadata.ClearField("resourceVersion")  # The text may be a copy.
     if not fields.flag("apply"):
         await send(await _plan(viewer, edits))
         return
     if len(edits) > 1:  # Find a rejected object before the first one is written.
         await _plan(viewer, edits)
-    await send({"results": await _apply(viewer, edits), "plan": []})
+    await send({"results": await _create(viewer, edits), "plan": []})
 
 
-def _parse(text: str, original: str, namespace: str, find: _FindKind) -> list[_Edit]:
-    if original:
-        before = _decode(original, namespace, find)[0]
-        return [before._replace(patch=edit_patch(before.kind, before.message, text, find))]
-    edits = _decode(text, namespace, find)
-    for edit in edits:
-        edit.message.metadata.ClearField("resourceVersion")  # The text may be a copy.
-    return edits
+async def _change(
+    viewer: DashboardViewer, before: _Edit, text: str, find: _FindKind, *, applies: bool
+) -> dict[str, Any]:
+    """Plan or apply the edit of an object. A plan reports conflicts, and applying fails on them."""
+    kind, original, metadata = before.kind, before.message, before.message.metadata
+    edited = await run_offloaded(len(text), parse_edit, kind, original, text, find)
+
+    async def merge_with(stored: ApiObject) -> MergedEdit:
+        return await run_offloaded(len(text), rebase, kind, original, edited, stored)
+
+    if applies:
+        edit, _ = await apply_edit(viewer.client, kind, original, merge_with)
+        if edit.conflicts:
+            raise ApiError(Reason.CONFLICT, edit.conflict_message)
+        return {"results": [before._replace(changes=edit.changes).line(metadata.name)], "plan": []}
+    edit = await merge_with(
+        await viewer.client.get(kind.resource, metadata.name, metadata.namespace)
+    )
+    if edit.conflicts:
+        return await run_offloaded(len(text), _describe_conflicts, edit)
+    return await _plan(viewer, [before._replace(changes=edit.changes)])
+
+
+def _describe_conflicts(edit: MergedEdit) -> dict[str, Any]:
+    """Return the conflicts, and the two texts from which the user can continue."""
+    conflicts = [
+        {"path": each.path, **dict(zip(each.versions._fields, conflict_texts(each), strict=True))}
+        for each in edit.conflicts
+    ]
+    stored, merged = codec.dump_yaml(edit.stored), codec.dump_yaml(edit.merged)
+    return {"conflicts": conflicts, "stored": stored, "merged": merged}
 
 
 def _decode(text: str, namespace: str, find: _FindKind) -> list[_Edit]:
@@ -89,13 +117,13 @@ def _decode(text: str, namespace: str, find: _FindKind) -> list[_Edit]:
 
 def _planned_write(edit: _Edit) -> planning_pb2.PlannedWrite:
     write, metadata = planning_pb2.PlannedWrite(), edit.message.metadata
-    if edit.patch is None:
+    if edit.changes is None:
         write.create.resource, write.create.namespace = edit.kind.resource, metadata.namespace
         write.create.object = edit.message.SerializeToString()
         return write
     write.patch.resource, write.patch.namespace = edit.kind.resource, metadata.namespace
-    write.patch.name, write.patch.patch = metadata.name, edit.patch
-    is_merge = edit.patch_type == "merge"
+    write.patch.name, write.patch.patch = metadata.name, json.dumps(edit.changes).encode()
+    is_merge = kinds.is_custom(edit.kind.resource)
     write.patch.type = resources_pb2.MERGE_PATCH if is_merge else resources_pb2.STRATEGIC_PATCH
     return write
 
@@ -127,17 +155,12 @@ def _singular(viewer: DashboardViewer, resource: str) -> str:
         return resource
 
 
-async def _apply(viewer: DashboardViewer, edits: list[_Edit]) -> list[str]:
+async def _create(viewer: DashboardViewer, edits: list[_Edit]) -> list[str]:
     lines: list[str] = []
     for edit in edits:
-        resource, metadata = edit.kind.resource, edit.message.metadata
+        resource, namespace = edit.kind.resource, edit.message.metadata.namespace
         try:
-            if edit.patch is None:
-                stored = await viewer.client.create(resource, edit.message, metadata.namespace)
-            else:
-                stored = await viewer.client.patch(
-                    resource, metadata.name, metadata.namespace, edit.patch_type, edit.patch
-                )
+            stored = await viewer.client.create(resource, edit.message, namespace)
         except ApiError as error:
             if lines:
                 raise ApiError(error.reason, f"{error.message} ({', '.join(lines)})") from None

@@ -148,6 +148,20 @@ async def test_custom_resources_are_listed_edited_and_still_garbage_collected(pa
     await page.until(number, lambda data: data["object"] is None)
 
 
+async def test_an_edit_does_not_give_a_removed_user_a_role_back(page, cluster, run):
+    await run("create", "rolebinding", "team", "--clusterrole=view", "--user=ada", "--user=bob")
+    resource = "rolebindings.rbac.authorization.k8s.io"
+    target = {"resource": resource, "namespace": cluster.namespace, "name": "team"}
+    text = (await page.until(await page.send(object=target), bool))["yaml"]
+    edit = {"original": text, "yaml": text.replace("name: ada", "name: eve")}
+    await run("patch", "rolebinding/team", "-p", "subjects: [{kind: User, name: ada}]")
+    [plan] = await page.results(edit=edit)
+    [conflict] = plan["conflicts"]
+    assert conflict["path"] == "subjects" and "bob" not in conflict["stored"] + plan["merged"]
+    assert (await page.error(edit=edit | {"apply": True}))[0] == 409
+    assert await run("get", "rolebinding/team", "-o=jsonpath={.subjects[*].name}") == "ada"
+
+
 async def test_an_edit_is_planned_then_applied_and_undone(page, cluster, run):
     await run("apply", "-f", "-", "--wait", stdin=DEPLOYMENT)
     target = {"resource": "deployments.apps", "namespace": cluster.namespace, "name": "web"}

@@ -3,7 +3,12 @@
 import { hello } from "../client/socket.js";
 import { signal } from "../vendor/core.js";
 
-/** @typedef {{original: string, text: string}} Draft `original` is the text before the edits. */
+/**
+ * @typedef {object} Draft
+ * @property {string} original The text before the edits.
+ * @property {string} text
+ * @property {import("./conflicts.js").EditConflict[]} [conflicts] Edits that `text` has lost.
+ */
 
 const current = signal(/** @type {{key: string, draft: Draft} | null} */ (null));
 addEventListener("beforeunload", (event) => current.peek() && event.preventDefault());
@@ -18,7 +23,8 @@ export const draftOf = (target) =>
 
 /** Keep a draft instead of any other. @param {Target} target @param {Draft} draft */
 export function keepDraft(target, draft) {
-  current.value = draft.text === draft.original ? null : { key: keyOf(target), draft };
+  const isEmpty = draft.text === draft.original && !draft.conflicts;
+  current.value = isEmpty ? null : { key: keyOf(target), draft };
 }
 
 export function discardDraft() {

@@ -11,6 +11,7 @@ import { Card } from "../ui/layout.js";
 import { EmptyState, Loading, Notice, Warnings } from "../ui/states.js";
 import { html, useLayoutEffect, useState } from "../vendor/core.js";
 import { CodeEditor, Difference } from "./code.js";
+import { ChangesToRepeat, ConflictDialog } from "./conflicts.js";
 import { discardDraft, draftOf, keepDraft } from "./drafts.js";
 
 /** The parts of an object's YAML that change without anyone editing it. */
@@ -18,6 +19,7 @@ const VOLATILE = /^status:.*\n( .*\n|\n)*|^ {2}(resourceVersion|generation): .*\
 
 /** @typedef {{yaml: string, original: string, namespace: string}} Edit */
 /** @typedef {{edit: Edit, results: string[], plan: string[], warnings?: string[]}} Review */
+/** @typedef {import("./conflicts.js").Conflicts} Conflicts */
 
 /** @param {{target: Target, text: string}} props `text` is "" if the object does not exist. */
 export function YamlPanel({ target, text }) {
@@ -48,6 +50,7 @@ export function Editor({ target, text, namespace, onApplied }) {
   const [busy, setBusy] = useState(false);
   const [error, setError] = useState("");
   const [review, setReview] = useState(/** @type {Review | null} */ (null));
+  const [found, setFound] = useState(/** @type {Conflicts | null} */ (null));
   const [isDiscarding, setDiscarding] = useState(false);
 
   async function plan() {
@@ -58,7 +61,10 @@ export function Editor({ target, text, namespace, onApplied }) {
     setBusy(true);
     setError("");
     await request({ edit: { ...edit, apply: false } }).then(
-      (reply) => setReview({ edit, ...reply }),
+      (reply) => {
+        setFound(reply.conflicts ? reply : null);
+        setReview(reply.conflicts ? null : { edit, ...reply });
+      },
       (failure) => setError(sentence(failure.message)),
     );
     setBusy(false);
@@ -66,7 +72,12 @@ export function Editor({ target, text, namespace, onApplied }) {
 
   /** @param {string} edited */
   const onChange = (edited) =>
-    keepDraft(target, { original: draftOf(target)?.original ?? text, text: edited });
+    keepDraft(target, { original: text, ...draftOf(target), text: edited });
+  /** @param {Conflicts} reply */
+  function rebase({ conflicts, stored, merged }) {
+    keepDraft(target, { original: stored, text: merged, conflicts });
+    setFound(null);
+  }
   function discard() {
     discardDraft();
     setError("");
@@ -85,8 +96,10 @@ export function Editor({ target, text, namespace, onApplied }) {
     </div>
     ${draft && !isNew && html`<${ChangedMeanwhile} original=${draft.original} live=${text} />`}
     ${error && html`<${Notice} tone="bad">${error}<//>`}
+    <${ChangesToRepeat} conflicts=${draft?.conflicts ?? []} />
     <${CodeEditor} text=${draft?.text ?? text} onChange=${onChange} onSave=${plan} />
-    ${review && html`<${ReviewDialog} review=${review} name=${target.name} live=${text} onApplied=${onApplied} onClose=${() => setReview(null)} />`}
+    ${review && html`<${ReviewDialog} review=${review} name=${target.name} live=${text} onApplied=${onApplied} onConflict=${plan} onClose=${() => setReview(null)} />`}
+    ${found && html`<${ConflictDialog} conflicts=${found.conflicts} onContinue=${() => rebase(found)} onClose=${() => setFound(null)} />`}
     ${isDiscarding && html`<${DiscardDialog} onDiscard=${discard} onClose=${() => setDiscarding(false)} />`}
     ${draft && html`<${LeaveWarning} />`}
   `;
@@ -101,22 +114,28 @@ function ChangedMeanwhile({ original, live, brief }) {
   if (before === after) return null;
   return html`
     <${Notice}>
-      This object has changed since you began editing. Applying keeps those changes, except in fields that you changed too.${" "}
+      This object has changed since you began editing. Those changes are kept: if you have changed the same value, list or file, nothing is applied.${" "}
       ${!brief && html`<button class="text-button" onClick=${() => setShown(true)}>Show what changed</button>`}
     <//>
     ${isShown && html`<${Dialog} wide title="Changes since you began editing" onClose=${() => setShown(false)}><${Difference} before=${before} after=${after} /><//>`}
   `;
 }
 
-/** @param {{review: Review, name: string, live: string, onApplied?: () => void, onClose: () => void}} props */
-function ReviewDialog({ review, name, live, onApplied, onClose }) {
+/**
+ * @param {{review: Review, name: string, live: string, onApplied?: () => void,
+ *   onConflict: () => void, onClose: () => void}} props
+ */
+function ReviewDialog({ review, name, live, onApplied, onConflict, onClose }) {
   const { edit, results, plan, warnings = [] } = review;
   const [isApplying, setApplying] = useState(false);
   async function run() {
     setApplying(true);
-    const applied = await request({ edit: { ...edit, apply: true } }).finally(() =>
-      setApplying(false),
-    );
+    const applied = await request({ edit: { ...edit, apply: true } })
+      .catch((failure) => {
+        if (failure.reason === "Conflict") onConflict();
+        throw failure;
+      })
+      .finally(() => setApplying(false));
     discardDraft();
     onApplied?.();
     return applied.results.join(", ");
