@@ -43,8 +43,7 @@ _VALIDITY = "The link works once, within 5 minutes, and gives the browser your p
 @duration_option(
     "--duration",
     default="12h",
-    help="How long the browser stays signed in, up to 720h. If your kubeconfig has a token, that"
-    " token's lifetime applies instead.",
+    help="How long the browser stays signed in, up to 720h.",
 )
 def command(
     target: ClusterTarget,

@@ -112,7 +112,8 @@ class Authenticator:
         Raises ApiError. The reason is Unauthorized if the credentials are missing, ambiguous,
         expired, revoked or from another cluster, and Forbidden if the impersonation is not allowed.
         """
-        credential = _select_credential(credentials)
+        presented = _select_credential(credentials)
+        credential = self._resolve_session(presented)
         if self._oidc and isinstance(credential, str) and _is_from(self._oidc, credential):
             token = credential.removeprefix(BEARER)
             caller = with_authenticated_group(await self._oidc.identify(token))
@@ -125,7 +126,9 @@ class Authenticator:
         recording.record_user(caller, None)
         # Later credentials are the same again, or those of a client whose connection a node relays.
         if (request := long_running.current_request()) is not None and not request.checks:
-            self._monitor(request, credential)
+            self._monitor(request, presented)
+            if credential != presented:
+                self._monitor(request, credential)
         if not credentials.impersonation:
             return caller
         if formats.in_view(self._view) < IMPERSONATION_FORMAT_MIN:
@@ -136,6 +139,14 @@ class Authenticator:
         if request is not None:
             request.require("impersonate", partial(impersonate, caller, credentials.impersonation))
         return replace(impersonated, impersonator=caller.name)
+
+    def _resolve_session(self, credential: bytes | str) -> bytes | str:
+        """Return the header of the token that a session stands for, or else the credential."""
+        if self._sessions and isinstance(credential, str) and credential.startswith(_SESSION):
+            found = self._sessions.find(credential.removeprefix(BEARER))
+            if isinstance(found, str):
+                return BEARER + found
+        return credential
 
     def _monitor(self, request: long_running.MonitoredRequest, credential: bytes | str) -> None:
         """Make a long-running request depend on the valid credential with which it began.
@@ -184,14 +195,15 @@ class Authenticator:
     def _check_session(self, token: str, view: AuthorizerCache) -> None:
         assert self._sessions is not None, "the session was verified"
         view.get(*self._sessions.key_of(token))  # Signing out deletes this row.
-        self._check_certificate(self._sessions.find(token), view)
+        if isinstance(user := self._sessions.find(token), CertifiedUser):
+            self._check_certificate(user, view)
 
     def identify(self, credentials: RequestCredentials) -> Identity:
         """Return the identity in credentials that this cluster issued, ignoring impersonation.
 
         Raises ApiError (Unauthorized).
         """
-        return self._identify(_select_credential(credentials))
+        return self._identify(self._resolve_session(_select_credential(credentials)))
 
     def _identify(self, credential: bytes | str) -> Identity:
         if isinstance(credential, str) and credential.startswith(BEARER):
@@ -225,6 +237,8 @@ class Authenticator:
                 return error
             return None
         try:
+            if is_session(credentials) and self._resolve_session(BEARER + token) != BEARER + token:
+                return None  # It stands for a token, and not for a certificate.
             caller = self.certified_user(credentials)
         except ApiError as error:
             # Any other call was rejected, or needs no credentials.
@@ -278,7 +292,9 @@ class Authenticator:
         elif credential.startswith(_SESSION):
             if self._sessions is None:
                 raise _unauthorized_error("the dashboard is disabled, and its sessions with it")
-            return self._sessions.find(credential.removeprefix(BEARER))
+            if isinstance(user := self._sessions.find(credential.removeprefix(BEARER)), str):
+                raise _unauthorized_error("this dashboard session stands for no certificate")
+            return user
         else:
             parsed_assertion = assertion.parse(credential)
             certificate, (first, *others) = parsed_assertion.certificate, self._trust.certificates

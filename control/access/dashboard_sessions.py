@@ -1,13 +1,12 @@
 """Store and verify the login codes and sessions of the web dashboard.
 
 A browser cannot easily present a client certificate. `holdfast dashboard` therefore asks for a
-login code, which the browser exchanges once for a bearer token. If the caller used a certificate,
-that is the token of a new session, which ends no later than the certificate, and is revoked with
-it. If the caller used a token, the browser gets that same token, so a login never grants more than
-the credentials that created it.
+login code, which the browser exchanges once for the token of a new session. A session stands for
+the caller's certificate or token: it ends no later than that does, and is revoked with it. The
+browser never keeps the credentials themselves, which may be valid for years.
 
 Logins and sessions are internal rows, so every control node knows them. A row's name is the hash of
-its secret, and a login's token is encrypted with its code, so the store holds nothing to sign in
+its secret, and a token in it is encrypted with that secret, so the store holds nothing to sign in
 with. The hash covers the cluster's ID, which a restore changes, so a backup cannot bring back a
 session that has ended.
 """
@@ -38,7 +37,7 @@ SESSION_S = 12 * 3600
 ROWS_PER_USER_MAX = 20
 """The most logins, and the most sessions, of one user. A further one replaces the oldest."""
 ROWS_MAX = 2000
-"""The most logins, and the most sessions, of all users."""
+"""The most logins, and the most sessions, of all users. A further one replaces a token's."""
 SECRET_BYTES = 32
 _NONCE = bytes(12)
 """Each key encrypts one message, so a constant nonce is safe."""
@@ -71,15 +70,20 @@ class DashboardSessions:
         """Return a new login code for a certificate's owner or a bearer token. Raises ApiError."""
         code = self._new_secret()
         row: dict[str, Any] = {"user": user, "expires_at": self._clock() + LOGIN_S}
+        session: dict[str, Any] = {
+            "user": user,
+            "expires_at": self._clock() + (session_s or SESSION_S),
+        }
         if isinstance(credential, str):
-            sealed = _cipher(code).encrypt(_NONCE, credential.encode(), None)
-            row["token"] = base64.b64encode(sealed).decode()
+            row["token"] = _seal(code, credential)
+            # Another device shares the session that signs it in, and so ends with it.
+            if not credential.startswith(TOKEN_PREFIX):
+                row["session"] = session
         else:
-            row["session"] = {
-                "user": user,
+            row["session"] = session | {
                 "groups": credential.identity.groups,
                 "issued_at_ms": credential.issued_at_ms,
-                "expires_at": min(credential.valid_until, self._clock() + (session_s or SESSION_S)),
+                "expires_at": min(credential.valid_until, session["expires_at"]),
             }
         await self._commit(self._insertion(self._key(LOGINS, code), row))
         return code
@@ -98,11 +102,12 @@ class DashboardSessions:
         stored = self._engine.row(key)
         assert stored is not None
         writes = [StoreWrite(key, None, stored.revision)]
-        if "token" in row:
-            token = _cipher(code).decrypt(_NONCE, base64.b64decode(row["token"]), None).decode()
-        else:
-            token = TOKEN_PREFIX + self._new_secret()
-            writes += self._insertion(self.key_of(token), row["session"])
+        token = _unseal(code, row["token"]) if "token" in row else ""
+        if session := row.get("session"):
+            credential, token = token, TOKEN_PREFIX + self._new_secret()
+            if credential:
+                session["token"] = _seal(token, credential)
+            writes += self._insertion(self.key_of(token), session)
         if not await self._commit(writes):
             raise _used_login_error()
         return token
@@ -111,13 +116,18 @@ class DashboardSessions:
         """Return the key of a session's row."""
         return self._key(SESSIONS, token)
 
-    def find(self, token: str) -> CertifiedUser:
-        """Return the user of a session. Raises ApiError (Unauthorized) if it has ended."""
+    def find(self, token: str) -> CertifiedUser | str:
+        """Return the certificate's owner or the bearer token that a session stands for.
+
+        The caller must verify either. Raises ApiError (Unauthorized) if the session has ended.
+        """
         stored = self._engine.row(self.key_of(token))
         row = orjson.loads(stored.value) if stored else None
         if row is None or self._clock() >= row["expires_at"]:
             message = "the dashboard session has ended: run `holdfast dashboard` for a new link"
             raise ApiError(Reason.UNAUTHORIZED, message)
+        if "token" in row:
+            return _unseal(token, row["token"])
         identity = Identity(row["user"], tuple(row["groups"]))
         return CertifiedUser(identity, row["issued_at_ms"], row["expires_at"])
 
@@ -128,7 +138,7 @@ class DashboardSessions:
 
     def _insertion(self, key: Key, row: dict[str, Any]) -> list[StoreWrite]:
         """Return the writes that add a row, and delete the expired ones and the user's oldest."""
-        now, outdated, own, live = self._clock(), [], [], 0
+        now, outdated, own, of_tokens, live = self._clock(), [], [], [], 0
         for stored in sorted(self._engine.rows(key.resource), key=lambda item: item.revision):
             other = orjson.loads(stored.value)
             if now >= other["expires_at"]:
@@ -137,7 +147,12 @@ class DashboardSessions:
             live += 1
             if other["user"] == row["user"]:
                 own.append(stored.key)
+            if "token" in other:
+                of_tokens.append(stored.key)
         replaced = own[: max(0, len(own) + 1 - ROWS_PER_USER_MAX)]
+        # A team can create any number of service accounts, which must not lock others out.
+        if live - len(replaced) >= ROWS_MAX:
+            replaced += [key for key in of_tokens if key not in replaced][:1]
         if live - len(replaced) >= ROWS_MAX:
             message = f"the dashboard has {ROWS_MAX} open logins or sessions: try again later"
             raise ApiError(Reason.TOO_MANY_REQUESTS, message)
@@ -165,8 +180,16 @@ class DashboardSessions:
         return base64.urlsafe_b64encode(self._random_bytes(SECRET_BYTES)).rstrip(b"=").decode()
 
 
-def _cipher(code: str) -> AESGCM:
-    return AESGCM(hashlib.sha256(b"key:" + code.encode()).digest())
+def _seal(secret: str, token: str) -> str:
+    return base64.b64encode(_cipher(secret).encrypt(_NONCE, token.encode(), None)).decode()
+
+
+def _unseal(secret: str, sealed: str) -> str:
+    return _cipher(secret).decrypt(_NONCE, base64.b64decode(sealed), None).decode()
+
+
+def _cipher(secret: str) -> AESGCM:
+    return AESGCM(hashlib.sha256(b"key:" + secret.encode()).digest())
 
 
 def _used_login_error() -> ApiError:

@@ -12,9 +12,10 @@ import orjson
 
 from holdfast.api import build_info
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.login_links import CREATE_LOGIN
 from holdfast.api.rpc.v1 import dashboard_pb2 as wire
 from holdfast.control.access import RequestCredentials
-from holdfast.control.access.authentication import is_session
+from holdfast.control.access.authentication import bearer_token, is_session
 from holdfast.control.access.dashboard_sessions import DashboardSessions
 from holdfast.control.dashboard.fields import JsonFields
 from holdfast.control.dashboard.oidc import OidcLogins
@@ -74,6 +75,7 @@ class DashboardRoutes:
         self._files: dict[str, StaticFile] | None = None
         self._posts: dict[str, Callable[[RestRequest, JsonFields], Awaitable[dict[str, Any]]]] = {
             "api/login": self._login,
+            "api/session": self._exchange_token,
             "api/logout": self._logout,
             "api/oidc/start": self._start_oidc,
             "api/oidc/finish": self._finish_oidc,
@@ -99,7 +101,22 @@ class DashboardRoutes:
         return file_response(self._files, request, path)
 
     async def _login(self, _request: RestRequest, fields: JsonFields) -> dict[str, Any]:
-        code, engine = fields.required_text("code"), self._deps.cache.engine
+        return await self._redeem(fields.required_text("code"))
+
+    async def _exchange_token(self, request: RestRequest, _fields: JsonFields) -> dict[str, Any]:
+        return await self._open_session(request, bearer_token(request.credentials))
+
+    async def _open_session(self, request: RestRequest, token: str) -> dict[str, Any]:
+        """Return a session that stands for a token, so that the browser need not keep that."""
+        credentials = RequestCredentials(None, f"Bearer {token}", request.credentials.address)
+        await self._deps.authenticate(credentials)  # A wrong token does not reach the leader.
+        login = await self._deps.leader.call(
+            CREATE_LOGIN, wire.CreateLoginRequest(), wire.DashboardLogin, credentials
+        )
+        return await self._redeem(login.code)
+
+    async def _redeem(self, code: str) -> dict[str, Any]:
+        engine = self._deps.cache.engine
         await engine.barrier()
         self._sessions.check_login(code)  # A wrong code does not reach the leader.
         reply = await self._deps.leader.as_member(self._member).unary(
@@ -128,8 +145,7 @@ class DashboardRoutes:
 
     async def _finish_oidc(self, request: RestRequest, fields: JsonFields) -> dict[str, Any]:
         token = await self._oidc.exchange(fields, request.credentials.address)
-        await self._deps.authenticate(RequestCredentials(None, f"Bearer {token}"))
-        return {"token": token}
+        return await self._open_session(request, token)
 
 
 def _require_same_origin(request: RestRequest) -> None:

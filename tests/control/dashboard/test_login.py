@@ -100,9 +100,25 @@ async def test_the_link_of_a_token_is_as_valid_as_the_token(browser, viewer, run
     token = await browser.sign_in(viewer)
     assert await browser.user(token) == f"system:serviceaccount:{viewer.namespace}:viewer"
     for path in viewer.kubeconfig.with_name("control").glob("*.db*"):
-        assert token.encode() not in path.read_bytes()
-    await run("delete", "serviceaccount", "viewer")
+        for secret in (token, kubeconfig.load((viewer.kubeconfig,)).token):
+            assert secret.encode() not in path.read_bytes()
+    async with browser.page(token) as page:
+        await run("delete", "serviceaccount", "viewer")
+        assert (await page.socket.receive(REPLY_S)).data == 4401
     assert await browser.user(token) == 401
+
+
+async def test_the_browser_gets_a_session_instead_of_a_users_token(browser, viewer):
+    own = kubeconfig.load((viewer.kubeconfig,)).token
+    for token in (await browser.sign_in(viewer), (await browser.post("session", own))[1]["token"]):
+        assert token != own
+        async with browser.page(token) as page:
+            assert page.hello["namespaces"] == [viewer.namespace]
+            assert (await browser.post("logout", token))[0] == 200
+            assert (await page.socket.receive(REPLY_S)).data == 4401
+        assert await browser.user(token) == 401
+    assert (await browser.user(own)).endswith(":viewer")
+    assert (await browser.post("session", "wrong"))[0] == 401
 
 
 async def test_a_session_cannot_renew_the_certificate(browser, cluster, tmp_path):

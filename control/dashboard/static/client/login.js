@@ -1,10 +1,16 @@
-// The ways to obtain a token: a one-time code, a pasted token, and OIDC's authorization code flow
+// The ways to obtain a session: a one-time code, a pasted token, and OIDC's authorization code flow
 // with PKCE.
+import { signal } from "../vendor/core.js";
 import { rest } from "./rest.js";
-import { endSession } from "./session.js";
+import { endSession, token } from "./session.js";
 
 const OIDC_KEY = "holdfast.oidc";
 const redirectUri = `${location.origin}/dashboard/`;
+
+/** Set until the control node has ended the session. `error` is "" while it is being asked. */
+export const unfinishedSignOut = signal(
+  /** @type {{error: string, retry: () => void} | null} */ (null),
+);
 
 /**
  * Exchange the code of a login link for a token.
@@ -16,18 +22,16 @@ export async function redeemCode(code) {
 }
 
 /**
- * Return a pasted token if the control node accepts it.
+ * Exchange a pasted token for that of a session.
  * @param {string} bearer
+ * @returns {Promise<string>}
  */
-export async function verifyToken(bearer) {
+export async function exchangeToken(bearer) {
   if (!/^[!-~]+$/.test(bearer)) throw new Error("A token has no spaces or special characters.");
-  const body = { apiVersion: "authentication.k8s.io/v1", kind: "SelfSubjectReview" };
-  await rest("/apis/authentication.k8s.io/v1/selfsubjectreviews", { body, bearer }).catch(
-    (error) => {
-      throw error.code === 401 ? new Error("This token is not valid, or has expired.") : error;
-    },
-  );
-  return bearer;
+  const reply = await rest("/dashboard/api/session", { method: "POST", bearer }).catch((error) => {
+    throw error.code === 401 ? new Error("This token is not valid, or has expired.") : error;
+  });
+  return reply.token;
 }
 
 /**
@@ -65,14 +69,22 @@ export async function finishOidc(answer) {
   const refusal = answer.get("error_description") ?? answer.get("error");
   if (refusal) throw new Error(`The identity provider refused the login: ${refusal}`);
   const body = { ...login, redirectUri, code: answer.get("code") };
-  const { token } = await rest("/dashboard/api/oidc/finish", { body, bearer: "" });
-  return { token, next };
+  const reply = await rest("/dashboard/api/oidc/finish", { body, bearer: "" });
+  return { token: reply.token, next };
 }
 
+/** Forget the token at once, also if the control node cannot be reached, and end its session. */
 export function signOut() {
-  // The token is forgotten even if the control node cannot be reached.
-  rest("/dashboard/api/logout", { method: "POST" }).catch(() => {});
+  const bearer = token.peek();
+  async function attempt() {
+    unfinishedSignOut.value = { error: "", retry: attempt };
+    unfinishedSignOut.value = await rest("/dashboard/api/logout", { method: "POST", bearer }).then(
+      () => null,
+      ({ code, message }) => (code === 401 ? null : { error: message, retry: attempt }),
+    );
+  }
   endSession("");
+  attempt();
 }
 
 /** @param {Uint8Array} bytes */

@@ -1,8 +1,12 @@
-// The user's bearer token. It is kept in localStorage and never in a cookie, so the browser does
+// The token of the user's session. It is kept in localStorage and never in a cookie, so the browser does
 // not send it with requests that other sites make.
 import { batch, signal } from "../vendor/core.js";
 
 const KEY = "holdfast.token";
+const SESSION_PREFIX = "holdfast-session.";
+
+// Any other token may be valid for years, and signing out cannot end it.
+if (!localStorage.getItem(KEY)?.startsWith(SESSION_PREFIX)) localStorage.removeItem(KEY);
 
 /** The token, or "" if the user is signed out. */
 export const token = signal(localStorage.getItem(KEY) ?? "");

@@ -1,6 +1,12 @@
 // The login page. It also completes a login link, and the return from an identity provider.
 import { useAsync } from "../client/hooks.js";
-import { finishOidc, redeemCode, startOidc, verifyToken } from "../client/login.js";
+import {
+  exchangeToken,
+  finishOidc,
+  redeemCode,
+  startOidc,
+  unfinishedSignOut,
+} from "../client/login.js";
 import { rest } from "../client/rest.js";
 import { endReason, startSession } from "../client/session.js";
 import { navigate, route } from "../shell/router.js";
@@ -55,6 +61,18 @@ function takePendingLogin() {
     enter(code ? { token: await redeemCode(code), next } : await finishOidc(answer));
 }
 
+function SignOutNotice() {
+  if (!unfinishedSignOut.value) return null;
+  const { error, retry } = unfinishedSignOut.value;
+  if (!error) return html`<p class="row" role="status"><span class="spinner" />Signing out…</p>`;
+  return html`
+    <${Notice} tone="bad">
+      Signing out has failed. ${sentence(error)} This browser has forgotten the session, but it is still valid, also on a phone that it has signed in.${" "}
+      <button type="button" class="text-button" onClick=${retry}>Try again</button>
+    <//>
+  `;
+}
+
 export function LoginPage() {
   const config = useAsync("config", () => rest("/dashboard/api/config", { bearer: "" })).data;
   const [busy, setBusy] = useState(false);
@@ -82,7 +100,10 @@ export function LoginPage() {
     const pasted = String(new FormData(event.currentTarget).get("token")).trim();
     const code = new URLSearchParams(pasted.split("#/login?")[1]).get("code");
     attempt(async () =>
-      enter({ token: await (code ? redeemCode(code) : verifyToken(pasted)), next: nextFragment() }),
+      enter({
+        token: await (code ? redeemCode(code) : exchangeToken(pasted)),
+        next: nextFragment(),
+      }),
     );
   }
 
@@ -93,6 +114,7 @@ export function LoginPage() {
       <h1>Sign in to Holdfast</h1>
       <${Card}>
         <div class="stack">
+          <${SignOutNotice} />
           ${error ? html`<${Notice} tone="bad">${error}<//>` : endReason.value && html`<${Notice}>${endReason.value}<//>`}
           ${config?.oidc.map(
             (/** @type {{issuer: string}} */ { issuer }) => html`
