@@ -5,7 +5,7 @@ import { FieldsRejected } from "../ui/form.js";
 import { sentence } from "../ui/format.js";
 import { Notice } from "../ui/states.js";
 import { toast } from "../ui/toasts.js";
-import { html, useState } from "../vendor/core.js";
+import { html, useLayoutEffect, useRef, useState } from "../vendor/core.js";
 
 /**
  * @typedef {object} ActionProps
@@ -17,11 +17,14 @@ import { html, useState } from "../vendor/core.js";
 
 /**
  * Return `submit`, which calls `run` unless it is running, and the notice about its last failure.
+ * `isShown` returns whether the form is still on the page. If it is not, a failure is a toast.
  * @param {() => Promise<void>} run
  */
 export function useSubmission(run) {
   const [busy, setBusy] = useState(false);
   const [error, setError] = useState("");
+  const shown = useRef(true);
+  useLayoutEffect(() => () => void (shown.current = false), []);
 
   /** @param {Event} [event] */
   async function submit(event) {
@@ -32,36 +35,68 @@ export function useSubmission(run) {
     try {
       await run();
     } catch (failure) {
-      if (!(failure instanceof FieldsRejected))
-        setError(sentence(/** @type {Error} */ (failure).message));
+      const message = sentence(/** @type {Error} */ (failure).message);
+      if (!shown.current) toast(message, "bad");
+      else if (!(failure instanceof FieldsRejected)) setError(message);
     }
     setBusy(false);
   }
-  return { submit, busy, notice: error && html`<${Notice} tone="bad">${error}<//>` };
+  const notice = error && html`<${Notice} tone="bad">${error}<//>`;
+  return { submit, busy, notice, isShown: () => shown.current };
 }
 
 /**
+ * A dialog with "Cancel" and a button that submits it. A request that was sent cannot be taken
+ * back, so every way to cancel then says that it is too late, and only a further button closes it.
  * A dangerous action starts with the focus on "Cancel", so that Enter does not confirm it.
+ * @param {{title: string, verb: string, submission: ReturnType<typeof useSubmission>,
+ *   onClose: () => void, danger?: boolean, disabled?: boolean, wide?: boolean, children: Markup}} props
+ */
+export function FormDialog({ title, verb, submission, onClose, danger, disabled, wide, children }) {
+  const { submit, busy, notice } = submission;
+  const [hasCancelled, setCancelled] = useState(false);
+  useLayoutEffect(() => setCancelled(false), [busy]);
+  const cancel = () => (busy ? setCancelled(true) : onClose());
+  const isTooLate = busy && hasCancelled;
+  const footer = html`
+    <${Button} autofocus=${danger} disabled=${isTooLate} onClick=${cancel}>Cancel<//>
+    <${Button} type="submit" variant=${danger ? "danger" : "primary"} busy=${busy} disabled=${disabled}>${verb}<//>
+  `;
+  return html`
+    <${Dialog} title=${title} wide=${wide} footer=${footer} onClose=${cancel} onSubmit=${submit}>
+      ${children}
+      ${notice}
+      ${isTooLate && html`<${TooLate} onClose=${onClose} />`}
+    <//>
+  `;
+}
+
+/** @param {{onClose: () => void}} props */
+function TooLate({ onClose }) {
+  const ref = useRef(/** @type {HTMLElement | null} */ (null));
+  useLayoutEffect(() => ref.current?.scrollIntoView({ block: "nearest" }), []);
+  return html`
+    <div ref=${ref} role="alert">
+      <${Notice}>
+        It is too late to cancel: the request was sent, and takes effect unless it fails.${" "}
+        <button type="button" class="text-button" onClick=${onClose}>Continue in the background</button>
+      <//>
+    </div>
+  `;
+}
+
+/**
  * @param {{title: string, verb: string, run: () => Promise<string>, onClose: () => void,
  *   danger?: boolean, disabled?: boolean, wide?: boolean, children: Markup}} props `run` performs
  *   the action, and returns a sentence about its result.
  */
-export function Confirmation({ title, verb, run, onClose, danger, disabled, wide, children }) {
-  const { submit, busy, notice } = useSubmission(async () => {
-    if (disabled) return;
+export function Confirmation({ run, ...props }) {
+  const submission = useSubmission(async () => {
+    if (props.disabled) return;
     toast(await run());
-    onClose();
+    if (submission.isShown()) props.onClose(); // Otherwise another dialog may be open by now.
   });
-  const footer = html`
-    <${Button} autofocus=${danger} onClick=${onClose}>Cancel<//>
-    <${Button} type="submit" variant=${danger ? "danger" : "primary"} busy=${busy} disabled=${disabled}>${verb}<//>
-  `;
-  return html`
-    <${Dialog} title=${title} wide=${wide} footer=${footer} onClose=${onClose} onSubmit=${submit}>
-      ${children}
-      ${notice}
-    <//>
-  `;
+  return html`<${FormDialog} ...${props} submission=${submission} />`;
 }
 
 /** Name an object, as in "the Deployment web in shop". @param {{kind: {kind: string}, target: Target}} props */

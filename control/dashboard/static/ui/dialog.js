@@ -4,7 +4,7 @@ import { Button } from "./controls.js";
 
 /**
  * Return the properties of a <dialog> that is open for as long as it is rendered.
- * @param {() => void} onClose Must stop rendering the dialog.
+ * @param {() => void} onClose Called if the user tries to close it.
  */
 export function useModal(onClose) {
   const ref = useRef(/** @type {HTMLDialogElement | null} */ (null));
@@ -19,12 +19,20 @@ export function useModal(onClose) {
   }, []);
   /** A press on the backdrop has the dialog itself as its target. @param {Event} event */
   const onMouseDown = (event) => event.target === ref.current && onClose();
-  return { ref, onClose, onMouseDown };
+  /** @param {Event} event */
+  function onCancel(event) {
+    event.preventDefault();
+    onClose();
+  }
+  /** A browser closes the dialog at the second Escape, whatever `onCancel` does. */
+  const reopen = () => ref.current?.isConnected && !ref.current.open && ref.current.showModal();
+  return { ref, onCancel, onClose: reopen, onMouseDown };
 }
 
 /**
  * The element with the attribute `autofocus` gets the focus. With `onSubmit`, Enter in a field and
  * a button of the type "submit" call it. A `persistent` dialog closes only through its footer.
+ * `onClose` may leave the dialog open.
  * @param {{title: string, onClose: () => void, onSubmit?: () => void, footer?: Markup,
  *   wide?: boolean, persistent?: boolean, children: Markup}} props
  */
@@ -37,7 +45,7 @@ export function Dialog({ title, onClose, onSubmit, footer, wide, persistent, chi
   }
   return html`
     <dialog class="dialog ${wide ? "wide" : ""}" aria-labelledby=${titleId} closedby=${persistent ? "none" : undefined}
-      ...${useModal(onClose)} ...${persistent && { onMouseDown: undefined }}>
+      ...${useModal(() => persistent || onClose())}>
       <form onSubmit=${submit}>
         <div class="dialog-header">
           <h2 id=${titleId}>${title}</h2>

@@ -43,7 +43,7 @@ export function useForm(defaults) {
         setCauses(found);
         setRejections(rejections + 1);
         const isShown = found.length && found.every(({ field = "" }) => field in values);
-        throw isShown ? new FieldsRejected() : failure;
+        throw isShown ? new FieldsRejected(/** @type {Failure} */ (failure).message) : failure;
       }
     },
   };
