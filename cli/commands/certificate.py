@@ -181,10 +181,10 @@ async def _has_token(client: Client, name: str) -> bool:
 
 
 async def _known_names(client: Client) -> set[str]:
-    from holdfast.api import users
+    from holdfast.api.objects.rbac_subjects import BINDINGS, CLUSTER_BINDINGS
 
     known = {node.metadata.name for node in (await client.list("nodes")).objects}
-    for resource in (users.BINDINGS, users.CLUSTER_BINDINGS):
+    for resource in (BINDINGS, CLUSTER_BINDINGS):
         with tolerating(Reason.FORBIDDEN):
             for binding in (await client.list(resource)).objects:
                 known.update(each.name for each in binding.subjects if each.kind == "User")

@@ -7,44 +7,22 @@ from __future__ import annotations
 
 from collections import defaultdict
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any
 
 from holdfast.api.errors import Reason, tolerating
-from holdfast.api.identity import ADMINS, for_service_account
+from holdfast.api.identity import ADMINS
 from holdfast.api.tls import certificates
+from holdfast.api.users.bindings import ACCOUNT, SUBJECT_KINDS, USER, SubjectKey
 from holdfast.control.access.rbac.defaults import BOOTSTRAPPING
 
 if TYPE_CHECKING:
     from holdfast.api.certificates.v1.certificates_pb2 import CertificateSigningRequest
     from holdfast.api.core.v1.core_pb2 import ServiceAccount
-    from holdfast.api.rbac.v1.rbac_pb2 import ClusterRoleBinding, RoleBinding, Subject
+    from holdfast.api.rbac.v1.rbac_pb2 import ClusterRoleBinding, RoleBinding
 
-USER, GROUP, ACCOUNT = SUBJECT_KINDS = ("User", "Group", "ServiceAccount")
 GRANTS_MAX = 20
 """The most roles that are sent for one subject."""
 _CLIENT_SIGNER = "kubernetes.io/kube-apiserver-client"
-
-
-class SubjectKey(NamedTuple):
-    """A user, group or service account."""
-
-    kind: str
-    namespace: str
-    """Empty unless it is a service account."""
-    name: str
-
-    @classmethod
-    def of(cls, subject: Subject, binding_namespace: str) -> SubjectKey:
-        """Return the key of a binding's subject."""
-        namespace = (subject.namespace or binding_namespace) if subject.kind == ACCOUNT else ""
-        return cls(subject.kind, namespace, subject.name)
-
-    @property
-    def user(self) -> str:
-        """The name under which it makes requests, or "" for a group."""
-        if self.kind == ACCOUNT:
-            return for_service_account(self.namespace, self.name).name
-        return self.name if self.kind == USER else ""
 
 
 @dataclass(slots=True)

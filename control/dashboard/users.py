@@ -8,29 +8,24 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from dataclasses import asdict
 from typing import Any
 
 from holdfast.api import codec, kubeconfig, login_links, names, users
 from holdfast.api.authentication.v1.authentication_pb2 import TokenRequestSpec
-from holdfast.api.bulk.calls import write_together
 from holdfast.api.client import Endpoint
-from holdfast.api.client.events import Write, WriteVerb
-from holdfast.api.core.v1.core_pb2 import ServiceAccount
-from holdfast.api.errors import Reason, tolerating
+from holdfast.api.errors import Reason
+from holdfast.api.objects.rbac_subjects import BINDINGS, CLUSTER_BINDINGS, CLUSTER_ROLES
 from holdfast.api.rbac.v1.rbac_pb2 import ClusterRole
 from holdfast.api.rpc.v1 import cluster_pb2, dashboard_pb2
+from holdfast.api.users import bindings, operations
+from holdfast.api.users.bindings import ACCOUNT, GROUP, SUBJECT_KINDS, USER, SubjectKey
+from holdfast.api.users.operations import ACCOUNTS
 from holdfast.control.access import authorize
 from holdfast.control.access.rbac.defaults import BOOTSTRAPPING
 from holdfast.control.dashboard.fields import JsonFields
 from holdfast.control.dashboard.forms import blaming, check_fields, form_error
-from holdfast.control.dashboard.subjects import (
-    ACCOUNT,
-    GROUP,
-    SUBJECT_KINDS,
-    USER,
-    SubjectDirectory,
-    SubjectKey,
-)
+from holdfast.control.dashboard.subjects import SubjectDirectory
 from holdfast.control.dashboard.tables import SEARCH_CHARACTERS_MAX
 from holdfast.control.dashboard.viewer import DashboardViewer, Send
 from holdfast.control.timeslice import Slices
@@ -39,10 +34,6 @@ OBJECTS_MAX = 2000
 """The most objects of each kind that are read for the list."""
 SUBJECTS_MAX = 200
 TOKEN_DAYS_MAX = 365
-_RBAC = "rbac.authorization.k8s.io"
-_BINDINGS, _CLUSTER_BINDINGS = f"rolebindings.{_RBAC}", f"clusterrolebindings.{_RBAC}"
-_CLUSTER_ROLES = f"clusterroles.{_RBAC}"
-_ACCOUNTS = "serviceaccounts"
 _REQUESTS = "certificatesigningrequests.certificates.k8s.io"
 _USER_FACING_ROLES = ("view", "edit", "admin", "cluster-admin")
 _REVOKE = "/holdfast.api.rpc.v1.Access/RevokeCertificate"
@@ -57,7 +48,7 @@ async def _list_users(viewer: DashboardViewer, fields: JsonFields, send: Send) -
 
     async def read(resource: str, scope: str, add: Callable[[Any], None]) -> bool:
         """Return whether all objects of the resource were added."""
-        if resource != _BINDINGS and not viewer.may("list", resource, scope):
+        if resource != BINDINGS and not viewer.may("list", resource, scope):
             return False
         listed = await viewer.client.list(resource, scope, limit=OBJECTS_MAX)
         for message in listed.objects:
@@ -71,11 +62,11 @@ async def _list_users(viewer: DashboardViewer, fields: JsonFields, send: Send) -
         if BOOTSTRAPPING not in role.metadata.labels:
             roles[role.metadata.name] = None
 
-    await read(_BINDINGS, namespace, directory.add_binding)
-    if not await read(_CLUSTER_BINDINGS, "", directory.add_binding):
+    await read(BINDINGS, namespace, directory.add_binding)
+    if not await read(CLUSTER_BINDINGS, "", directory.add_binding):
         warnings.append("others may have access through cluster-wide roles that are not shown")
-    has_accounts = await read(_ACCOUNTS, namespace, directory.add_account)
-    await read(_CLUSTER_ROLES, "", add_role)
+    has_accounts = await read(ACCOUNTS, namespace, directory.add_account)
+    await read(CLUSTER_ROLES, "", add_role)
     if not namespace:
         await read(_REQUESTS, "", directory.add_request)
     keys = directory.matching(search, built_in=fields.flag("system"))
@@ -94,36 +85,23 @@ def _subject(fields: JsonFields) -> SubjectKey:
     return SubjectKey(kind, fields.required_text("namespace") if kind == ACCOUNT else "", name)
 
 
-async def _new_binding(viewer: DashboardViewer, subject: SubjectKey, fields: JsonFields) -> Write:
-    """Return the write that binds a ClusterRole. The same grant always has the same name."""
-    role, scope = fields.required_text("role"), fields.text("scope")
-    with blaming("role", Reason.NOT_FOUND), tolerating(Reason.FORBIDDEN):
-        await viewer.client.get(_CLUSTER_ROLES, role)
-    return users.grant(subject, role, scope)
-
-
-async def _grant_role(viewer: DashboardViewer, fields: JsonFields, _send: Send) -> None:
-    subject = _subject(fields)
-    write = await _new_binding(viewer, subject._replace(name=subject.name.strip()), fields)
-    with blaming("role", Reason.ALREADY_EXISTS, Reason.FORBIDDEN):
-        await viewer.client.create(write.resource, write.message, write.namespace)
+async def _grant_role(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
+    subject, role = _subject(fields), fields.required_text("role")
+    subject = subject._replace(name=subject.name.strip())
+    with (
+        blaming("role", Reason.NOT_FOUND, Reason.ALREADY_EXISTS, Reason.FORBIDDEN),
+        blaming("scope", Reason.BAD_REQUEST),
+    ):
+        report = await operations.grant_role(viewer.client, subject, role, fields.text("scope"))
+    await send(asdict(report))
 
 
 async def _remove_role(viewer: DashboardViewer, fields: JsonFields, _send: Send) -> None:
     """Take a subject out of a binding, and delete the binding if it has no other."""
     subject, scope, name = _subject(fields), fields.text("scope"), fields.required_text("binding")
-    resource = _BINDINGS if scope else _CLUSTER_BINDINGS
-    binding = await viewer.client.get(resource, name, scope)
-    others = [item for item in binding.subjects if SubjectKey.of(item, scope) != subject]
-    if len(others) == len(binding.subjects):
-        return
-    if others:
-        del binding.subjects[:]
-        binding.subjects.extend(others)
-        await viewer.client.update(resource, binding)
-    else:
-        version = binding.metadata.resourceVersion
-        await viewer.client.delete(resource, name, scope, resource_version=version)
+    binding = await viewer.client.get(bindings.resource_of(scope), name, scope)
+    if subject.is_in(binding):
+        await operations.withdraw_roles(viewer.client, subject, [binding])
 
 
 async def _add_user(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
@@ -131,60 +109,57 @@ async def _add_user(viewer: DashboardViewer, fields: JsonFields, send: Send) -> 
     namespace, name = fields.required_text("namespace"), fields.text("name").strip()
     check_fields(name=names.subdomain(name) if name else "a name is required")
     subject, spec = SubjectKey(ACCOUNT, namespace, name), _token_spec(fields)
+    role, scope = fields.required_text("role"), fields.text("scope")
     authorize(
         viewer.identity,
         "create",
-        _ACCOUNTS,
+        ACCOUNTS,
         namespace=namespace,
         name=name,
         subresource="token",
         view=viewer.cache,
     )
-    account = ServiceAccount()
-    account.metadata.name = name
-    binding = await _new_binding(viewer, subject, fields)
-    writes = [Write(WriteVerb.CREATE, _ACCOUNTS, account, namespace), binding]
-    # A revoked account leaves its bindings behind.
-    with tolerating(Reason.NOT_FOUND, Reason.FORBIDDEN):
-        await viewer.client.get(binding.resource, binding.message.metadata.name, binding.namespace)
-        writes.pop()
-    with blaming("name", Reason.ALREADY_EXISTS):
-        await write_together(viewer.client, writes)
-    await _send_token(viewer, subject, spec, fields, send)
+    if await _has_hidden_roles(viewer, subject):
+        check_fields(name="this name has roles outside the namespace: choose another")
+    with (
+        blaming("name", Reason.ALREADY_EXISTS),
+        blaming("role", Reason.NOT_FOUND),
+        blaming("scope", Reason.BAD_REQUEST),
+    ):
+        report = await operations.add_user(viewer.client, subject, role, scope, may_exist=False)
+    await send(await _issue_token(viewer, subject, spec, fields) | asdict(report))
+
+
+async def _has_hidden_roles(viewer: DashboardViewer, account: SubjectKey) -> bool:
+    """Return whether a binding names the account that `operations.list_bindings` would not find."""
+    slices = Slices()
+    for resource in (CLUSTER_BINDINGS, BINDINGS):
+        if viewer.may("list", resource):
+            continue
+        for entry in viewer.cache.list(resource):
+            if entry.key.namespace != account.namespace and account.is_in(entry.message):
+                return True
+            await slices.pause()
+    return False
 
 
 async def _create_token(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
     account = SubjectKey(ACCOUNT, fields.required_text("namespace"), fields.required_text("name"))
-    await _send_token(viewer, account, _token_spec(fields), fields, send)
+    await send(await _issue_token(viewer, account, _token_spec(fields), fields))
 
 
 def _token_spec(fields: JsonFields) -> TokenRequestSpec:
     return TokenRequestSpec(expirationSeconds=fields.integer("days", 1, TOKEN_DAYS_MAX, 1) * 86400)
 
 
-async def _send_token(
-    viewer: DashboardViewer,
-    account: SubjectKey,
-    spec: TokenRequestSpec,
-    fields: JsonFields,
-    send: Send,
-) -> None:
+async def _issue_token(
+    viewer: DashboardViewer, account: SubjectKey, spec: TokenRequestSpec, fields: JsonFields
+) -> dict[str, Any]:
     status = await viewer.client.account_token(account.name, account.namespace, spec)
-    scope, warning = fields.text("scope"), ""
-    tree = kubeconfig.for_token(
-        await _cluster_entry(viewer, fields.text("host")), account.name, status.token, scope
-    )
-    namespace = viewer.cache.get("namespaces", "", scope)
-    if (
-        namespace
-        and fields.text("role") in users.POD_ROLES
-        and viewer.may("get", "namespaces", scope)
-    ):
-        warning = ". To prevent that, run: ".join(
-            users.root_access(account.name, namespace.message) or ()
-        )
-    expiry, text = status.expirationTimestamp.seconds, codec.dump_yaml(tree)
-    await send({"token": status.token, "expiry": expiry, "kubeconfig": text, "warning": warning})
+    cluster = await _cluster_entry(viewer, fields.text("host"))
+    tree = kubeconfig.for_token(cluster, account.name, status.token, fields.text("scope"))
+    expiry = status.expirationTimestamp.seconds
+    return {"token": status.token, "expiry": expiry, "kubeconfig": codec.dump_yaml(tree)}
 
 
 async def _cluster_entry(viewer: DashboardViewer, host: str) -> dict[str, Any]:
@@ -199,18 +174,26 @@ async def _cluster_entry(viewer: DashboardViewer, host: str) -> dict[str, Any]:
     return kubeconfig.cluster_entry(endpoint, f"https://{first}:{int(port) - 1}")
 
 
-async def _revoke(viewer: DashboardViewer, fields: JsonFields, _send: Send) -> None:
-    """Revoke a user's certificates, or delete a service account, which ends its tokens."""
+async def _revoke(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
+    """Revoke a user's certificates or delete a service account, and remove the user's roles.
+
+    A program's service account keeps its bindings, which belong to the program's manifests.
+    """
     subject = _subject(fields)
     check_fields(
         kind="a group has no credentials" if subject.kind == GROUP else "",
         name="you would lock yourself out" if subject.user == viewer.identity.name else "",
     )
+    removed: list[bindings.Binding] | None = None
     if subject.kind == USER:
         request = cluster_pb2.RevokeCertificateRequest(identity=subject.name)
         await viewer.client.unary(_REVOKE, request, cluster_pb2.RevokeCertificateReply.FromString)
-    else:
-        await viewer.client.delete(_ACCOUNTS, subject.name, subject.namespace)
+        if not fields.flag("keepRoles"):
+            _, removed = await operations.find_user(viewer.client, subject)
+            await operations.withdraw_roles(viewer.client, subject, removed)
+    elif (removed := await operations.remove_user(viewer.client, subject)) is None:
+        await viewer.client.delete(ACCOUNTS, subject.name, subject.namespace)
+    await send({"removedRoles": bindings.describe_roles(removed or ())})
 
 
 async def _login_link(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:

@@ -9,9 +9,9 @@ import pytest
 
 from holdfast.api import codec
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.control.admission.podsecurity.checks import evaluate, format_violations
-from holdfast.control.admission.podsecurity.levels import LATEST, PodSecurityLevel
-from holdfast.control.admission.podsecurity.violations import PodUnderCheck
+from holdfast.api.podsecurity.checks import evaluate, format_violations
+from holdfast.api.podsecurity.levels import LATEST, PodSecurityLevel
+from holdfast.api.podsecurity.violations import PodUnderCheck
 from tests.kubernetes.securities import pod
 
 ANSWERS = [

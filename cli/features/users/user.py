@@ -3,32 +3,25 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api import codec, identity, kubeconfig, names, times, users
+from holdfast.api import codec, kubeconfig, names, times, users
 from holdfast.api.authentication.v1.authentication_pb2 import TokenRequestSpec
-from holdfast.api.bulk.calls import write_together
-from holdfast.api.client.events import Write, WriteVerb
-from holdfast.api.core.v1.core_pb2 import Namespace, ServiceAccount
 from holdfast.api.describe.table import format_table
-from holdfast.api.errors import ApiError, Reason, tolerating
+from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kubeconfig import files
+from holdfast.api.users import bindings, operations
 from holdfast.cli import session, waits
 from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
-    from holdfast.api.rbac.v1.rbac_pb2 import ClusterRoleBinding, RoleBinding, Subject
-
-    Binding = RoleBinding | ClusterRoleBinding
 
 DURATION_S_MIN, DURATION_S_MAX = 600, 3650 * 86400
-_ACCOUNTS = "serviceaccounts"
 
 
 @click.group("user")
@@ -58,8 +51,9 @@ def command() -> None:
 async def add(client: Client, target: ClusterTarget, name: str, role: str, **opts: Any) -> None:
     """Give the user NAME a role in the namespace of -n, and write a kubeconfig for them.
 
-    A namespace that does not exist is created, with the Pod Security level baseline. Run it again
-    for another role or a new kubeconfig.
+    A namespace that does not exist is created, closed to the pods of other namespaces. For a role
+    that runs pods, the namespace gets the Pod Security level baseline, and the command refuses if
+    its workloads need more. Run it again for another role or a new kubeconfig.
     """
     scope, path = target.namespace_flag or "", Path(opts["file"] or f"{name}.kubeconfig")
     if problem := names.subdomain(name):
@@ -70,14 +64,11 @@ async def add(client: Client, target: ClusterTarget, name: str, role: str, **opt
         raise click.UsageError("--duration must be from 10m to 3650d")
     if not (prints := opts["file"] == "-"):
         _check_destination(path, name)
-    await client.get("clusterroles.rbac.authorization.k8s.io", role)
-    writes = await _missing_objects(client, name, role, scope)
-    if scope:
-        await _prepare_namespace(client, scope, name, role)
-    elif role in ("edit", "admin"):
-        session.warn(f"{name} can edit kube-system, and so become root and any other user")
-    if writes:
-        await write_together(client, writes)
+    report = await operations.add_user(client, _subject(name), role, scope, may_exist=True)
+    for change in report.changes:
+        click.echo(change, err=True)
+    for warning in report.warnings:
+        session.warn(warning)
     spec = TokenRequestSpec(expirationSeconds=int(opts["duration"]))
     status = await client.account_token(name, users.HOME, spec)
     tree = kubeconfig.for_token(_cluster_entry(target), name, status.token, scope)
@@ -111,50 +102,32 @@ def _cluster_entry(target: ClusterTarget) -> dict[str, Any]:
     return kubeconfig.cluster_entry(replace(endpoint, addresses=addresses), server)
 
 
-async def _missing_objects(client: Client, name: str, role: str, scope: str) -> list[Write]:
-    account, bindings = await _find(client, name)
-    # A component's account, or a binding that awaits one, would give away its permissions.
-    if (account or bindings) and not _is_user(name, account, bindings):
-        message = f'the name "{name}" belongs to a service account in {users.HOME}: choose another'
-        raise ApiError(Reason.ALREADY_EXISTS, message)
-    writes = []
-    if account is None:
-        account = ServiceAccount()
-        account.metadata.name = name
-        account.metadata.labels.update({users.LABEL: "true"})
-        writes.append(Write(WriteVerb.CREATE, _ACCOUNTS, account, users.HOME))
-    others = [
-        each for each in bindings if (each.roleRef.name, each.metadata.namespace) != (role, scope)
-    ]
-    if others:
-        session.warn(f"{name} keeps these roles: {_roles(others)}")
-    if others == bindings:
-        writes.append(users.grant((users.ACCOUNT, users.HOME, name), role, scope))
-    return writes
+@command.command("isolate")
+@session.connected
+async def isolate(client: Client, target: ClusterTarget) -> None:
+    """Keep the pods of other namespaces out of the namespace of -n.
 
-
-async def _prepare_namespace(client: Client, scope: str, name: str, role: str) -> None:
-    with tolerating(Reason.NOT_FOUND):
-        found = users.root_access(name, await client.get("namespaces", scope))
-        if found and role in users.POD_ROLES:
-            session.warn(f"{found[0]}. To prevent that, run: {found[1]}")
-        return
-    namespace = Namespace()
-    namespace.metadata.name = scope
-    namespace.metadata.labels.update({users.ENFORCE: "baseline"})
-    await client.create("namespaces", namespace)
-    click.echo(f"namespace/{scope} created, with the Pod Security level baseline", err=True)
+    It creates the NetworkPolicy that `user add` gives a new namespace. The namespace's own policies
+    still decide for the pods that they select, and published ports stay reachable.
+    """
+    if not target.namespace_flag:
+        raise click.UsageError("give -n NAMESPACE")
+    click.echo(await operations.isolate(client, target.namespace_flag))
 
 
 @command.command("list")
 @session.connected
 async def list_users(client: Client, _target: ClusterTarget) -> None:
     """List the users that were added with `user add` or in the dashboard, and their roles."""
-    bindings, rows = await _bindings_by_account(client), []
-    for account in (await client.list(_ACCOUNTS, users.HOME)).objects:
-        name = account.metadata.name
-        if _is_user(name, account, own := bindings.get(name, [])):
-            rows.append([name, _roles(own) or "<none>"])
+    by_user: dict[str, list[bindings.Binding]] = {}
+    for binding in await operations.list_bindings(client, users.HOME):
+        for user in {subject.user for subject in bindings.subjects_of(binding)}:
+            by_user.setdefault(user, []).append(binding)
+    rows = []
+    for account in (await client.list(operations.ACCOUNTS, users.HOME)).objects:
+        subject = _subject(account.metadata.name)
+        if bindings.is_user(subject, account, own := by_user.get(subject.user, [])):
+            rows.append([subject.name, bindings.describe_roles(own) or "<none>"])
     if rows:
         click.echo("\n".join(format_table(["NAME", "ROLES"], rows)))
     else:
@@ -168,62 +141,18 @@ async def remove(client: Client, target: ClusterTarget, name: str) -> None:
     """End all kubeconfigs, sessions and roles of the user NAME. Their workloads keep running."""
     if target.namespace_flag:
         raise click.UsageError("a user is removed from all namespaces, so omit -n")
-    account, bindings = await _find(client, name)
-    if not _is_user(name, account, bindings):
-        raise ApiError(Reason.NOT_FOUND, f'there is no user "{name}": see `holdfast user list`')
-    caller = (await session.review_self(client)).status.userInfo.username
-    if caller == identity.for_service_account(users.HOME, name).name:
+    subject = _subject(name)
+    if (await session.review_self(client)).status.userInfo.username == subject.user:
         raise ApiError(Reason.BAD_REQUEST, "you would lock yourself out: ask another administrator")
-    writes = [Write(WriteVerb.DELETE, _ACCOUNTS, None, users.HOME, name)] if account else []
-    for binding in bindings:
-        scope = binding.metadata.namespace
-        resource = users.BINDINGS if scope else users.CLUSTER_BINDINGS
-        others = [each for each in binding.subjects if _account_of(each, scope) != name]
-        del binding.subjects[:]
-        binding.subjects.extend(others)
-        verb, message = (WriteVerb.UPDATE, binding) if others else (WriteVerb.DELETE, None)
-        writes.append(Write(verb, resource, message, scope, binding.metadata.name))
-    await write_together(client, writes)
+    removed = await operations.remove_user(client, subject)
+    if removed is None:
+        raise ApiError(Reason.NOT_FOUND, f'there is no user "{name}": see `holdfast user list`')
     click.echo(f"user {name} removed")
-    if any(each.roleRef.name in users.POD_ROLES for each in bindings):
+    if any(binding.roleRef.name != "view" for binding in removed):
         session.warn(
             f"Secrets and other service accounts' tokens that {name} has copied still work"
         )
 
 
-async def _find(client: Client, name: str) -> tuple[ServiceAccount | None, list[Binding]]:
-    account = None
-    with tolerating(Reason.NOT_FOUND):
-        account = await client.get(_ACCOUNTS, name, users.HOME)
-    return account, (await _bindings_by_account(client)).get(name, [])
-
-
-async def _bindings_by_account(client: Client) -> dict[str, list[Binding]]:
-    found: dict[str, list[Binding]] = {}
-    for resource in (users.CLUSTER_BINDINGS, users.BINDINGS):
-        for binding in (await client.list(resource)).objects:
-            for name in {
-                _account_of(each, binding.metadata.namespace) for each in binding.subjects
-            }:
-                found.setdefault(name, []).append(binding)
-    return found
-
-
-def _account_of(subject: Subject, scope: str) -> str:
-    is_ours = subject.kind == users.ACCOUNT and (subject.namespace or scope) == users.HOME
-    return subject.name if is_ours else ""
-
-
-def _is_user(name: str, account: ServiceAccount | None, bindings: Sequence[Binding]) -> bool:
-    """Return whether an account is a user. The dashboard's are known by their bindings' names."""
-    subject = users.ACCOUNT, users.HOME, name
-    is_labelled = account is not None and users.LABEL in account.metadata.labels
-    return is_labelled or any(
-        each.metadata.name == users.binding_name(subject, each.roleRef.name) for each in bindings
-    )
-
-
-def _roles(bindings: Sequence[Binding]) -> str:
-    return ", ".join(
-        f"{each.roleRef.name} in {each.metadata.namespace or 'all namespaces'}" for each in bindings
-    )
+def _subject(name: str) -> bindings.SubjectKey:
+    return bindings.SubjectKey(bindings.ACCOUNT, users.HOME, name)

@@ -17,15 +17,15 @@ import structlog
 from holdfast.api import kinds
 from holdfast.api.errors import ApiError, Reason, invalid
 from holdfast.api.kinds.table import declarations
-from holdfast.control.admission.podsecurity.checks import evaluate, format_violations
-from holdfast.control.admission.podsecurity.levels import (
+from holdfast.api.podsecurity.checks import evaluate, format_violations
+from holdfast.api.podsecurity.levels import (
     LEVELS,
     PREFIX,
     PRIVILEGED,
     PodSecurityLevel,
     parse_labels,
 )
-from holdfast.control.admission.podsecurity.violations import PodUnderCheck, containers
+from holdfast.api.podsecurity.violations import PodUnderCheck, containers
 from holdfast.control.registry.drafts import Draft, RegistryView
 
 PODS_MAX = 3000

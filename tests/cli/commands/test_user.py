@@ -20,6 +20,38 @@ kind: Pod
 metadata: {name: root}
 spec: {containers: [{name: a, image: a}], volumes: [{name: a, hostPath: {path: /}}]}
 """
+HOST_TASK = """
+apiVersion: batch/v1
+kind: CronJob
+metadata: {name: task}
+spec:
+  schedule: "@yearly"
+  jobTemplate:
+    spec:
+      template:
+        spec:
+          restartPolicy: Never
+          containers: [{name: a, image: a}]
+          volumes: [{name: a, hostPath: {path: /}}]
+"""
+DEPLOYER = """
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: deployer}
+rules: [{apiGroups: [apps], resources: [deployments], verbs: [patch]}]
+"""
+DENY_ALL = """
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: none}
+spec: {podSelector: {}, policyTypes: [Ingress]}
+"""
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _no_policies_left(local_cluster):
+    yield
+    local_cluster.run("delete", "networkpolicies", "--all", "--all-namespaces")
 
 
 def add(admin, files, name, namespace):
@@ -47,15 +79,91 @@ def test_a_user_works_in_one_namespace_until_removed(local_cluster, files):
     ada.refused("get", "configmaps")
 
 
-def test_the_printed_cure_closes_an_existing_namespace(local_cluster, files):
-    local_cluster.run("create", "namespace", "open-shop")
-    user, warning = add(local_cluster, files, "ben", "open-shop")
-    cure = warning.partition("run: holdfast ")[2].splitlines()[0]
-    assert "ben can become root" in local_cluster.attempt("check").out
-    user.run("create", "--dry-run=server", "-f", "-", stdin=HOST_POD)
-    local_cluster.run(*cure.split())
-    assert "baseline" in user.refused("create", "-f", "-", stdin=HOST_POD)
-    assert "ben can become root" not in local_cluster.attempt("check").out
+def printed_command(text, start):
+    """Return the arguments of the quoted command that begins with `start`."""
+    return next(part for part in text.split("`") if part.startswith(start)).split()[1:]
+
+
+def test_an_existing_namespace_gets_the_level_baseline(local_cluster, files):
+    team = local_cluster.inside("plain-shop")
+    team.run("create", "deployment", "web", "--image=web")
+    user, output = add(local_cluster, files, "ben", team.namespace)
+    assert "now has the Pod Security level baseline" in output
+    assert "baseline" in user.refused("create", "-n", team.namespace, "-f", "-", stdin=HOST_POD)
+    assert "can connect to deployment/web" in output
+    assert not team.run("get", "networkpolicies", "-o=name")
+
+
+def test_a_namespace_that_gives_root_is_refused(local_cluster, files):
+    team = local_cluster.inside("root-shop")
+    team.run("create", "-f", "-", stdin=HOST_TASK)
+    account = f"--serviceaccount={team.namespace}:default"
+    team.run("create", "clusterrolebinding", "root-shop", "--clusterrole=edit", account)
+    team.run("create", "-f", "-", stdin=DEPLOYER)
+    for role in ("edit", "deployer"):
+        error = team.refused("user", "add", "cal", "-n", team.namespace, f"--role={role}")
+        assert "cronjob/task (hostPath volumes), serviceaccount/default (edit in all" in error
+    assert "cal" not in team.run("user", "list")
+    team.run("user", "add", "cal", "-n", team.namespace, "--role=view")
+    assert "pod-security" not in team.run("get", "namespace", team.namespace, "-o=yaml")
+    team.run(*printed_command(error, "holdfast label"))
+    assert "could become root" in add(local_cluster, files, "cal", team.namespace)[1]
+    team.run("delete", "clusterrolebinding", "root-shop")
+
+
+def test_check_prints_the_commands_that_close_an_older_namespace(local_cluster, files):
+    def report():
+        lines = local_cluster.attempt("check").out.splitlines()
+        return "\n".join(line for line in lines if team.namespace in line)
+
+    add(local_cluster, files, "hal", "hal-shop")
+    team = local_cluster.inside("old-shop")
+    team.run("create", "rolebinding", "ida", "--clusterrole=edit", "--user=ida")
+    team.run("create", "deployment", "redis", "--image=redis")
+    team.run("create", "-f", "-", stdin=HOST_POD)
+    assert "which has pod/root (hostPath volumes)" in report()
+    team.run("delete", "pod/root")
+    found = report()
+    assert "ida can become root" in found and "can connect to deployment/redis" in found
+    for start in ("holdfast label", "holdfast user isolate"):
+        team.run(*printed_command(found, start))
+    assert "ida" not in report() and "can connect" not in report()
+
+
+def test_teams_reach_each_other_only_where_they_open_a_port(local_cluster, files):
+    def explain(source, destination):
+        return local_cluster.run("why", "connection", source, f"{destination}:6379")
+
+    for namespace, pods in (("one", ("redis", "web")), ("two", ("client",))):
+        add(local_cluster, files, f"team-{namespace}", namespace)
+        for pod in pods:
+            local_cluster.run("run", pod, "--image=a", "-n", namespace)
+        local_cluster.run("wait", "--for=condition=Ready", "pods", "--all", "-n", namespace)
+    denial = explain("two/pod/client", "one/pod/redis")
+    assert "denied by NetworkPolicy" in denial
+    local_cluster.run("apply", "-n", "one", "-f", "-", stdin=denial[denial.index("\n---") :])
+    for source in ("two/pod/client", "one/pod/web", "198.51.100.7"):
+        assert "denied" not in explain(source, "one/pod/redis")
+    assert "denied" in explain("two/pod/client", "one/pod/web")
+    local_cluster.run("apply", "-n", "one", "-f", "-", stdin=DENY_ALL)
+    for source in ("one/pod/web", "198.51.100.7"):
+        assert "denied" in explain(source, "one/pod/redis")
+
+
+@pytest.mark.parametrize(
+    ("tier", "types", "field"),
+    [("baseline", "Ingress", "holdfast.dev/tier]"), ("Baseline", "Egress", "spec.policyTypes")],
+)
+def test_a_wrong_tier_is_rejected(local_cluster, tier, types, field):
+    text = DENY_ALL.replace("name: none", f"name: a, annotations: {{holdfast.dev/tier: {tier}}}")
+    assert field in local_cluster.refused("create", "-f", "-", stdin=text.replace("Ingress", types))
+
+
+def test_a_name_that_is_used_again_has_only_the_new_role(local_cluster, files):
+    add(local_cluster, files, "jo", "jo-shop")
+    local_cluster.run("delete", "serviceaccount", "jo", "-n", "kube-system")
+    assert "were removed: edit in jo-shop" in add(local_cluster, files, "jo", "jo-blog")[1]
+    assert "jo-shop" not in local_cluster.run("user", "list")
 
 
 def test_mistakes_create_nothing(local_cluster, files):

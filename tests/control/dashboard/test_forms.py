@@ -106,8 +106,7 @@ async def test_a_user_is_added_gets_roles_and_is_revoked(cluster, page, browser,
         assert "name" in await rejected(own, "revoke", **ada)
     await act(page, "remove-role", **ada, binding=row["grants"][0]["binding"])
     await act(page, "revoke", **ada)
-    [row] = (await act(page, "users", namespace=scope, search="ada"))["subjects"]
-    assert (row["isMissing"], row["grantCount"]) == (True, 1)
+    assert not (await act(page, "users", namespace=scope, search="ada"))["subjects"]
     await act(page, "add-user", **ada, role="view")
     assert await browser.user(token) == 401
 

@@ -99,8 +99,10 @@ def test_an_image_is_deployed_with_https(lab, phone):
     lab.holdfast("delete", "namespace", "blog")
 
 
-def test_a_user_is_added_gets_a_role_and_is_revoked(phone, visitor):
+def test_a_user_is_added_gets_a_role_and_is_revoked(lab, phone, visitor):
     page, dialog = phone.page, phone.page.get_by_role("dialog")
+    lab.holdfast("create", "namespace", "graces")
+    phone.page.reload()
     phone.open("/users")
     expect(row(phone, "Users", "dana")).to_contain_text("edit in shop")
     tap(page, "Add a user")
@@ -116,15 +118,19 @@ def test_a_user_is_added_gets_a_role_and_is_revoked(phone, visitor):
     grace = row(phone, "Users", "grace")
     tap(grace, "Grant")
     dialog.get_by_label("Role", exact=True).select_option("edit")
-    confirm(page, "Grant")
-    expect(grace).to_contain_text("edit in default")
+    dialog.get_by_label("Where").select_option("graces")
+    tap(dialog, "Grant")
+    expect(dialog).to_contain_text("now has the Pod Security level baseline")
+    phone.inspect("user-granted")
+    confirm(page, "Done")
+    expect(grace).to_contain_text("edit in graces")
     phone.inspect("users")
+    tap(grace, "Remove edit in graces")
+    confirm(page, "Remove")
+    expect(grace).not_to_contain_text("edit in graces")
     tap(grace, "Revoke")
     phone.inspect("user-revoke")
     confirm(page, "Revoke")
     visitor.shows("Your session has ended")
-    for role in ("edit in default", "view in staging"):
-        tap(grace, f"Remove {role}")
-        confirm(page, "Remove")
-        expect(grace.filter(has_text=role)).to_have_count(0)
     expect(grace).to_have_count(0)
+    lab.holdfast("delete", "namespace", "graces")

@@ -7,10 +7,11 @@ import { namespace } from "../shell/router.js";
 import { Button } from "../ui/controls.js";
 import { Dialog } from "../ui/dialog.js";
 import { Field, useForm } from "../ui/form.js";
-import { date } from "../ui/format.js";
-import { Notice } from "../ui/states.js";
+import { date, sentence } from "../ui/format.js";
+import { Notice, Warnings } from "../ui/states.js";
+import { toast } from "../ui/toasts.js";
 import { html, useState } from "../vendor/core.js";
-import { Confirmation, useSubmission } from "./confirmation.js";
+import { Confirmation, FormDialog, useSubmission } from "./confirmation.js";
 
 /** Only administrators can act as the service accounts of this namespace. */
 const PROTECTED_NAMESPACE = "kube-system";
@@ -30,7 +31,8 @@ const ROLE_HINTS = {
 
 /** @typedef {{subject: AccessSubject, roles: string[], onClose: () => void}} UserDialogProps */
 /** @typedef {ReturnType<typeof useForm>} Form */
-/** @typedef {{token: string, expiry: number, kubeconfig: string, warning: string}} Issued */
+/** @typedef {{changes?: string[], warnings?: string[]}} GrantReport */
+/** @typedef {{token: string, expiry: number, kubeconfig: string} & GrantReport} Issued */
 
 /** @param {string} scope A namespace, or "" for the cluster. */
 export const bindingsOf = (scope) => (scope ? BINDINGS : CLUSTER_BINDINGS);
@@ -59,15 +61,36 @@ function AccountNotice({ home }) {
   );
 }
 
+/** @param {GrantReport} props */
+function Consequences({ changes = [], warnings }) {
+  return html`
+    ${changes.map((change) => html`<${Notice} tone="info">${change}<//>`)}
+    <${Warnings} warnings=${warnings} />
+  `;
+}
+
 /** Without a subject, it asks for one. @param {Omit<UserDialogProps, "subject"> & {subject?: AccessSubject}} props */
 export function GrantDialog({ subject, roles, onClose }) {
   const form = useForm({ ...roleDefaults(), ...(!subject && { kind: "User", name: "" }) });
-  async function run() {
-    await form.submit("grant-role", subject && keyOf(subject));
-    return `The role ${form.values.role} was granted.`;
-  }
+  const title = subject ? `Grant a role to ${subject.name}` : "Grant a role";
+  const granted = `The role ${form.values.role} was granted.`;
+  const [report, setReport] = useState(/** @type {GrantReport | null} */ (null));
+  const submission = useSubmission(async () => {
+    const reply = await form.submit("grant-role", subject && keyOf(subject));
+    if (submission.isShown() && (reply.changes.length || reply.warnings.length))
+      return setReport(reply);
+    toast([granted, ...reply.warnings.map(sentence)].join(" "));
+    if (submission.isShown()) onClose();
+  });
+  if (report)
+    return html`
+      <${Dialog} title=${title} footer=${html`<${Button} variant="primary" onClick=${onClose}>Done<//>`} onClose=${onClose}>
+        <p>${granted}</p>
+        <${Consequences} ...${report} />
+      <//>
+    `;
   return html`
-    <${Confirmation} title=${subject ? `Grant a role to ${subject.name}` : "Grant a role"} verb="Grant" run=${run} onClose=${onClose}>
+    <${FormDialog} title=${title} verb="Grant" submission=${submission} onClose=${onClose}>
       ${
         !subject &&
         html`
@@ -115,24 +138,24 @@ export function TokenDialog({ subject, onClose }) {
 function IssueDialog({ title, verb, action, form, account, onClose, children }) {
   const [issued, setIssued] = useState(/** @type {Issued | null} */ (null));
   const host = location.hostname;
-  const { submit, busy, notice } = useSubmission(async () =>
-    setIssued(await form.submit(action, { ...account, host, days: Number(form.values.days) })),
-  );
+  const submission = useSubmission(async () => {
+    setIssued(await form.submit(action, { ...account, host, days: Number(form.values.days) }));
+    if (!submission.isShown())
+      toast(`${title}: done, but the token was not shown. Choose “New token” for another.`);
+  });
   if (issued)
     return html`
       <${Dialog} title=${title} persistent footer=${html`<${Button} variant="primary" onClick=${onClose}>Done<//>`} onClose=${onClose}>
         <p>This token is shown only now. Until ${date(issued.expiry)}, it works on the login page.</p>
         <${Snippet} text=${issued.token} />
         <p><a download="holdfast.kubeconfig" href="data:application/yaml,${encodeURIComponent(issued.kubeconfig)}">Download a kubeconfig</a> with this token for holdfast, kubectl and helm.</p>
-        ${issued.warning && html`<${Notice}>${issued.warning}<//>`}
+        <${Consequences} ...${issued} />
       <//>
     `;
-  const footer = html`<${Button} onClick=${onClose}>Cancel<//><${Button} type="submit" variant="primary" busy=${busy}>${verb}<//>`;
   return html`
-    <${Dialog} title=${title} footer=${footer} onClose=${onClose} onSubmit=${submit}>
+    <${FormDialog} title=${title} verb=${verb} submission=${submission} onClose=${onClose}>
       ${children}
       <${Field} label="The token is valid for" ...${form.field("days")} options=${LIFETIMES} />
-      ${notice}
     <//>
   `;
 }
@@ -158,9 +181,13 @@ export function RemoveRoleDialog({ subject, grant: { role, namespace: scope, bin
 /** @param {UserDialogProps} props */
 export function RevokeDialog({ subject, onClose }) {
   const isUser = subject.kind === "User";
+  const [keepRoles, setKeepRoles] = useState(false);
   async function run() {
-    await request({ action: { verb: "revoke", ...keyOf(subject) } });
-    return `The ${isUser ? "certificates" : "tokens"} of ${subject.name} were revoked.`;
+    const { removedRoles } = await request({
+      action: { verb: "revoke", ...keyOf(subject), keepRoles },
+    });
+    const roles = removedRoles ? ` These roles were removed: ${removedRoles}.` : "";
+    return `The ${isUser ? "certificates" : "tokens"} of ${subject.name} were revoked.${roles}`;
   }
   return html`
     <${Confirmation} title="Revoke the credentials of ${subject.name}?" verb="Revoke" danger run=${run} onClose=${onClose}>
@@ -171,7 +198,18 @@ export function RevokeDialog({ subject, onClose }) {
             : "This deletes the service account, so all its tokens stop working. Pods that use it lose their access, and new ones cannot start."
         }
       </p>
-      <p>Its roles remain for new credentials with the same name. Remove them too if the user has left.</p>
+      <p>A user also loses all roles, so that nobody inherits them with the name.${!isUser && " A program's service account keeps the bindings from its manifests."}</p>
+      ${
+        isUser &&
+        html`
+        <div class="choices">
+          <label class="choice">
+            <input type="checkbox" checked=${keepRoles} onChange=${() => setKeepRoles(!keepRoles)} />
+            <span class="choice-text">Keep the roles, because the same person gets a new certificate</span>
+          </label>
+        </div>
+      `
+      }
     <//>
   `;
 }

@@ -15,9 +15,9 @@ from holdfast.api.features.federation import placements
 from holdfast.api.identity import ACCOUNT_PREFIX, ACCOUNTS
 from holdfast.api.kinds.table import declaration_of
 from holdfast.api.objects import rbac_subjects, template_namespaces
-from holdfast.control.admission.podsecurity.checks import evaluate, format_violations
-from holdfast.control.admission.podsecurity.levels import BASELINE, PREFIX, PodSecurityLevel
-from holdfast.control.admission.podsecurity.violations import PodUnderCheck
+from holdfast.api.podsecurity.checks import evaluate, format_violations
+from holdfast.api.podsecurity.levels import BASELINE, PREFIX, PodSecurityLevel
+from holdfast.api.podsecurity.violations import PodUnderCheck
 
 if TYPE_CHECKING:
     from holdfast.api.messages import UnknownObject

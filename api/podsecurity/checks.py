@@ -11,9 +11,9 @@ from __future__ import annotations
 from functools import lru_cache
 from typing import NamedTuple
 
-from holdfast.control.admission.podsecurity import baseline, restricted
-from holdfast.control.admission.podsecurity.levels import BASELINE, PRIVILEGED, PodSecurityLevel
-from holdfast.control.admission.podsecurity.violations import (
+from holdfast.api.podsecurity import baseline, restricted
+from holdfast.api.podsecurity.levels import BASELINE, PRIVILEGED, PodSecurityLevel
+from holdfast.api.podsecurity.violations import (
     Check,
     PodSecurityViolation,
     PodUnderCheck,

@@ -9,8 +9,8 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from holdfast.control.admission.podsecurity import baseline
-from holdfast.control.admission.podsecurity.violations import (
+from holdfast.api.podsecurity import baseline
+from holdfast.api.podsecurity.violations import (
     PodSecurityViolation,
     PodUnderCheck,
     containers,

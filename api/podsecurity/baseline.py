@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from holdfast.control.admission.podsecurity.violations import (
+from holdfast.api.podsecurity.violations import (
     Check,
     PodSecurityViolation,
     PodUnderCheck,
