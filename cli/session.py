@@ -59,8 +59,7 @@ _SELDOM_USED = (
 LOCAL_KUBECONFIG = Path("/var/lib/holdfast/admin.kubeconfig")
 """The kubeconfig of the cluster that `holdfast up` runs on this machine.
 
-Unless --kubeconfig or $KUBECONFIG is set, it takes precedence over ~/.kube/config, so that another
-tool's context cannot hide the local cluster.
+Unless --kubeconfig or $KUBECONFIG is set, `local_kubeconfig` chooses between it and ~/.kube/config.
 """
 CONTROL_UNIT = Path("/etc/systemd/system/holdfast-control.service")
 """It exists on an installed control node."""
@@ -103,7 +102,13 @@ class ClusterTarget:
         with deferring(*_SELDOM_USED):
             from holdfast.api import kubeconfig
 
-        return kubeconfig.read(self.files)
+        config = kubeconfig.read(self.files)
+        is_default = not (self.kubeconfig or os.environ.get("KUBECONFIG"))
+        if not is_default or len(config.paths) == 1:
+            return config
+        from holdfast.cli import local_kubeconfig
+
+        return local_kubeconfig.choose(config, kubeconfig.read(config.paths[1:]), self.context)
 
     @property
     def endpoint(self) -> Endpoint:

@@ -295,7 +295,7 @@ def update(path: Path, tree: Mapping[str, Any]) -> None:
     """
     clusters = read((path,)).clusters if path.exists() else {}
     new_cluster = dict(entries(tree, *_CLUSTERS, path))[NAME]
-    if len(clusters) > 1 and NAME in clusters and not _is_same_cluster(clusters[NAME], new_cluster):
+    if len(clusters) > 1 and NAME in clusters and not is_same_cluster(clusters[NAME], new_cluster):
         raise _name_taken(path)
     merged = _merge_into_file(path, tree)
     save(path, {**merged, "current-context": merged.get("current-context") or NAME})
@@ -353,7 +353,7 @@ def join(files: tuple[Path, ...], own: Path) -> Path:
         existing, incoming = (
             dict(entries(source, *_CLUSTERS, path)).get(NAME) for source in (parse(path), tree)
         )
-        if existing and incoming and not _is_same_cluster(existing, incoming):
+        if existing and incoming and not is_same_cluster(existing, incoming):
             raise _name_taken(path)
     merge_into(path, tree)
     return path
@@ -365,7 +365,7 @@ def _name_taken(path: Path) -> ApiError:
     return ApiError(Reason.CONFLICT, message)
 
 
-def _is_same_cluster(existing: Mapping[str, Any], incoming: Mapping[str, Any]) -> bool:
+def is_same_cluster(existing: Mapping[str, Any], incoming: Mapping[str, Any]) -> bool:
     """Return whether two cluster entries have the same ID, CA or endpoints.
 
     The same endpoints with a different CA mean that the cluster was recreated.
