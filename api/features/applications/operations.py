@@ -28,6 +28,7 @@ from holdfast.api.features.releases.records import (
     IN_EFFECT,
     ObjectChange,
     ReleasePhase,
+    ReleasePlan,
     StoredRelease,
     undo_range,
 )
@@ -110,7 +111,7 @@ def undoing(
     async def draft(history: Sequence[StoredRelease]) -> ReleaseDraft:
         target, undone = undo_range(history, number)
         live = await application.trees(client)
-        wanted = await asyncio.to_thread(changes.undo, (each.plan() for each in undone), live)
+        wanted = await asyncio.to_thread(changes.undo, map(_plan_to_undo, undone), live)
         if not allows_detach:
             changes.check_detached(wanted, live)
         await _check_names(client, application, wanted)
@@ -148,6 +149,17 @@ async def run_task(client: Client, application: Application, service: str) -> Jo
     cron_job = await client.get("cronjobs.batch", task["metadata"]["name"], application.namespace)
     job = cron_jobs.manual_job(cron_job, {"generateName": f"{cron_job.metadata.name[:50]}-manual-"})
     return await client.create("jobs.batch", objects.message_of(job), application.namespace)
+
+
+def _plan_to_undo(release: StoredRelease) -> ReleasePlan:
+    """Releases outlive `compose down`, and taking back the next start would delete everything."""
+    if (plan := release.plan()).is_first:
+        raise ApiError(
+            Reason.BAD_REQUEST,
+            f"release {release.info.number} has created the application anew, so an undo cannot go"
+            " further back: deploy the earlier version instead",
+        )
+    return plan
 
 
 def _commit_of(history: Sequence[StoredRelease]) -> str:

@@ -131,6 +131,7 @@ def test_variables_stay_until_the_data_is_deleted(production, files):
     production.run("compose", "up", "-d")
     assert variables() == "KEY=secret\n"
     assert "set KEY" in production.run("app", "releases")
+    assert "cannot go further back" in production.refused("app", "undo", "1")
 
     write(files, production.namespace, [], ["other"])
     production.run(*DEPLOY)
