@@ -182,8 +182,8 @@ def _project_preparer(
     options = loader.LoadOptions(
         str(Path.cwd()), dict(os.environ), opts["files"], opts["name"] or "", "", env_names
     )
-    warn = WarningPrinter().warn
-    project = loader.load(options, LocalFiles(), warn)
+    files, warn = LocalFiles(), WarningPrinter().warn
+    project = loader.load(options, files, warn)
     if not (selected := project.select(())):
         raise click.ClickException(
             f"{project.source}: no service is defined or has an active profile"
@@ -201,6 +201,7 @@ def _project_preparer(
         is_deploy=True,
         start_s=opts["start_s"],
         is_dry_run=opts["dry_run"] != "none",
+        private_files=[*files.env_files(), *target.files],
     )
 
     async def prepare(client: Client) -> tuple[ReleaseClient, Drafter]:
@@ -252,7 +253,8 @@ def _site_preparer(target: ClusterTarget, folder: Path | None, opts: dict[str, A
 
         if dockerfile is not None:
             await drafter_of(replace(site, image="unbuilt"))(())  # It reports mistakes at once.
-            site = await _build(client, site, dockerfile, opts)
+            private = [*filter(None, [opts["env_file"]]), *target.files]
+            site = await _build(client, site, dockerfile, private, opts)
         return application.releases(client), drafter_of(site)
 
     return prepare
@@ -316,12 +318,14 @@ def _read_procfile(folder: Path) -> dict[str, list[str]]:
         return procfiles.parse(text)
 
 
-async def _build(client: Client, site: Site, dockerfile: Path, opts: dict[str, Any]) -> Site:
+async def _build(
+    client: Client, site: Site, dockerfile: Path, private: Sequence[Path], opts: dict[str, Any]
+) -> Site:
     builder = builders.find(opts["builder"], site.name, "--image")
     pusher, repository = ImagePusher(client, site.namespace), names.STORED_IMAGES + site.name
     platform = next(iter(await pusher.platforms()), "")
-    flags = f"--file={dockerfile}", f"--tag={repository}"
-    request = publisher.BuildRequest(str(dockerfile.parent), flags, platform)
+    folder, flags = str(dockerfile.parent), [f"--tag={repository}"]
+    request = publisher.BuildRequest(folder, dockerfile, flags, platform, private=private)
     async with publisher.build(builder, request, repository, pusher=pusher) as built:
         if opts["dry_run"] == "none":
             click.echo(await built.push(pusher), err=not opts["output"].table)

@@ -70,13 +70,17 @@ def find_builder(preferred: str | None, services: Sequence[str]) -> str:
     return builders.find(preferred, ", ".join(services), "--no-build")
 
 
-def request_of(builder: str, project: ComposeProject, name: str, platform: str) -> BuildRequest:
-    """Return how to build a service, for `platform` unless it has its own. Raises ApiError."""
+def request_of(
+    builder: str, project: ComposeProject, name: str, platform: str, private: Sequence[Path] = ()
+) -> BuildRequest:
+    """Return how to build a service, for `platform` unless it has its own. Raises ApiError.
+
+    The `private` files stay out of the image, and so do those of the project's secrets.
+    """
     build: dict[str, Any] = project.services[name]["build"]
-    arguments = []
-    if "dockerfile_inline" not in build:
-        folder = build["context"] if build["context"].startswith("/") else ""
-        arguments.append(f"--file={Path(folder, build['dockerfile'])}")
+    folder = build["context"] if build["context"].startswith("/") else ""
+    is_inline = "dockerfile_inline" in build
+    dockerfile = build["dockerfile_inline"] if is_inline else Path(folder, build["dockerfile"])
     values = {
         "tag": [containers.image_name(project, name), *build.get("tags", ())],
         "label": [f"{key}={value}" for key, value in build.get("labels", {}).items()],
@@ -87,7 +91,7 @@ def request_of(builder: str, project: ComposeProject, name: str, platform: str) 
         "network": [build.get("network")],
         "shm-size": [build.get("shm_size")],
     }
-    arguments += [f"--{flag}={value}" for flag in values for value in values[flag] if value]
+    arguments = [f"--{flag}={value}" for flag in values for value in values[flag] if value]
     arguments += ["--no-cache"] if build.get("no_cache") else []
     if build.get("pull"):
         arguments.append("--pull" if builder == "docker" else "--pull-always")
@@ -111,9 +115,9 @@ def request_of(builder: str, project: ComposeProject, name: str, platform: str) 
             raise invalid(f"secrets.{secret['source']}", "a build needs a file or a set variable")
         arguments.append(f"--secret=id={secret.get('target', secret['source'])},{source}")
     platform = project.services[name].get("platform") or platform
-    return BuildRequest(
-        build["context"], arguments, platform, environment, build.get("dockerfile_inline")
-    )
+    declared_files = (each.get("file") for each in project.model.get("secrets", {}).values())
+    private = [*private, *map(Path, filter(None, declared_files))]
+    return BuildRequest(build["context"], dockerfile, arguments, platform, environment, private)
 
 
 def result_of(built: FinishedBuild, built_as: str, architecture: str) -> ServiceBuild:

@@ -114,8 +114,8 @@ def _load_options() -> loader.LoadOptions:
     )
 
 
-def _load() -> ComposeProject:
-    return loader.load(_load_options(), LocalFiles(), WarningPrinter().warn)
+def _load(files: LocalFiles | None = None) -> ComposeProject:
+    return loader.load(_load_options(), files or LocalFiles(), WarningPrinter().warn)
 
 
 def _identify(services: Sequence[str]) -> tuple[str, ComposeProject | None]:
@@ -246,7 +246,9 @@ def up(
     options = UpOptions(**flags)
     if options.build and options.no_build:
         raise click.UsageError("--build and --no-build cannot be used together")
-    project, failures = _load(), ErrorCollector()
+    files, failures = LocalFiles(), ErrorCollector()
+    project = _load(files)
+    options = replace(options, private_files=[*files.env_files(), *target.files])
     selected = project.select(services, with_dependencies=not no_deps)
     if not selected:
         raise click.ClickException(

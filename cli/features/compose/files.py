@@ -17,6 +17,13 @@ SNAPSHOT_ENTRIES_MAX = 200
 class LocalFiles:
     """A `ProjectFiles` that reads real files."""
 
+    def __init__(self) -> None:
+        self._read: list[Path] = []
+
+    def env_files(self) -> list[Path]:
+        """Return the files that were read and are not Compose files. Call it after loading."""
+        return [path for path in self._read if path.suffix not in (".yaml", ".yml", ".json")]
+
     def is_file(self, path: str) -> bool:
         """Return whether something other than a directory exists at `path`."""
         return os.path.exists(path) and not os.path.isdir(path)  # noqa: PTH110, PTH112
@@ -27,6 +34,7 @@ class LocalFiles:
             if path == STDIN:
                 data = sys.stdin.buffer.read(FILE_BYTES_MAX + 1)
             else:
+                self._read.append(Path(path))
                 with Path(path).open("rb") as file:
                     data = file.read(FILE_BYTES_MAX + 1)
         except (OSError, ValueError) as error:

@@ -99,6 +99,8 @@ class UpOptions:
     """The time that the user allows for the start of a pod, or 0 if none was named."""
     is_dry_run: bool = False
     """Whether images are only built, and nothing is written."""
+    private_files: Sequence[Path] = ()
+    """The env files and kubeconfigs that the command has read, which no image may get unasked."""
 
 
 class ProjectStartup:
@@ -403,7 +405,9 @@ class ProjectStartup:
                 )
                 with located(f"services.{name}.build"):
                     if built is None:
-                        request = builds.request_of(builder, project, name, platform)
+                        request = builds.request_of(
+                            builder, project, name, platform, self._options.private_files
+                        )
                         building = publisher.build(
                             builder, request, repository, for_import=imports, pusher=pusher
                         )

@@ -142,10 +142,13 @@ async def run(
     arguments: Sequence[str],
     environment: Mapping[str, str] | None = None,
     *,
-    stdin: str | None = None,
+    stdin: Path | None = None,
     stdout: IO[bytes] | None = None,
 ) -> None:
-    """Run a builder with its output on standard error, or copied through a pipe to `stdout`."""
+    """Run a builder with its output on standard error, or copied through a pipe to `stdout`.
+
+    The file `stdin` goes through a pipe too. Give at most one of the two.
+    """
     process = await asyncio.create_subprocess_exec(
         *arguments,
         env={**os.environ, **(environment or {})},
@@ -154,9 +157,11 @@ async def run(
         limit=_PIPE_BYTES,
     )
     try:
+        if stdin and process.stdin:
+            await _feed(process.stdin, stdin)
         while stdout and process.stdout and (data := await process.stdout.read(_PIPE_BYTES)):
             stdout.write(data)
-        await process.communicate(None if stdin is None else stdin.encode())
+        await process.communicate()
         code = process.returncode
     finally:
         if process.returncode is None:
@@ -166,3 +171,11 @@ async def run(
         raise ApiError(
             Reason.BAD_REQUEST, f"`{' '.join(arguments[:2])}` failed with exit code {code}"
         )
+
+
+async def _feed(pipe: asyncio.StreamWriter, path: Path) -> None:
+    """A builder that stops reading has failed, and its exit code says so."""
+    with contextlib.closing(pipe), contextlib.suppress(ConnectionError), path.open("rb") as file:
+        while data := file.read(_PIPE_BYTES):
+            pipe.write(data)
+            await pipe.drain()

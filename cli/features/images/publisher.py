@@ -5,16 +5,23 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import tempfile
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.cli.features.images import builders
+import click
+
+from holdfast.api import phrases
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.escapes import printable
+from holdfast.cli.features.images import builders, contexts
 from holdfast.cli.features.images.archives import ImageArchive, open_archive
 
 if TYPE_CHECKING:
     from holdfast.cli.features.images.push import ImagePusher
+
+_NAMED_MAX = 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,13 +29,16 @@ class BuildRequest:
     """What to build."""
 
     context: str
+    """An absolute path, or a URL."""
+    dockerfile: Path | str
+    """Its path, or its text if it is in no file."""
     flags: Sequence[str]
     """They include a `--tag`, under which the builder keeps the image and its cache."""
     platform: str
     """OS/ARCHITECTURE, or "" for the builder's own."""
     environment: Mapping[str, str] = field(default_factory=dict)
-    dockerfile_text: str | None = None
-    """A Dockerfile that is in no file."""
+    private: Collection[Path] = ()
+    """Files that are known to hold secrets. They stay out, like those that look as if they did."""
 
 
 class FinishedBuild(NamedTuple):
@@ -57,19 +67,45 @@ async def build(
     With `pusher`, the archive may lack the layers that its namespace has, and suits only that.
     """
     with tempfile.TemporaryDirectory(prefix="holdfast-build-") as directory:
-        scratch, text = Path(directory), request.dockerfile_text
+        scratch = Path(directory)
         arguments = [*builders.build_arguments(builder, scratch), *request.flags]
         arguments += [f"--platform={request.platform}"] if request.platform else []
-        if text is not None and builder == "docker":
-            arguments.append("--file=-")
-        elif text is not None:
-            await asyncio.to_thread((scratch / "Dockerfile").write_text, text, encoding="utf-8")
-            arguments.append(f"--file={scratch / 'Dockerfile'}")
-            text = None
-        await builders.run([*arguments, "--", request.context], request.environment, stdin=text)
+        try:
+            sources, stdin = await asyncio.to_thread(_prepare_sources, builder, request, scratch)
+        except OSError as error:
+            message = f"cannot prepare the build: {error.filename or scratch}: {error.strerror}"
+            raise ApiError(Reason.BAD_REQUEST, message) from None
+        await builders.run([*arguments, *sources], request.environment, stdin=stdin)
         find_known = pusher.known_layers if pusher else None
         image, path = await builders.save(
             builder, scratch, repository, for_import=for_import, find_known=find_known
         )
         with open_archive(path) as archive:
             yield FinishedBuild(image, path, archive)
+
+
+def _prepare_sources(
+    builder: str, request: BuildRequest, scratch: Path
+) -> tuple[list[str], Path | None]:
+    """Return the arguments that name the Dockerfile and the context, and the builder's input."""
+    flags, dockerfile, stdin = [], request.dockerfile, None
+    if (folder := Path(request.context)).is_absolute():  # Otherwise the builder downloads it.
+        context = contexts.examine(
+            builder, folder, dockerfile, request.environment, request.private
+        )
+        if context.reached:
+            listed = printable(phrases.join_first(context.reached, _NAMED_MAX))
+            hint = "If the build needs one, name it in a COPY of the Dockerfile."
+            click.echo(
+                f"Left out of the build, as they may hold secrets: {listed}. {hint}", err=True
+            )
+            if builder == "docker":
+                archive = scratch / "context.tar"
+                return [f"--file={context.write_archive(archive)}", "-"], archive
+        if context.left_out and builder != "docker":
+            context.write_ignore_file(scratch / "ignore")
+            flags.append(f"--ignorefile={scratch / 'ignore'}")
+    if isinstance(dockerfile, str):
+        (written := scratch / "Dockerfile").write_text(dockerfile, encoding="utf-8")
+        dockerfile, stdin = ("-", written) if builder == "docker" else (written, None)
+    return [*flags, f"--file={dockerfile}", "--", request.context], stdin

@@ -3,10 +3,11 @@
 import json
 import os
 import shutil
+import tarfile
 
 import pytest
 
-from holdfast.cli.features.images import builders
+from holdfast.cli.features.images import builders, publisher
 from holdfast.cli.features.images.archives import open_archive
 from tests.cli import harness
 from tests.machines.light.docker_daemons import docker_daemon
@@ -72,6 +73,33 @@ async def test_an_archive_for_an_import_has_the_name_of_its_image(builder, folde
     image, path = await builders.save(builder, tmp_path, "localhost/compose/web")
     with open_archive(path) as archive:
         assert [each.names for each in archive.images] == [[image]]
+
+
+@pytest.mark.parametrize("is_inline", [False, True])
+async def test_env_files_and_kubeconfigs_stay_out_of_an_image(builder, folder, is_inline):
+    text = "FROM scratch\nCOPY . /\nCOPY build.env /\n"
+    files = dict.fromkeys(("build.env", "a (1).env", "sub/.env", "keys", "page", "notes"), "A=1")
+    files |= {"ada.kubeconfig": "kind: Config\nusers: []", "Dockerfile": text}
+    files[".dockerignore"] = "notes\nb*\n!build.env\n.dockerignore"
+    (folder / "sub").mkdir()
+    for name, content in files.items():
+        (folder / name).write_text(content)
+    before = sorted(folder.rglob("*"))
+    dockerfile = text if is_inline else folder / "Dockerfile"
+    request = publisher.BuildRequest(
+        str(folder), dockerfile, ["--tag=web"], "", {}, [folder / "keys"]
+    )
+    async with publisher.build(builder, request, "localhost/web") as built:
+        with tarfile.open(
+            fileobj=built.archive.open(built.archive.images[0].layers[0][1])
+        ) as layer:
+            names = {member.name for member in layer if member.isfile()}
+    # BuildKit copies a Dockerfile that had to be added to its archive.
+    names -= (
+        {".holdfast.Dockerfile", ".dockerignore"} if is_inline and builder == "docker" else set()
+    )
+    assert names == {"Dockerfile", "build.env", "page"}
+    assert sorted(folder.rglob("*")) == before
 
 
 @pytest.mark.parametrize("image_format", ["oci", "docker"])
