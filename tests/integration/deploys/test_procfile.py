@@ -43,6 +43,8 @@ def test_a_procfile_and_one_off_commands(folder, tmp_path):
         assert first.stdout.endswith("http://shop.test/\n"), first.stderr
         assert "migrated for red" in first.stderr and "give --volume /cache" in first.stderr
         assert first.stderr.count("the image of web has a VOLUME") == 1, first.stderr
+        scale = "scale deployment/web-worker --replicas=1 -n shop"
+        assert f"holdfast {scale}" in first.stderr and ada(*scale.split()).returncode == 0
 
         failed = deploy(2, "COLOR=blue\nCRASH=1")
         assert failed.returncode == 1 and "migrated for blue" in failed.stderr
