@@ -15,7 +15,7 @@ from holdfast.api.objects import eviction, intorstring
 
 if TYPE_CHECKING:
     from holdfast.api.apps.v1.apps_pb2 import Deployment
-    from holdfast.api.core.v1.core_pb2 import Pod, VolumeSource
+    from holdfast.api.core.v1.core_pb2 import Pod, PodTemplateSpec, VolumeSource
     from holdfast.api.policy.v1.policy_pb2 import PodDisruptionBudget
 
 _SHARED_SOURCES = ("persistentVolumeClaim", "nfs", "azureFile")
@@ -31,7 +31,9 @@ class OverlapRisk(StrEnum):
     ONLY_WRITER = "it is the only replica that writes to its volume"
 
 
-def overlap_risk(pod: Pod, deployment: Deployment | None, replicas: int) -> OverlapRisk | None:
+def overlap_risk(
+    pod: Pod | PodTemplateSpec, deployment: Deployment | None, replicas: int
+) -> OverlapRisk | None:
     """Return why no replacement may start beside a pod of a workload with that many replicas."""
     if deployment is not None:
         strategy = deployment.spec.strategy
@@ -45,7 +47,7 @@ def overlap_risk(pod: Pod, deployment: Deployment | None, replicas: int) -> Over
     return OverlapRisk.ONLY_WRITER if sources and replicas <= 1 else None
 
 
-def written_sources(pod: Pod) -> list[VolumeSource]:
+def written_sources(pod: Pod | PodTemplateSpec) -> list[VolumeSource]:
     """Return the sources of the volumes that a pod can write to, and that outlive it."""
     if not pod.spec.volumes:
         return []
