@@ -213,10 +213,10 @@ RESTART_DELAY_LIMIT_S = 300
 )
 @click.option(
     "--eviction-pressure-transition-period",
-    default="4m",
-    show_default=True,
+    default="",
     metavar="DURATION",
-    help="How long to wait before clearing a pressure condition of the node.",
+    help="How long to wait before clearing a pressure condition of the node. By default, the wait"
+    " is 10s, and doubles up to 4m while the condition keeps returning.",
 )
 @click.option(
     "--pod-manifest-path",
@@ -314,17 +314,19 @@ def _run(config: NodeConfig, *, cleanup: bool) -> None:
 
 def _eviction_settings(options: SimpleNamespace) -> thresholds.EvictionSettings:
     """Return the node-pressure eviction settings from the --eviction-* flags."""
-    flag = "--eviction-pressure-transition-period"
-    return thresholds.EvictionSettings(
+    settings = thresholds.EvictionSettings(
         thresholds.parse(
             options.eviction_hard,
             options.eviction_soft,
             options.eviction_soft_grace_period,
             options.eviction_minimum_reclaim,
         ),
-        thresholds.parse_duration_s(options.eviction_pressure_transition_period, flag),
-        options.eviction_max_pod_grace_period,
+        grace_s_max=options.eviction_max_pod_grace_period,
     )
+    if not (period := options.eviction_pressure_transition_period):
+        return settings
+    period_s = thresholds.parse_duration_s(period, "--eviction-pressure-transition-period")
+    return settings._replace(transition_s=period_s, first_transition_s=period_s)
 
 
 def _log_retention(options: SimpleNamespace) -> ArchiveBudget:

@@ -38,6 +38,8 @@ PRESSURE_TAINTS = {
 """The taint for each node pressure condition."""
 SHORTAGE_OVER = "the shortage is over"
 """How the message of a pressure condition begins while only the transition period keeps it True."""
+ON_DISK = " on the disk of "
+"""In the message of DiskPressure, a directory follows this, up to a semicolon or the end."""
 _UNREACHABLE = core.Taint(key=UNREACHABLE, effect=NO_EXECUTE)
 
 

@@ -128,6 +128,10 @@ def format_problems(reply: wire.ProblemsReply, namespace: str) -> Iterator[str]:
         yield f"no problems found in {scope}"
     for problem in reply.problems:
         yield sanitize_line(f"{_name_of(problem.object, namespace)}: {problem.cause}")
+        if problem.affected:
+            more = problem.affected_count - len(problem.affected)
+            names = ", ".join(problem.affected) + (f" and {more} more" if more > 0 else "")
+            yield sanitize_line(f"  this affects {names}")
         for index, step in enumerate(steps_of(problem)):
             yield f"  or {step}" if index else f"  {step}"
     if omitted := reply.total - len(reply.problems):

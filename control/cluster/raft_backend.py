@@ -24,7 +24,8 @@ from holdfast.control.config import DEFAULT_NAME, ControlConfig
 from holdfast.control.raft.wire.repeater import HeartbeatRepeater
 from holdfast.control.raft.wire.transport import GrpcRaftTransport
 from holdfast.control.rpc.server import ListenError
-from holdfast.control.store import directory
+from holdfast.control.store import directory, reserve
+from holdfast.control.store.disk import FileDisk
 from holdfast.control.store.engine import StoreError
 from holdfast.control.store.raft_engine import RaftEngine, RaftEngineOptions
 from holdfast.control.store.replicated.members import RaftMember, successor
@@ -89,7 +90,7 @@ class RaftBackend:
         cluster_id = "" if directory.has_store(config.data_dir) else new_cluster_id
         options = RaftEngineOptions(joined.member, ()) if joined else RaftEngineOptions()
         self.engine = self.group = RaftEngine(
-            config.data_dir,
+            FileDisk(config.data_dir, reserve.BYTES),
             randomness,
             cluster_id=joined.cluster_id if joined else cluster_id,
             options=replace(options, clock=clock),

@@ -57,8 +57,6 @@ The taint may date from before a control-plane outage, and the node needs time t
 A failover waits for this only if an earlier leader added the taint."""
 FAILOVER_POLL_S = 5.0
 """How often a waiting failover is reconsidered, because it also depends on the other nodes."""
-PRESSURE_COOLDOWN_S = 60
-"""How long a pressure taint remains after the pressure has ended."""
 MANAGED_TAINTS = (
     (taints.NOT_READY, taints.NO_SCHEDULE),
     (taints.NOT_READY, taints.NO_EXECUTE),
@@ -108,7 +106,6 @@ class NodeLifecycleController:
         actions, requeue_times = self._fail_over(view, node, now)
         if failing_over := {(action.intent.namespace, action.intent.name) for action in actions}:
             pods = [pod for pod in pods if (pod.key.namespace, pod.key.name) not in failing_over]
-        requeue_times += _lingering_taints(node, now).values()
         requeue_times += [deleted_at] if deleted_at < math.inf else []
         evicts = bool(tainteviction.no_execute_taints(node)) or taints.is_out_of_service(node)
         is_dead = tainteviction.is_dead(node)
@@ -293,21 +290,6 @@ def _pressure_taints(node: core.Node) -> list[str]:
     ]
 
 
-def _lingering_taints(node: core.Node, now: float) -> dict[str, float]:
-    """Return the pressure taints that outlast their condition, with the time when each ends.
-
-    Without this delay, a node at its limit would alternate between accepting and rejecting pods.
-    """
-    existing = {taint.key for taint in node.spec.taints}
-    expiries = {
-        taints.PRESSURE_TAINTS[condition.type]: condition.lastTransitionTime.seconds
-        + PRESSURE_COOLDOWN_S
-        for condition in node.status.conditions
-        if condition.status != "True" and taints.PRESSURE_TAINTS.get(condition.type) in existing
-    }
-    return {key: end for key, end in expiries.items() if end > now}
-
-
 def _update_taints(entry: CacheEntry, now: float) -> WriteAction | None:
     """Return the write that updates the managed taints, or None if they are correct."""
     node: core.Node = entry.message
@@ -319,8 +301,7 @@ def _update_taints(entry: CacheEntry, now: float) -> WriteAction | None:
         wanted[MANAGED_TAINTS[1]] = None
     if node.spec.unschedulable:
         wanted[MANAGED_TAINTS[2]] = None
-    pressure_keys = (*_pressure_taints(node), *_lingering_taints(node, now))
-    wanted.update(dict.fromkeys((key, taints.NO_SCHEDULE) for key in pressure_keys))
+    wanted.update(dict.fromkeys((key, taints.NO_SCHEDULE) for key in _pressure_taints(node)))
     retained = [taint for taint in node.spec.taints if _taint_id(taint) not in MANAGED_TAINTS]
     if not tainteviction.is_dead(node):
         # Only this code removes the `lease-over` taint, because by now every deletion that the

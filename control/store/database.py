@@ -10,12 +10,14 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Concatenate, ParamSpec, TypeVar
 
 import aiosqlite
 
 from holdfast.control.store.engine import CorruptStoreError, DiskFullError, FatalStoreError
+from holdfast.control.store.reserve import SLICE_BYTES, DiskReserve
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -45,17 +47,27 @@ _PRAGMAS = (
 class Database:
     """An open SQLite connection. Calls run one at a time, in submission order."""
 
-    def __init__(self, connection: aiosqlite.Connection, path: Path) -> None:
+    def __init__(
+        self, connection: aiosqlite.Connection, path: Path, reserve: DiskReserve | None = None
+    ) -> None:
         self._connection = connection
         self._path = path
+        self._reserve = reserve
 
     @classmethod
-    async def open(cls, path: Path, cache_bytes: int, *, reads: bool = False) -> Database:
+    async def open(
+        cls,
+        path: Path,
+        cache_bytes: int,
+        *,
+        reads: bool = False,
+        reserve: DiskReserve | None = None,
+    ) -> Database:
         """Open an existing database file. Raise FatalStoreError if SQLite rejects it.
 
         `reads` makes the connection read-only: it never writes or checkpoints, even when it closes.
         Only one connection may write or checkpoint, because SQLite before 3.51.3 can lose pages if
-        a second one checkpoints.
+        a second one checkpoints. With a `reserve`, a call that finds the disk full is repeated.
         """
         try:
             connection = await aiosqlite.connect(
@@ -66,7 +78,7 @@ class Database:
             )
         except sqlite3.Error as error:
             raise _translate_error(error, path) from error
-        database = cls(connection, path)
+        database = cls(connection, path, reserve)
         try:
             mode = () if reads else ("PRAGMA journal_mode = WAL",)
             sizes = (
@@ -89,8 +101,10 @@ class Database:
         """Run a function on the connection in its thread."""
         connection = self._connection
         try:
-            raw = connection._conn  # noqa: SLF001
-            return await connection._execute(work, raw, *args, **kwargs)  # type: ignore[no-any-return,no-untyped-call]  # noqa: SLF001
+            call = partial(work, connection._conn, *args, **kwargs)  # noqa: SLF001
+            if self._reserve is not None:
+                call = partial(_call_with_reserve, call, self._reserve)
+            return await connection._execute(call)  # type: ignore[no-any-return,no-untyped-call]  # noqa: SLF001
         except sqlite3.Error as error:
             raise _translate_error(error, self._path) from error
 
@@ -117,6 +131,20 @@ class Database:
     async def close(self) -> None:
         """Wait for running calls, then close the connection and stop its thread."""
         await self._connection.close()
+
+
+def _call_with_reserve(call: Callable[[], T], reserve: DiskReserve) -> T:
+    """Repeat a call while the disk is full, and release twice as much of the reserve each time."""
+    reserve.refill()
+    release_bytes = SLICE_BYTES
+    while True:
+        try:
+            return call()
+        except sqlite3.Error as error:
+            is_full = getattr(error, "sqlite_errorcode", 0) in _DISK_FULL_CODES
+            if not is_full or not reserve.release(release_bytes):
+                raise
+        release_bytes *= 2
 
 
 def _uri(path: Path, mode: str) -> str:

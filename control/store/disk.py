@@ -15,6 +15,7 @@ from typing import Concatenate, ParamSpec, Protocol, TypeVar
 
 from holdfast.control.store import directory
 from holdfast.control.store.database import Database
+from holdfast.control.store.reserve import DiskReserve
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -93,10 +94,11 @@ SNAPSHOT_CACHE_BYTES = 2 << 20
 
 
 class FileDisk:
-    """A `Disk` backed by a data directory."""
+    """A `Disk` backed by a data directory, with `reserve_bytes` set aside for a full disk."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, reserve_bytes: int = 0) -> None:
         self.path = path
+        self._reserve = DiskReserve(path, reserve_bytes) if reserve_bytes else None
         self._lock = -1
 
     @property
@@ -124,7 +126,8 @@ class FileDisk:
 
     async def connect(self, cache_bytes: int, *, reads: bool = False) -> Database:
         """See Disk."""
-        return await Database.open(self.path / directory.FILE, cache_bytes, reads=reads)
+        path, reserve = self.path / directory.FILE, None if reads else self._reserve
+        return await Database.open(path, cache_bytes, reads=reads, reserve=reserve)
 
     async def open_snapshot(self) -> Database:
         """See Disk."""

@@ -17,6 +17,7 @@ from typing import NamedTuple
 import structlog
 
 from holdfast.api.objects.pods import mirrors
+from holdfast.api.objects.taints import ON_DISK
 from holdfast.node.cgroups import CgroupManager
 from holdfast.node.dependencies import NodeDependencies
 from holdfast.node.eviction import pressure, ranking
@@ -38,6 +39,9 @@ POD_CLEANUP_S = 30.0
 """The longest wait for an evicted pod's cleanup before the next pod is evicted."""
 RECLAIMED_ITEMS_MAX = 10_000
 """The most items that one reclaimer erases in one attempt."""
+NOT_THE_PODS = (
+    "no pod is evicted, because persistent volumes, images in use or other programs fill the disk"
+)
 _PROCESSES_MAX = ("/proc/sys/kernel/pid_max", "/proc/sys/kernel/threads-max")
 
 log = structlog.get_logger()
@@ -81,11 +85,14 @@ class EvictionManager:
         self._callbacks = callbacks
         self._image_directory: Path | None = None
         self._state = PressureState()
+        self._observed: Mapping[EvictionSignal, SignalObservation] = {}
+        self._reported: Mapping[str, str] = {}  # The messages of the conditions.
         # The signals other than memory (disks and PIDs), as they were last polled.
         self._disk_and_pid_signals: Mapping[EvictionSignal, SignalObservation] = {}
         self._next_disk_and_pid_poll_at = 0.0
         self._victim = ""  # The UID of the pod that was evicted last.
         self._retry_at = 0.0
+        self._is_eviction_futile = False  # A disk is short, and no pod is worth evicting.
 
     async def run(self) -> None:
         """Check the signals and act on them, until cancelled."""
@@ -95,17 +102,37 @@ class EvictionManager:
 
     async def synchronize(self) -> float:
         """Check the signals once and act on them. Return the seconds until the next check."""
-        observed, before, now = await self._observe(), self._state, self._clock()
-        thresholds, transition_s = self._settings.thresholds, self._settings.transition_s
-        state = self._state = pressure.evaluate(thresholds, observed, before, transition_s, now)
-        if state.messages != before.messages:
-            self._callbacks.set_conditions(state.messages)
+        await self._observe()
+        settings, now = self._settings, self._clock()
+        state = self._state = pressure.evaluate(
+            settings.thresholds,
+            self._observed,
+            self._state,
+            settings.transition_s,
+            now,
+            settings.first_transition_s,
+        )
+        self._report_conditions()
         # `state.due` holds the thresholds that require an eviction, with those for memory first.
         if state.due and (now >= self._retry_at or self._victim_is_gone()):
-            await self._reclaim(state.due, observed)
-        return pressure.next_poll_s(thresholds, observed)
+            await self._reclaim(state.due)
+        return pressure.next_poll_s(settings.thresholds, self._observed)
 
-    async def _observe(self) -> dict[EvictionSignal, SignalObservation]:
+    def _report_conditions(self) -> None:
+        messages = self._state.messages
+        if not any(pressure.CONDITIONS[each.signal] == DISK for each in self._state.due):
+            self._is_eviction_futile = False
+        signal = messages.get(DISK, "").partition(".")[0]
+        directories = {"nodefs": self._deps.node_context.data, "imagefs": self._image_directory}
+        if directory := directories.get(signal):
+            messages[DISK] += f"{ON_DISK}{directory}"
+        if self._is_eviction_futile:
+            messages[DISK] += f"; {NOT_THE_PODS}"
+        if messages != self._reported:
+            self._reported = messages
+            self._callbacks.set_conditions(messages)
+
+    async def _observe(self) -> None:
         cgroups = self._deps.cgroups
         cgroup_reader = CgroupReader(cgroups.mount, cgroups.version)
         if self._image_directory is None:
@@ -117,7 +144,7 @@ class EvictionManager:
             self._disk_and_pid_signals = await asyncio.to_thread(
                 disks_and_pids, self._deps.node_context.data, self._image_directory, cgroups
             )
-        return {
+        self._observed = {
             **await asyncio.to_thread(observe_memory, cgroup_reader, cgroups.top),
             **self._disk_and_pid_signals,
         }
@@ -131,41 +158,40 @@ class EvictionManager:
             return False
         return not self._deps.node_context.pod_directory(self._victim).exists()
 
-    async def _reclaim(
-        self, due: Sequence[EvictionThreshold], observed: Mapping[EvictionSignal, SignalObservation]
-    ) -> None:
-        threshold = due[0]
-        resource = ranking.resource(threshold.signal)
+    async def _reclaim(self, due: Sequence[EvictionThreshold]) -> None:
+        """Free what the first of these thresholds needs, or else what the next one does."""
         self._victim, self._retry_at = "", self._clock() + RETRY_S
+        resource = ranking.resource(due[0].signal)
         self._callbacks.record("EvictionThresholdMet", f"Attempting to reclaim {resource}")
-        if pressure.CONDITIONS[threshold.signal] == DISK:
-            await self._callbacks.reclaim_disk()
-            observed = await self._run_reclaimers(due)
-            if not pressure.any_is_unresolved(due, observed):
-                return
-            await self._stats.count_files(force=True)
-        await self._evict(threshold, observed[threshold.signal])
-
-    async def _run_reclaimers(
-        self, due: Sequence[EvictionThreshold]
-    ) -> Mapping[EvictionSignal, SignalObservation]:
-        """Erase one item at a time while the agent's disk is short. Return the signals then.
-
-        What a reclaimer erases cannot be fetched again, so it comes after unused images.
-        """
         on_disk = [each for each in due if pressure.CONDITIONS[each.signal] == DISK]
-        if self._has_dedicated_image_fs():
-            on_disk = [each for each in on_disk if each.signal.startswith("nodefs.")]
-        observed = await self._observe()
+        for threshold in due:
+            if threshold in on_disk[:1]:
+                await self._reclaim_disk(on_disk)
+            observed = self._observed
+            is_due = pressure.any_is_unresolved([threshold], observed)
+            if is_due and await self._evict(threshold, observed[threshold.signal]):
+                self._is_eviction_futile = False
+                return
+        self._is_eviction_futile = pressure.any_is_unresolved(on_disk, self._observed)
+
+    async def _reclaim_disk(self, due: Sequence[EvictionThreshold]) -> None:
+        """Remove what no pod needs until no threshold is met, and measure the pods if one is."""
+        is_shared = not self._has_dedicated_image_fs()
+        of_agent = [each for each in due if is_shared or each.signal.startswith("nodefs.")]
         for reclaim in self._callbacks.reclaimers:
             for _ in range(RECLAIMED_ITEMS_MAX):
-                if not pressure.any_is_unresolved(on_disk, observed) or not await reclaim():
+                if not pressure.any_is_unresolved(of_agent, self._observed) or not await reclaim():
                     break
-                observed = await self._observe()
-        return observed
+                await self._observe()
+        if pressure.any_is_unresolved(due, self._observed):
+            await self._callbacks.reclaim_disk()
+            await self._observe()
+        # While the shortage lasts, the collector's own measurements are recent enough.
+        if pressure.any_is_unresolved(due, self._observed) and not self._is_eviction_futile:
+            await self._stats.count_files(force=True)
 
-    async def _evict(self, threshold: EvictionThreshold, observed: SignalObservation) -> None:
-        """Evict the highest-ranked pod, if any can be evicted."""
+    async def _evict(self, threshold: EvictionThreshold, observed: SignalObservation) -> bool:
+        """Evict the highest-ranked pod. Return False if no pod is worth evicting."""
         reading = await self._stats.measure()
         pods = {}
         if reading is not None:
@@ -175,18 +201,16 @@ class EvictionManager:
                 if uid in self._machines and self._is_evictable(self._machines[uid])
             }
         dedicated_image_fs = self._has_dedicated_image_fs()
-        ranked = ranking.rank_pods(
-            (
-                ranking.build_candidate(
-                    machine.pod, counters, threshold.signal, dedicated_image_fs=dedicated_image_fs
-                )
-                for machine, counters in pods.values()
-            ),
-            threshold.signal,
+        candidates = (
+            ranking.build_candidate(
+                machine.pod, counters, threshold.signal, dedicated_image_fs=dedicated_image_fs
+            )
+            for machine, counters in pods.values()
         )
-        if not ranked:
-            log.warning("no pod can be evicted", lacking=threshold.signal, left=observed.available)
-            return
+        helpful = ranking.worth_evicting(candidates, threshold, observed)
+        if not (ranked := ranking.rank_pods(helpful, threshold.signal)):
+            log.warning("no eviction would help", lacking=threshold.signal, left=observed.available)
+            return False
         machine, counters = pods[ranked[0].uid]
         message = ranking.eviction_message(machine.pod, counters, threshold, observed)
         log.warning("evicting a pod", pod=machine.pod.metadata.name, why=message)
@@ -194,6 +218,7 @@ class EvictionManager:
         self._callbacks.deliver(
             machine.uid, PodEvicted(message, self._grace_s(threshold, machine), True)
         )
+        return True
 
     def _is_evictable(self, machine: PodMachine) -> bool:
         """Return whether a pod can be evicted.

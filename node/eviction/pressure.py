@@ -3,11 +3,15 @@
 As in the kubelet, a condition becomes True as soon as a threshold is met. Evictions start after the
 threshold's grace period, and continue until its minimum reclaim is also free.
 
+A condition ends soon after its shortage. If it keeps returning, it stays longer each time, so that
+a node at its limit does not alternate between accepting and rejecting pods.
+
 Pure module: no I/O, clock or randomness.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
@@ -34,6 +38,8 @@ PLENTIFUL_S, USUAL_S, SCARCE_S = 5.0, 1.0, 0.2
 """The longest polling interval, the usual one, and the one while memory is scarce."""
 SHORTAGE_OVER_S = 10.0
 """How long a shortage must be over before the condition says so. This limits status updates."""
+RECURRENCE_S = 600.0
+"""A shortage that begins within this time after the last one counts as its return."""
 
 
 class SignalObservation(NamedTuple):
@@ -51,6 +57,15 @@ class MetThreshold(NamedTuple):
     """The time from which the threshold has been met without interruption."""
 
 
+class Shortage(NamedTuple):
+    """The latest shortage behind one type of condition."""
+
+    met_at: float
+    """When a threshold was last met."""
+    transition_s: float
+    """How long the condition stays True after that."""
+
+
 class PressureState(NamedTuple):
     """The result of one evaluation, which is also the input of the next."""
 
@@ -59,6 +74,8 @@ class PressureState(NamedTuple):
     """The active conditions by type, each with its message and the time it was last observed."""
     due: tuple[EvictionThreshold, ...] = ()
     """The thresholds that require an eviction, with those for memory first."""
+    shortages: Mapping[str, Shortage] = {}
+    """The latest shortage by the condition's type, also after the condition has ended."""
 
     @property
     def messages(self) -> dict[str, str]:
@@ -72,10 +89,12 @@ def evaluate(
     before: PressureState,
     transition_s: float,
     now: float,
+    first_transition_s: float = math.inf,
 ) -> PressureState:
     """Evaluate the thresholds against the `observed` signals. `before` is the previous result.
 
-    A condition stays True for `transition_s` after its threshold was last met.
+    A condition stays True for `first_transition_s` after its threshold was last met. That time
+    doubles whenever the condition returns, up to `transition_s`.
     """
     met_since = {threshold.threshold: threshold.since for threshold in before.met}
     met = tuple(
@@ -83,24 +102,33 @@ def evaluate(
         for threshold in thresholds
         if is_met(threshold, observed, with_minimum_reclaim=threshold in before.due)
     )
-    period = times.duration_text(round(transition_s * 1e9))
-    over = f"{SHORTAGE_OVER}, and the condition ends within {period}"
+    shortages = dict(before.shortages)
     conditions = {
-        condition_type: (message if now - met_at < SHORTAGE_OVER_S else over, met_at)
+        condition_type: (_aged(message, shortages[condition_type], now), met_at)
         for condition_type, (message, met_at) in before.conditions.items()
-        if now - met_at < transition_s
+        if now - met_at < shortages[condition_type].transition_s
     }
     for threshold, _ in met:
         condition_type = CONDITIONS[threshold.signal]
-        message = (
-            conditions[condition_type][0]
-            if condition_type in conditions and conditions[condition_type][0] != over
-            else condition_message(threshold, observed[threshold.signal])
-        )
+        message, _ = conditions.get(condition_type, ("", now))
+        if not message or message.startswith(SHORTAGE_OVER):
+            message = condition_message(threshold, observed[threshold.signal])
         conditions[condition_type] = message, now
+        last, hold_s = before.shortages.get(condition_type), first_transition_s
+        if last is not None and now - last.met_at < RECURRENCE_S + last.transition_s:
+            hold_s = last.transition_s * (1 if condition_type in before.conditions else 2)
+        shortages[condition_type] = Shortage(now, min(hold_s, transition_s))
     due = [threshold for threshold, met_at in met if now - met_at >= threshold.grace_s]
     due.sort(key=lambda threshold: CONDITIONS[threshold.signal] != MEMORY)
-    return PressureState(met, conditions, tuple(due))
+    return PressureState(met, conditions, tuple(due), shortages)
+
+
+def _aged(message: str, shortage: Shortage, now: float) -> str:
+    """Return a condition's message, or else that its shortage is over."""
+    if now - shortage.met_at < SHORTAGE_OVER_S:
+        return message
+    period = times.duration_text(round(shortage.transition_s * 1e9))
+    return f"{SHORTAGE_OVER}, and the condition ends within {period}"
 
 
 def is_met(

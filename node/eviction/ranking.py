@@ -2,7 +2,8 @@
 
 The order is the kubelet's (pkg/kubelet/eviction/helpers.go): pods that exceed their requests, then
 lower priority, then the largest excess. One difference is that critical pods are evicted when no
-other pod is left. The kubelet never evicts them.
+other pod is left. The kubelet never evicts them. Another is that a full disk evicts only pods whose
+files matter, whereas the kubelet evicts one pod after the other even if that frees nothing.
 
 A signal measures either bytes or, if `is_counted` is true for it, a number of inodes or processes.
 
@@ -16,12 +17,22 @@ from typing import NamedTuple
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects import requests
-from holdfast.node.eviction.pressure import SignalObservation, format_amount, is_counted
+from holdfast.node.eviction.pressure import (
+    CONDITIONS,
+    DISK,
+    SignalObservation,
+    format_amount,
+    is_counted,
+)
 from holdfast.node.eviction.thresholds import EvictionSignal, EvictionThreshold
 from holdfast.node.stats.counters import PodCounters
 
 CRITICAL = 2_000_000_000
 """The lowest priority of a system-critical pod."""
+NOTABLE_BYTES, NOTABLE_INODES = 256 << 20, 10_000
+"""A pod's files matter on any disk from this amount, which is well above that of rotated logs."""
+NOTABLE_DIVISOR = 10
+"""An amount is negligible beside one that is this many times as large."""
 
 _RESOURCES = {
     EvictionSignal.MEMORY: "memory",
@@ -72,6 +83,27 @@ def _usage(counters: PodCounters, signal: EvictionSignal, *, dedicated_image_fs:
         return total
     is_image_signal = signal in (EvictionSignal.IMAGE_DISK, EvictionSignal.IMAGE_INODES)
     return in_layers if is_image_signal else total - in_layers
+
+
+def worth_evicting(
+    candidates: Iterable[EvictionCandidate],
+    threshold: EvictionThreshold,
+    observed: SignalObservation,
+) -> list[EvictionCandidate]:
+    """Return the candidates whose eviction relieves a shortage.
+
+    On a disk, a pod's files must be notable, and those of all such pods must make up a notable part
+    of what is missing. Otherwise something else fills the disk, such as a persistent volume.
+    """
+    if CONDITIONS[threshold.signal] != DISK:
+        return list(candidates)
+    minimum = threshold.minimum.resolve(observed.capacity)
+    always_notable = NOTABLE_INODES if is_counted(threshold.signal) else NOTABLE_BYTES
+    notable = [
+        pod for pod in candidates if pod.used > min(minimum // NOTABLE_DIVISOR, always_notable)
+    ]
+    missing = minimum - observed.available
+    return notable if NOTABLE_DIVISOR * sum(pod.used for pod in notable) >= missing else []
 
 
 def rank_pods(

@@ -74,12 +74,14 @@ class EvictionSettings(NamedTuple):
 
     thresholds: tuple[EvictionThreshold, ...]
     transition_s: float = 240.0
-    """How long a pressure condition stays True after its threshold was last met."""
+    """The longest that a pressure condition stays True after its threshold was last met."""
     grace_s_max: int = 0
     """The maximum grace period for pods that are evicted by a soft threshold.
 
     A negative value gives each pod its own full grace period.
     """
+    first_transition_s: float = 10.0
+    """How long the condition stays the first time. That doubles whenever it soon returns."""
 
     def hard_minimum(self, signal: EvictionSignal, capacity: int) -> int:
         """Return a signal's hard threshold, below which pods are evicted at once, or 0 if unset."""

@@ -161,7 +161,7 @@ def _evicted_suffix(
     context: DiagnosisContext, node: core.Node, shortage: core.NodeCondition
 ) -> str:
     """Name the pods that were evicted during a shortage, which are those that took most."""
-    if shortage.type not in ("MemoryPressure", "PIDPressure"):
+    if shortage.type not in taints.PRESSURE_TAINTS:
         return ""
     began_at = shortage.lastTransitionTime.seconds - 1  # The times are rounded.
     names = sorted(
@@ -178,7 +178,8 @@ def _condition_steps(name: str, condition: core.NodeCondition) -> list[RecoveryS
         return [repair_step(name, "start netproxy")]
     # The message of DiskPressure begins with the eviction signal.
     file_system, _, measure = condition.message.partition(" ")[0].partition(".")
-    if directory := _SIGNAL_DIRECTORIES.get(file_system):
+    if usual := _SIGNAL_DIRECTORIES.get(file_system):
+        directory = condition.message.partition(taints.ON_DISK)[2].partition(";")[0] or usual
         return [disk_usage_step(PurePath(directory), name, of_inodes=measure == "inodesFree")]
     return []
 

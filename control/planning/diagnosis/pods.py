@@ -184,13 +184,17 @@ def _origins(context: DiagnosisContext, entry: CacheEntry) -> list[Key]:
 
 
 def _suffers_from_pressure(context: DiagnosisContext, entry: CacheEntry[core.Pod]) -> bool:
-    """Return whether a pod's node is short of a resource, and has evicted it or has a full disk."""
+    """Return whether a shortage on a pod's node has evicted it, or leaves it no room to write."""
     node = context.cluster.get("nodes", "", entry.message.spec.nodeName)
     if node is None:
         return False
     if entry.message.status.reason == "Evicted":
         return nodes.has_pressure(node.message)
-    return readiness.is_true(node.message.status.conditions, "DiskPressure") and any(
+    if not readiness.is_true(node.message.status.conditions, "DiskPressure"):
+        return False
+    # The node passes on the errors of the kernel and the runtime only as text.
+    errors = (pod_problems.mount_error(entry.message), *(e.message for e in context.events(entry)))
+    return any("no space left" in error.lower() for error in errors) or any(
         problem.reason == fault_events.VOLUME_FULL
         for problem in signals.diagnose(context, entry, as_server=False).problems
     )
@@ -254,6 +258,9 @@ def on_node(context: DiagnosisContext, entry: CacheEntry) -> Diagnosis:
         _add_signals(context, entry, diagnosis)
     if not diagnosis.problems or pod.status.phase == "Succeeded":
         return diagnosis
+    if _suffers_from_pressure(context, entry) and context.may_read("nodes", "", pod.spec.nodeName):
+        hint = "find out what its node is short of"
+        diagnosis.suggest(hint, f"holdfast why node/{pod.spec.nodeName}")
     if readiness.pod_active(pod) and not readiness.pod_ready(pod):
         add_claims(context, pod, diagnosis)
     generic.add_warnings(context, entry, diagnosis, EXPLAINED)

@@ -11,6 +11,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from holdfast.api.objects import readiness
+from holdfast.api.objects.conditions import condition
 from holdfast.api.objects.fault_events import (
     DENIED,
     DENIED_CLIENT,
@@ -90,9 +91,15 @@ def read(context: DiagnosisContext, entry: CacheEntry) -> HealthProblem | None:
     return replace(problem, since=event.firstTimestamp.seconds) if problem else None
 
 
-def read_full_volume(_context: DiagnosisContext, entry: CacheEntry) -> HealthProblem:
-    """Return the problem that a VolumeFull Event reports."""
+def read_full_volume(context: DiagnosisContext, entry: CacheEntry) -> HealthProblem | None:
+    """Return the problem that a VolumeFull Event reports, unless its node has since made room."""
     event, namespace = entry.message, entry.key.namespace
+    pod = context.cluster.get("pods", namespace, event.involvedObject.name)
+    node = context.cluster.get("nodes", "", pod.message.spec.nodeName) if pod else None
+    disk = condition(node.message.status.conditions, "DiskPressure") if node else None
+    relieved_at = disk.lastTransitionTime.seconds if disk and disk.status == "False" else 0
+    if event_history.seen_at(event) < relieved_at:
+        return None  # If the volume is still full, the Event soon repeats.
     claim = full_claim(event)
     return HealthProblem(
         VOLUME_FULL,

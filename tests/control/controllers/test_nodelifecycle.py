@@ -75,7 +75,7 @@ async def test_a_node_that_cannot_enforce_policy_keeps_its_pods(world: World) ->
     assert await not_ready("KubeletNotReady") == ["NoSchedule", "NoExecute"]
 
 
-async def test_pressure_taint_is_removed_a_minute_after_the_pressure_ends(world: World) -> None:
+async def test_pressure_taint_is_removed_when_the_pressure_ends(world: World) -> None:
     world.start(NodeLifecycleController())
     await world.create("nodes", {"metadata": {"name": "n2"}})
 
@@ -92,9 +92,6 @@ async def test_pressure_taint_is_removed_a_minute_after_the_pressure_ends(world:
     await set_pressure("True")
     assert taints(world, "n2") == [("disk-pressure", "NoSchedule")]
     await set_pressure("False")
-    await world.wait(59)
-    assert taints(world, "n2") == [("disk-pressure", "NoSchedule")]
-    await world.wait(1)
     assert taints(world, "n2") == []
 
 

@@ -9,11 +9,14 @@ from typing import Any
 
 import pytest
 
+from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason, not_leader
 from holdfast.api.features.objectives import slo
 from holdfast.api.identity import Identity
+from holdfast.api.objects.conditions import remove_conditions
 from holdfast.api.objects.fault_events import DENIED, DeniedEnds, ReportedDenial, denial_annotations
 from holdfast.api.rpc.v1 import overview_pb2 as wire
+from holdfast.cli.output.problems import format_problems
 from holdfast.control.controllers.deployment import DeploymentController
 from holdfast.control.controllers.replicaset import ReplicaSetController
 from holdfast.control.features.gateway.setup import extend_planner
@@ -32,6 +35,7 @@ from tests.control.planning.test_diagnosis import (
     report,
     set_status,
     terminated_state,
+    why,
 )
 from tests.control.planning.test_plan import dependencies
 from tests.control.planning.test_why import cluster, node_manifest
@@ -230,6 +234,40 @@ async def test_every_kind_of_workload_has_a_tree(resource: str, spec: dict[str, 
     assert [*(await lab.first("applications")).applications] == [reply.application]
     assert reply.items[-1].object == reply.application.object
     assert reply.application.object.health != "Degraded"
+
+
+async def set_disk_pressure(world: World, status: str, at: float) -> None:
+    def change(node: core.Node) -> None:
+        remove_conditions(node.status.conditions, ("DiskPressure",))
+        message = "nodefs.available is 0, less than 1Gi on the disk of /srv/node; it is full"
+        condition = node.status.conditions.add(type="DiskPressure", status=status, message=message)
+        condition.lastTransitionTime.seconds = int(at)
+
+    await world.change("nodes", "n1", change, "status")
+
+
+async def test_a_full_disk_explains_the_workloads_that_cannot_start() -> None:
+    error = 'MountVolume.SetUp failed for volume "secret" : No space left on device'
+    waiting = {
+        "name": "main",
+        "state": {"waiting": {"reason": "ContainerCreating", "message": error}},
+    }
+    world = await with_web({"phase": "Pending", "containerStatuses": [waiting]})
+    await set_disk_pressure(world, "True", world.now)
+    cause, affected, step = format_problems(await OverviewLab(world, 60).first("problems"), "")
+    assert cause.startswith("node/n1: it reports DiskPressure: nodefs.available is 0")
+    assert affected == "  this affects deployment/web (default)"
+    assert "-T /srv/node)" in step
+    assert "holdfast why node/n1" in await why(world, DEPLOYMENTS, "web")
+
+
+async def test_a_volume_is_not_blamed_once_its_nodes_disk_has_room_again() -> None:
+    world = await with_web(HEALTHY)
+    subject = world.cache.list("pods")[0].message
+    await report(world, subject, "VolumeFull", 'volume "data" is full', age_s=0)
+    assert await OverviewLab(world).causes()
+    await set_disk_pressure(world, "False", START + 10)
+    assert await OverviewLab(world).causes() == {}
 
 
 async def test_a_full_volume_of_a_ready_pod_counts_while_it_is_reported() -> None:

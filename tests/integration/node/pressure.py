@@ -13,8 +13,10 @@ import sys
 from pathlib import Path
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.node.eviction.manager import NOT_THE_PODS
 from tests.integration.node import scenarios
 from tests.integration.node.harness import ScenarioCluster, container, pod, ready, until
+from tests.machines.light.disks import fill
 
 FLAGS = (
     *("--capacity", "memory=404Mi", "--capacity", "hugepages-2Mi=4Mi"),
@@ -89,6 +91,26 @@ async def evictions(world: ScenarioCluster) -> None:
     assert after.status.containerStatuses[0] == before.status.containerStatuses[0]
 
 
+async def foreign_files(world: ScenarioCluster) -> None:
+    """A disk that another program fills evicts no pod."""
+    assert isinstance(world, SmallNodeCluster)
+    script = "dd if=/dev/zero of=/data/x bs=1M count=2; sleep 600"
+    small = container(script=script, volumeMounts=[{"name": "data", "mountPath": "/data"}])
+    await world.create(pod("small", small, volumes=[{"name": "data", "emptyDir": {}}]))
+    before = await world.wait_for_pod("small", ready, "ready")
+    ballast = await asyncio.to_thread(fill, world.node_directory)
+
+    async def is_explained() -> bool:
+        node: core.Node = await world.client.get("nodes", "node-1")
+        return any(NOT_THE_PODS in condition.message for condition in node.status.conditions)
+
+    await until(is_explained, "the node to find that no eviction helps")
+    ballast.unlink()
+    await until(lambda: world.has_condition("DiskPressure", "False"), "the disk to have room")
+    after = await world.wait_for_pod("small", ready, "ready")
+    assert after.status.containerStatuses[0] == before.status.containerStatuses[0]
+
+
 async def huge_pages(world: ScenarioCluster) -> None:
     """An emptyDir uses huge pages of the size that its pod requests."""
     huge = {"name": "huge", "emptyDir": {"medium": "HugePages-2Mi"}}
@@ -106,7 +128,7 @@ def _is_evicted(current: core.Pod) -> bool:
     return (current.status.phase, current.status.reason) == ("Failed", "Evicted")
 
 
-SCENARIOS = {scenario.__name__: scenario for scenario in (evictions, huge_pages)}
+SCENARIOS = {scenario.__name__: scenario for scenario in (evictions, foreign_files, huge_pages)}
 
 
 if __name__ == "__main__":

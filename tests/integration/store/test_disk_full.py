@@ -15,7 +15,9 @@ from holdfast.api.client import Client, Endpoint
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.errors import ApiError
+from holdfast.control.store import reserve
 from holdfast.control.store.commands import ABSENT, ANY, Commit, Key, StoreWrite
+from holdfast.control.store.disk import FileDisk
 from holdfast.control.store.engine import DiskFullError, StoreError
 from holdfast.control.store.raft_engine import RaftEngine
 from tests.machines.claims import claim
@@ -64,6 +66,23 @@ async def test_a_full_disk_refuses_commits_until_there_is_space(disk: Path) -> N
     names = {row.key.name for row in reopened.rows("pods")}
     assert names == {f"a{n}" for n in range(committed)} | {"b"}
     await reopened.stop()
+
+
+async def test_the_reserve_outlasts_a_program_that_takes_all_free_space(tmp_path: Path) -> None:
+    with small_disk(tmp_path / "disk", 24) as disk:
+        size_bytes, path = 4 << 20, disk / "data" / reserve.FILE
+        for start in range(2):  # The second start finds the disk full.
+            engine = RaftEngine(FileDisk(disk / "data", size_bytes), randbelow, cluster_id="test")
+            await engine.start()
+            for number in range(8):
+                fill(disk)
+                await engine.commit(commit(f"{start}-{number}", 1000))
+            await engine.stop()
+            ballast = fill(disk)
+        assert 0 < path.stat().st_size < size_bytes
+        ballast.unlink()
+        reserve.DiskReserve(path.parent, size_bytes).refill()
+        assert path.stat().st_blocks * 512 == size_bytes
 
 
 def config_map(name: str, size: int = 10) -> core.ConfigMap:

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from holdfast.api.objects.pods import mirrors
 from holdfast.node.eviction import pressure, thresholds
-from holdfast.node.eviction.manager import EvictionCallbacks, EvictionManager
+from holdfast.node.eviction.manager import NOT_THE_PODS, EvictionCallbacks, EvictionManager
 from holdfast.node.eviction.thresholds import EvictionSettings, EvictionSignal
 from holdfast.node.stats.collector import StatsCollector
 from tests.node.agent.harness import AgentHarness
@@ -32,7 +32,10 @@ class EvictionHarness:
     def __init__(self, stage, hard="memory.available<100Mi"):
         self.stage, self.reported, self.events, self.freed = stage, [], [], 0
         tools, pods, now = stage.tools, stage.pods, stage.timers.now
-        callbacks = EvictionCallbacks(self.reported.append, self._record, self._free, pods.deliver)
+        self.expendable = []  # What a feature would erase to make room.
+        callbacks = EvictionCallbacks(
+            self.reported.append, self._record, self._free, pods.deliver, [self._erase_one]
+        )
         stats = StatsCollector(tools, pods.machines, now, lambda _: None, pods.deliver)
         settings = EvictionSettings(thresholds.parse(hard), transition_s=0.0)
         self.manager = EvictionManager(tools, pods.machines, stats, settings, now, callbacks)
@@ -42,6 +45,10 @@ class EvictionHarness:
 
     async def _free(self):
         self.freed += 1
+
+    async def _erase_one(self):
+        assert not self.freed, "this comes before images and logs"
+        return bool(self.expendable and self.expendable.pop(0))
 
     def set_usage(self, **pods):
         """Set the memory usage of each pod in MiB, and the total for all pods."""
@@ -104,16 +111,19 @@ async def test_pods_are_evicted_one_at_a_time_until_pressure_ends(tmp_path):
         assert eviction.reasons()["c"] == ""
 
 
-async def test_disk_space_is_reclaimed_before_eviction(tmp_path):
+async def test_a_disk_that_others_fill_is_tidied_but_evicts_no_pod(tmp_path):
     async with AgentHarness(tmp_path) as stage:
         eviction = EvictionHarness(stage, "nodefs.available<99.9999%")
+        eviction.expendable += ["older", "newer"]
         (tmp_path / "data").mkdir(exist_ok=True)
         await eviction.run_pods("a")
         eviction.set_usage(a=1)
         await eviction.manager.synchronize()
-        assert eviction.freed == 1
-        assert [*eviction.reported[0]] == [pressure.DISK]
-        assert eviction.reasons() == {"a": "Evicted"}
+        assert (eviction.expendable, eviction.freed) == ([], 1)
+        assert eviction.reasons() == {"a": ""}
+        await eviction.manager.synchronize()
+        message = eviction.reported[-1][pressure.DISK]
+        assert message.endswith(f"on the disk of {tmp_path / 'data'}; {NOT_THE_PODS}")
 
 
 async def test_static_pod_is_not_evicted(tmp_path):

@@ -107,7 +107,25 @@ def test_conditions_persist_for_the_transition_period():
     state = _evaluate(PressureState(), 0, disk=0)
     assert DISK in _evaluate(state, 59).conditions
     assert _evaluate(state, 60).conditions == {}
-    assert _evaluate(state, 1, hold_s=0).conditions == {}
+    assert _evaluate(_evaluate(state, 0, disk=0, hold_s=0), 1, hold_s=0).conditions == {}
+
+
+def test_a_condition_ends_soon_unless_it_keeps_returning():
+    settings, state, now, lengths = thresholds.default_settings(), PressureState(), 0, []
+
+    def step(state, available):
+        observed = {EvictionSignal.NODE_DISK: SignalObservation(available, 1000)}
+        periods = settings.transition_s, now, settings.first_transition_s
+        return pressure.evaluate(settings.thresholds, observed, state, *periods)
+
+    for pause_s in (0, 1, 1, 1, 1, 1, 1, 3600):
+        began_at = now = now + pause_s
+        state = step(step(state, 0), 0)
+        while state.conditions:
+            now += 1
+            state = step(state, 1000)
+        lengths.append(now - began_at)
+    assert lengths == [10, 20, 40, 80, 160, 240, 240, 10]
 
 
 def test_a_condition_says_when_its_shortage_is_over():

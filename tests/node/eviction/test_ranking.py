@@ -123,3 +123,25 @@ def test_eviction_message_names_the_resource_and_its_consumers(signal, available
         ranking.eviction_message(pod, COUNTERS, threshold, SignalObservation(available, 1 << 30))
         == message
     )
+
+
+@pytest.mark.parametrize(
+    ("signal", "minimum", "available", "used", "expected"),
+    [
+        (EvictionSignal.NODE_DISK, 10 << 30, 0, [2 << 20], []),
+        (EvictionSignal.NODE_DISK, 10 << 30, (10 << 30) - 1, [50 << 20], []),
+        (EvictionSignal.NODE_DISK, 10 << 30, 0, [300 << 20], []),
+        (EvictionSignal.NODE_DISK, 10 << 30, 0, [2 << 20, 3 << 30], [3 << 30]),
+        (EvictionSignal.IMAGE_DISK, 10 << 30, 0, [300 << 20] * 4, [300 << 20] * 4),
+        (EvictionSignal.NODE_INODES, 300_000, 0, [20, 5000], []),
+        (EvictionSignal.NODE_INODES, 300_000, 0, [20, 100_000], [100_000]),
+        (EvictionSignal.MEMORY, 100 << 20, 0, [1], [1]),
+    ],
+)
+def test_a_full_disk_evicts_only_pods_that_free_space(signal, minimum, available, used, expected):
+    candidates = [ranking.EvictionCandidate("uid", 0, amount) for amount in used]
+    threshold = EvictionThreshold(signal, ThresholdValue(minimum))
+    worth = ranking.worth_evicting(
+        candidates, threshold, SignalObservation(available, 10 * minimum)
+    )
+    assert [pod.used for pod in worth] == expected
