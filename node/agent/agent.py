@@ -28,7 +28,7 @@ from holdfast.api.objects.owners import is_stateful
 from holdfast.api.rpc.v1.sessions_pb2 import PolicyCheck, PolicyCheckResult, RefreshCredentials
 from holdfast.api.rpc.v1.usage_pb2 import Followed, NodeUsage
 from holdfast.node import admission, checkpoints, directories, host
-from holdfast.node.agent import allocatable, reclaim, shutdown
+from holdfast.node.agent import allocatable, deleted_volumes, reclaim, shutdown
 from holdfast.node.agent._orphans import OrphanReaper
 from holdfast.node.agent.cni import CniConfigurator, PodNetwork
 from holdfast.node.agent.effects import EffectCallbacks, EffectChecker
@@ -177,6 +177,9 @@ class NodeAgent:
         self._volume_auditor = VolumeAuditor(
             node_info.name, deps.node_context.data, timers.now, self._expect_volumes
         )
+        self._deleted_volumes = deleted_volumes.create_keeper(
+            node_info.name, self._parts, timers.now, self.record_node_warning
+        )
         self._seen_revision = SeenRevision.load(deps.node_context.data)
 
     def _expect_volumes(self) -> None:
@@ -311,6 +314,7 @@ class NodeAgent:
                 group.create_task(self._devices.run())
                 group.create_task(self._records.run())
                 group.create_task(self._parts.volume_tasks.run())
+                group.create_task(self._deleted_volumes.run())
                 keeper = self._housekeeper
                 group.create_task(self._run_periodically(REFRESH_EVERY_S, keeper.refresh_volumes))
                 group.create_task(self._run_periodically(image_gc.EVERY_S, self._collect_images))
@@ -365,7 +369,7 @@ class NodeAgent:
             seen_revision=self._seen_revision,
         )
         limit_size = partial(pvc.limit_size, data=self._deps.node_context.data)
-        remove = partial(reclaim.remove_volume, self._deps, self._parts.volume_tasks)
+        remove = self._deleted_volumes.remove
         handlers = UplinkHandlers(
             dialer.serve_ticket, hooks, remove, limit_size, self._volume_auditor.observe_volumes
         )
@@ -694,6 +698,7 @@ class NodeAgent:
             if event.type is not EventType.DELETED:
                 self.effects.observe_node(event.object)
                 self._volume_auditor.observe_node(event.object)
+                self._deleted_volumes.observe_node(event.object)
                 self.executor.encryption.set_node(event.object, self._network.is_enabled)
                 spec, conditions = event.object.spec, event.object.status.conditions
                 self._had_proxy = condition(conditions, NETWORK_UNAVAILABLE) is not None

@@ -1,4 +1,4 @@
-"""Reclaim disk space: under disk pressure before any pod is evicted, and from deleted volumes."""
+"""Reclaim disk space under disk pressure, before any pod is evicted."""
 
 from __future__ import annotations
 
@@ -13,8 +13,6 @@ from holdfast.node.dependencies import NodeDependencies
 from holdfast.node.images.image_gc import ImageGarbageCollector
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.machine.state import PodLifecycle
-from holdfast.node.volumedata.executor import VolumeTaskExecutor
-from holdfast.node.volumemanager import pvc
 from holdfast.runtime.interface import ContainerRuntimeError
 
 log = structlog.get_logger()
@@ -47,14 +45,3 @@ async def reclaim_disk(
         await images.collect(live_pods(), sandbox, every=True, current=live_pods)
     except (ContainerRuntimeError, OSError) as error:
         log.warning("failed to reclaim disk space", why=str(error))
-
-
-async def remove_volume(
-    deps: NodeDependencies, tasks: VolumeTaskExecutor, volume: core.PersistentVolume
-) -> None:
-    """Delete the data of a built-in volume, as its reclaim policy asks. Raises OSError."""
-    data = deps.node_context.data
-    if await asyncio.to_thread(pvc.is_used, volume, data):
-        raise OSError("a terminating pod still uses the volume")
-    with tasks.removing(volume.spec.persistentVolumeSource.local.path):
-        await asyncio.to_thread(pvc.remove_volume_data, volume, data)

@@ -299,6 +299,8 @@ def add_claims(context: DiagnosisContext, pod: core.Pod, diagnosis: Diagnosis) -
             for hint in claim_diagnosis.hints:
                 diagnosis.suggest(*hint)
         elif context.is_missing(claims.CLAIMS, namespace, name):
+            for add_advice in context.rules.missing_claims:
+                add_advice(context, namespace, name, diagnosis)
             diagnosis.suggest(f'create the claim "{name}", or correct the claimName in the pod')
 
 
