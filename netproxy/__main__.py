@@ -82,6 +82,12 @@ DEFAULTS = NetproxyConfig("", Path(), Path())
     " works, and otherwise the vxlan tunnel.",
 )
 @click.option(
+    "--host-address",
+    multiple=True,
+    help="Address of the machine that runs this node in a network namespace. It may connect to pods"
+    " and Services as a node does. May be repeated.",
+)
+@click.option(
     "--log-level",
     default="info",
     show_default=True,
@@ -124,6 +130,7 @@ def build_config(flags: SimpleNamespace) -> NetproxyConfig:
         upstreams=tuple(flags.upstream),
         proxy_mode=ProxyMode(flags.proxy_mode),
         pod_routing=PodRouting(getattr(flags, "pod_routing", DEFAULTS.pod_routing)),
+        host_addresses=tuple(flags.host_address),
     )
 
 

@@ -27,9 +27,10 @@ from holdfast.api.objects.address_holder import held_by
 from holdfast.api.objects.node_network import MEASUREMENT_SOCKET, EncryptionStage
 from holdfast.api.phrases import join_first
 from holdfast.api.tls.credentials import proxies_socket
-from holdfast.netproxy import conntrack, measurement, snapshot
+from holdfast.netproxy import conntrack, measurement, snapshot, sources
 from holdfast.netproxy.cluster_state import ProxyState
 from holdfast.netproxy.config import NetproxyConfig, of_family
+from holdfast.netproxy.dependencies.device import CLIENT_IPV4, CLIENT_IPV6
 from holdfast.netproxy.dependencies.prober import DependencyProber
 from holdfast.netproxy.dns.host_resolvers import SYSTEMD_RESOLVED, loopback_resolvers
 from holdfast.netproxy.dns.server import DnsServer
@@ -47,14 +48,14 @@ from holdfast.netproxy.forwarding import (
     ports_in,
 )
 from holdfast.netproxy.health import HealthCheckServer
-from holdfast.netproxy.host_site import build_site, node_ips, with_resolvers
+from holdfast.netproxy.host_site import build_site, node_ips, with_resolvers, with_sources
 from holdfast.netproxy.informer import ProxyInformer
 from holdfast.netproxy.metrics import SyncCounters
 from holdfast.netproxy.policy.agent import PolicyAgent
 from holdfast.netproxy.policy.state import site_of
 from holdfast.netproxy.publisher import ReportPublisher
 from holdfast.netproxy.reporter import AgentReporter
-from holdfast.netproxy.routes import inventory, kernel, neighbours, sysctls
+from holdfast.netproxy.routes import inventory, kernel, neighbours, sysctls, tunnel
 from holdfast.netproxy.routes.desired import router_address
 from holdfast.netproxy.routes.paths import TUNNEL_PORT
 from holdfast.netproxy.routes.router import PodRouter
@@ -122,8 +123,11 @@ class ProxyAgent:
         # complete state to the packet filter.
         self._applied_site: ProxySite | None = None
         self._replans = 0  # The number of calls of `_replan`.
-        # (nodes_version, _replans, load_balancers_version) at the previous sync.
-        self._versions = (-1, -1, -1)
+        # (nodes_version, _replans, load_balancers_version, sources_version) at the previous sync.
+        self._versions = (-1, -1, -1, -1)
+        # The addresses from which this host connects, and the node's addresses when they were read.
+        self._outgoing: tuple[str, ...] = ()
+        self._outgoing_read_for: list[str] | None = None
         # The applied ports whose cluster IPs come from additional ServiceCIDRs.
         self._outside_ports: set[ServicePort] = set()
         self._flow_cleaners = [conntrack.FlowCleaner(cidr) for cidr in config.service_ranges]
@@ -249,6 +253,7 @@ class ProxyAgent:
                 self._filter.forget()
             if KernelPart.ROUTES in suspects:
                 self._missing |= await self._find_missing(self._owned())
+                self._outgoing_read_for = None
             is_repair = KernelPart.ROUTES in suspects and bool(self._missing)
             if is_resync:
                 self._router.forget()
@@ -277,7 +282,12 @@ class ProxyAgent:
     async def _sync(self) -> None:
         """Sync the rules, routes, addresses and health checks with the cluster state."""
         state = self.state
-        versions = state.nodes_version, self._replans, state.load_balancers_version
+        versions = (
+            state.nodes_version,
+            self._replans,
+            state.load_balancers_version,
+            state.sources_version,
+        )
         nodes_changed, site_changed = versions[:2] != self._versions[:2], versions != self._versions
         if nodes_changed:
             await self._router.plan(
@@ -306,8 +316,16 @@ class ProxyAgent:
             await self._hold_addresses()
             self._report("health", await self._health.serve(state.checks))
         self._versions = versions
-        if nodes_changed:
+        if await self._read_outgoing_addresses() or nodes_changed:
             self._publish()
+
+    async def _read_outgoing_addresses(self) -> bool:
+        """Read them if addresses or routes may have changed, and return whether they differ."""
+        own, before = self._node_ips(), self._outgoing
+        if self._config.name and own != self._outgoing_read_for:
+            self._outgoing = await tunnel.read_outgoing_addresses(own)
+            self._outgoing_read_for = own
+        return self._outgoing != before
 
     async def _apply_rules(self, changes: PortChanges, *, site_changed: bool) -> None:
         """Pass the changes to the packet filter, or all ports at startup and after a failure."""
@@ -327,6 +345,9 @@ class ProxyAgent:
                 self._router.mesh_plan.is_on,
             )
             site = with_resolvers(site, [*self._resolvers, self._config.dns_address])
+            # The probes of the gateway's node ports come from the two dummy addresses.
+            others = *self._config.host_addresses, CLIENT_IPV4, CLIENT_IPV6
+            site = with_sources(site, state.network, state.machine_addresses().union(others))
             self._server.probe_source = router_address(site.pod_cidr)
         if previous is None:
             applied = await self._filter.apply(Forwarding(site, self.state.ports))
@@ -385,6 +406,9 @@ class ProxyAgent:
             pool_problem=self._pool_problem,
             failed=self._prober.failures(),
             probe_obstacle=self._prober.obstacle,
+            other_addresses=sources.other_addresses(
+                self.state.node(self._config.name), self._outgoing, self._config.ranges
+            ),
         )
         self._publisher.set(report)
 

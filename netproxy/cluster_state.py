@@ -1,4 +1,4 @@
-"""The proxy's cache of Services, EndpointSlices and Nodes, and the state derived from them.
+"""The proxy's cache of the objects that it watches, and the state derived from them.
 
 A change recomputes only the affected Service: its forwarded ports and its DNS records. The state
 stays valid while the control plane is unreachable. Objects are kept in their wire format, because
@@ -17,8 +17,10 @@ from typing import Any
 from google.protobuf.message import Message
 
 from holdfast.api import ip_families
+from holdfast.api.clusternetworks.v1.clusternetworks_pb2 import ClusterNetwork
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
+from holdfast.api.features.network import cluster_network
 from holdfast.api.objects import load_balancer_pool, topology, unreachable
 from holdfast.api.objects.address_holder import holder_rank
 from holdfast.api.objects.network_probes import NetworkProbeKind
@@ -39,15 +41,18 @@ from holdfast.netproxy.forwarding import (
 from holdfast.netproxy.health import HealthCheckPort
 from holdfast.netproxy.routes.desired import host_route, internal_ip, pod_cidrs, routed_node
 from holdfast.netproxy.routes.peers import PeerRoutes
+from holdfast.netproxy.sources import addresses_of, unicast_addresses
 from holdfast.netproxy.wireguard.peers import MeshNode, encryption_of
 
 SERVICES = "services"
 ENDPOINT_SLICES = "endpointslices.discovery.k8s.io"
 NODES = "nodes"
+NETWORKS = cluster_network.RESOURCE
 
 Key = tuple[str, str]
 """The namespace and name of an object."""
 _PROBE_SERVICE = "", "probe"
+_API_SERVICE = "default", "kubernetes"
 
 
 ServicePorts = Mapping[Key, tuple[ServicePort, ...]]
@@ -61,6 +66,7 @@ def watched_resources() -> dict[str, type[Message]]:
         SERVICES: core.Service,
         ENDPOINT_SLICES: discovery.EndpointSlice,
         NODES: core.Node,
+        NETWORKS: ClusterNetwork,
         **{resource: source.message for resource, source in proxy_hooks().peer_sources.items()},
     }
 
@@ -71,9 +77,10 @@ class ProxyState:
     It keeps `zone` up to date. `node` is this host's node, or "". Ports and networks are
     derived only for the IP `families`.
 
-    `nodes_version` grows when a Node or a peer changes in a way that the proxy depends on, and
-    `load_balancers_version` when `pooled` or `checks` change. They let the caller skip the work
-    that depends on all nodes or all load balancers.
+    `nodes_version` grows when a Node or a peer changes in a way that the proxy depends on,
+    `load_balancers_version` when `pooled` or `checks` change, and `sources_version` when `network`
+    or `machine_addresses` do. They let the caller skip the work that depends on all nodes or all
+    load balancers.
     """
 
     def __init__(
@@ -82,6 +89,9 @@ class ProxyState:
         self.zone = zone
         self.nodes_version = 0
         self.load_balancers_version = 0
+        self.sources_version = 0
+        self.network: ClusterNetwork | None = None
+        """None if the control nodes do not serve it, as early in an upgrade."""
         self.encryption: dict[str, MeshNode] = {}
         """By the names that the Nodes and the routed peers have as a `RoutedNode`."""
         self._node = node
@@ -91,6 +101,7 @@ class ProxyState:
             resource: {} for resource in watched_resources()
         }
         self._nodes: dict[str, core.Node] = {}
+        self._node_addresses: dict[str, tuple[str, ...]] = {}
         self._peers: dict[tuple[str, str], PeerRoutes] = {}
         # The EndpointSlices of each Service.
         self._slices: dict[Key, dict[Key, bytes]] = {}
@@ -135,7 +146,13 @@ class ProxyState:
     @property
     def api_ports(self) -> tuple[ServicePort, ...]:
         """The ports of the Service `kubernetes`."""
-        return self._ports.get(("default", "kubernetes"), ())
+        return self._ports.get(_API_SERVICE, ())
+
+    def machine_addresses(self) -> set[str]:
+        """Return the addresses of the nodes, the control nodes and the federated nodes."""
+        control = (target.address for port in self.api_ports for target in port.targets)
+        peers = (peer.addresses for peer in self._peers.values())
+        return set(chain(unicast_addresses(*control), *self._node_addresses.values(), *peers))
 
     def local_policy_ports(self) -> Iterator[ServicePort]:
         """Yield the ports of the load balancers with externalTrafficPolicy Local."""
@@ -220,8 +237,12 @@ class ProxyState:
                 yield resource, _parse(resource, data)
 
     def encoded(self) -> dict[str, list[bytes]]:
-        """Return every object in its wire format, by resource."""
-        return {resource: list(objects.values()) for resource, objects in self._objects.items()}
+        """Return the objects for a snapshot in their wire format, by resource."""
+        encoded = {resource: list(objects.values()) for resource, objects in self._objects.items()}
+        # An upgrade that is rolled back needs a snapshot without kinds that it did not have.
+        if self.network is None or not cluster_network.is_closed(self.network):
+            del encoded[NETWORKS]
+        return encoded
 
     def _changed(self, resource: str, before: Any, after: Any) -> bool:
         """Update the derived state after an object changed, and return whether a sync is needed."""
@@ -233,7 +254,13 @@ class ProxyState:
                 self.encryption[after.metadata.name] = encryption_of(after)
             changed = _node_facts(before) != _node_facts(after)
             self.nodes_version += changed
-            return self._update_topology_zone() | changed
+            has_moved = self._update_addresses((after or before).metadata.name)
+            return self._update_topology_zone() | changed | has_moved
+        if resource == NETWORKS:
+            self.network = after
+            changed = before is None or after is None or before.spec != after.spec
+            self.sources_version += changed
+            return changed
         if source := proxy_hooks().peer_sources.get(resource):
             self._update_peer(resource, source, before, after)
             changed = before is None or after is None or before.spec != after.spec
@@ -242,6 +269,15 @@ class ProxyState:
         if resource == SERVICES:
             return self._refresh(_key(after if before is None else before))
         return True in [self._refresh(service) for service in self._index_slice(before, after)]
+
+    def _update_addresses(self, name: str) -> bool:
+        """Record the addresses of a node, and return whether they have changed."""
+        before = self._node_addresses.pop(name, ())
+        if (node := self.node(name)) is not None:
+            self._node_addresses[name] = addresses_of(node)
+        changed = before != self._node_addresses.get(name, ())
+        self.sources_version += changed
+        return changed
 
     def _update_peer(self, resource: str, source: PeerSource, before: Any, after: Any) -> None:
         if before is not None and (node := self._peers.pop((resource, before.metadata.name)).node):
@@ -297,6 +333,7 @@ class ProxyState:
             self._unapplied.add(key)
         after = self._derived(key)
         self.load_balancers_version += after[1:] != before[1:]
+        self.sources_version += key == _API_SERVICE and after != before
         return after != before or self.zone.version != version
 
     def _derived(self, key: Key) -> tuple[object, ...]:

@@ -68,6 +68,8 @@ class NetproxyConfig:
     """The DNS servers for other names. If there are none, those in resolv.conf are used."""
     proxy_mode: ProxyMode = ProxyMode.AUTO
     pod_routing: PodRouting = PodRouting.AUTO
+    host_addresses: tuple[str, ...] = ()
+    """The addresses of the machine in whose network namespace this node runs."""
 
     @property
     def families(self) -> tuple[str, ...]:
@@ -158,8 +160,11 @@ def validate(config: NetproxyConfig) -> NetproxyConfig:
             not in ("", dns_address),
             f'--upstream "{upstream}" is not the address of another DNS server',
         )
+    for address in config.host_addresses:
+        _require(ip_families.is_routable(address), f'--host-address "{address}" is not an address')
     return replace(
         config,
+        host_addresses=tuple(map(canonical_address, config.host_addresses)),
         cluster_cidr=ip_families.join(pods),
         service_cidr=ip_families.join(services),
         node_ip=ip_families.join(node_ips),

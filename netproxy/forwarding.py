@@ -18,15 +18,19 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from functools import lru_cache
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import ip_families
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
+from holdfast.api.features.gateway import gateway
 from holdfast.api.ip_families import parse_address
 from holdfast.api.objects import backend_weights, topology
 from holdfast.api.objects.external_ips import is_externally_accessible
 from holdfast.api.objects.service_proxy import HEADLESS_LABEL, PROXY_NAME_LABEL
+
+if TYPE_CHECKING:
+    from holdfast.netproxy.sources import AllowedSources
 
 SERVICE_LABEL = "kubernetes.io/service-name"
 """The label of an EndpointSlice that names its Service."""
@@ -111,6 +115,8 @@ class ServicePort:
     """Ready endpoints that closer ones exclude from `targets`. They keep their existing UDP
     flows, and packet filters ignore this field.
     """
+    has_private_node_port: bool = False
+    """Whether a closed network keeps outsiders from the node port, as from the cluster IP."""
 
 
 def ports_in(family: str, ports: Iterable[ServicePort]) -> tuple[ServicePort, ...]:
@@ -168,6 +174,8 @@ class ProxySite:
     has_wireguard: bool = False
     resolvers: tuple[str, ...] = ()
     """The addresses of this host's DNS servers. A pod's host port 53 does not apply to them."""
+    allowed: AllowedSources | None = None
+    """Who besides pods may connect to what is not published. None means that everybody may."""
 
     @property
     def family(self) -> str:
@@ -277,6 +285,7 @@ def _service_port(
         external_ips=_addresses(spec.externalIPs, family),
         internal_targets=local if internal_local else None,
         distant=tuple(sorted(ready_endpoints.keys() - preferred)) if is_udp else (),
+        has_private_node_port=bool(port.nodePort) and gateway.has_private_node_ports(service),
     )
     if is_udp and (backends := _weighted_backends(port, slices)):
         # The weights hold only if each node uses all endpoints, whatever the traffic policies are.

@@ -7,12 +7,17 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
 from holdfast.api import ip_families
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.netproxy.config import NetproxyConfig, of_family
 from holdfast.netproxy.forwarding import ProxySite
 from holdfast.netproxy.routes.desired import internal_ip, pod_cidrs
+from holdfast.netproxy.sources import allowed_sources
+
+if TYPE_CHECKING:
+    from holdfast.api.clusternetworks.v1.clusternetworks_pb2 import ClusterNetwork
 
 
 def node_ips(config: NetproxyConfig, node: core.Node | None) -> list[str]:
@@ -56,6 +61,15 @@ def build_site(
         for site in config.site.by_family()
     )
     return replace(primary, secondary=others[0]) if others else primary
+
+
+def with_sources(
+    site: ProxySite, network: ClusterNetwork | None, machines: Collection[str]
+) -> ProxySite:
+    """Return the site with the clients that may connect. `machines` are addresses."""
+    secondary = site.secondary and with_sources(site.secondary, network, machines)
+    allowed = allowed_sources(network, machines, site.family)
+    return replace(site, allowed=allowed, secondary=secondary)
 
 
 def with_resolvers(site: ProxySite, servers: Collection[str]) -> ProxySite:

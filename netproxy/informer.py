@@ -1,4 +1,4 @@
-"""The proxy's informer, which watches Services, EndpointSlices, Nodes and peers as the node.
+"""The proxy's informer, which watches the resources of `watched_resources` as the node.
 
 The node agent on this host writes and renews the credentials, and the informer reconnects when they
 change. Without credentials or a control plane, the last known state stays in use.
@@ -13,9 +13,15 @@ from pathlib import Path
 from typing import NamedTuple
 
 from holdfast.api.client import Client, Event, EventType, Reflector, watch_audit
+from holdfast.api.concurrency import wait_for_event
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
 from holdfast.api.tls.connection import keep_connected
-from holdfast.netproxy.cluster_state import ENDPOINT_SLICES, ProxyState, watched_resources
+from holdfast.netproxy.cluster_state import (
+    ENDPOINT_SLICES,
+    NETWORKS,
+    ProxyState,
+    watched_resources,
+)
 from holdfast.netproxy.extensions import proxy_hooks
 from holdfast.netproxy.reconnection import ReconnectionDelay
 
@@ -24,6 +30,9 @@ CREDENTIALS_WAIT_S = 0.25
 
 CREDENTIALS_CHECK_S = 10.0
 """The interval between checks for renewed credentials."""
+
+NETWORK_WAIT_S = 1.0
+"""How long the first sync waits for the ClusterNetwork, without which the rules are open."""
 
 AUDITED_PER_S = 2000
 """How many objects a second the audits of all proxies together may list."""
@@ -62,8 +71,8 @@ class ProxyInformer:
     """Keeps a `ProxyState` up to date, and calls `changed` when a sync is needed.
 
     `directory` holds the node's credentials. `synced` is set once every resource has been listed,
-    except for peers, which an older control node does not serve. `writer` then runs with the same
-    client.
+    except for peers and the ClusterNetwork, which an older control node does not serve to nodes.
+    `writer` then runs with the same client.
 
     `drain_revision` is the latest store revision (resourceVersion) at which the EndpointSlices were
     listed, or one was deleted or written with a terminating endpoint. The proxy reports it once its
@@ -111,11 +120,12 @@ class ProxyInformer:
                 reflectors[resource] = reflector
                 group.create_task(reflector.run())
                 pruning = group.create_task(self._prune_after_sync(resource, reflector))
-                if resource not in proxy_hooks().peer_sources:
+                if _is_required(resource):
                     sync_tasks.append(pruning)
             group.create_task(self._audit(client, reflectors))
             for task in sync_tasks:
                 await task
+            await wait_for_event(reflectors[NETWORKS].synced, NETWORK_WAIT_S)
             self.drain_revision = max(self.drain_revision, reflectors[ENDPOINT_SLICES].revision)
             self.slices_revision = max(self.slices_revision, self.drain_revision)
             self.synced.set()
@@ -127,7 +137,7 @@ class ProxyInformer:
         watches = [
             watch_audit.AuditedWatch(reflector, resource)
             for resource, reflector in reflectors.items()
-            if resource not in proxy_hooks().peer_sources
+            if _is_required(resource)
         ]
 
         def interval_s() -> float:
@@ -162,6 +172,10 @@ class ProxyInformer:
         await reflector.synced.wait()
         if self._state.retain(resource, reflector.objects.keys()):
             self._changed()
+
+
+def _is_required(resource: str) -> bool:
+    return resource != NETWORKS and resource not in proxy_hooks().peer_sources
 
 
 def _removes_endpoint(event: Event) -> bool:

@@ -43,6 +43,7 @@ ANNOTATIONS = (STAGE, KEY_ROTATION, NAT_ADDRESS, REPORT)
 
 REPORT_BYTES_MAX = 4096
 UNREACHABLE_MAX = 5
+OTHER_ADDRESSES_MAX = 16
 _KEY_BYTES = 32
 _PORT_MAX = 65535
 
@@ -105,6 +106,8 @@ class NetworkReport:
     """What pods or clients cannot reach on this node, or on the nodes that it observes."""
     probe_obstacle: str = ""
     """Why the node cannot probe itself."""
+    other_addresses: tuple[str, ...] = ()
+    """The addresses besides those of the Node from which it may connect to other nodes."""
 
     def encode(self) -> str:
         """Return the annotation's value, or "" if there is nothing to report."""
@@ -136,6 +139,7 @@ class NetworkReport:
             _broken_paths(values.get("broken")),
             parse_failures(values.get("failed")),
             texts.get("probeObstacle", ""),
+            _addresses(values.get("otherAddresses")),
         )
 
 
@@ -151,6 +155,7 @@ _FIELDS = {
     "broken": "broken",
     "failed": "failed",
     "probeObstacle": "probe_obstacle",
+    "otherAddresses": "other_addresses",
 }
 
 
@@ -184,6 +189,11 @@ def _broken_paths(values: object) -> tuple[BrokenPath, ...]:
                 if _is_text(peer) and 0 <= (port or 0) <= _PORT_MAX:
                     paths.append(BrokenPath(peer, port, inbound))
     return tuple(paths)
+
+
+def _addresses(values: object) -> tuple[str, ...]:
+    texts = filter(_is_text, values[:OTHER_ADDRESSES_MAX]) if isinstance(values, list) else ()
+    return tuple(filter(None, map(ip_families.canonical_address, texts)))
 
 
 def _is_text(value: object) -> bool:

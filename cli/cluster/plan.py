@@ -196,6 +196,8 @@ def _node_program(settings: LocalClusterSettings, node: str, program: ProgramSpe
         flags += _proxy_mode_flags(settings)
         if settings.pod_routing != "auto":
             flags += ["--pod-routing", settings.pod_routing]
+        if settings.has_namespaces:
+            flags += [f"--host-address={ip}" for ip in network.node_ips(settings, "").split(",")]
     return ProcessSpec(
         f"{program.name}-{node}",
         program.name,

@@ -61,6 +61,8 @@ class ProxyFeatures:
 
     trusts_proxies: bool = False
     accepts_proxy_protocol: bool = False
+    closed_family: str = ""
+    """As in `GatewaySettings`."""
     tcp_ports: Sequence[int] = ()
     """The frontends that forward connections as they are."""
     terminators: Sequence[tuple[int, str]] = ()
@@ -75,7 +77,7 @@ class ProxyFeatures:
     def digest(self) -> str:
         """Return a text that changes whenever the configuration does."""
         parts = self.trusts_proxies, self.accepts_proxy_protocol, *self.tcp_ports, *self.terminators
-        ports = f"{self.inspected_ports} {self.strict_ports}"
+        ports = f"{self.inspected_ports} {self.strict_ports}{self.closed_family}"
         return targets.digest(*map(str, parts), ports, *(file.path for file in self.files))
 
     def render(
@@ -104,7 +106,7 @@ class ProxyFeatures:
         for frontend in frontends:
             port = frontend.port
             if port in self.tcp_ports:
-                bind = edge.public_bind(port, has_ipv6=host.has_ipv6)
+                bind = self._public_bind(host, port)
                 sections.append(edge.tcp_frontend(port, bind, connections // 6))
                 continue
             stages, binds = self._stages_before_router(host, frontend, connections)
@@ -124,6 +126,9 @@ class ProxyFeatures:
         sections += (backends.trust_files(self.files), backends.slots(sizes, servers))
         return "\n".join(sections)
 
+    def _public_bind(self, host: ProxyHost, port: int) -> str:
+        return edge.public_bind(port, self.closed_family, has_ipv6=host.has_ipv6)
+
     def _stages_before_router(
         self, host: ProxyHost, frontend: FrontendPort, connections: int
     ) -> tuple[list[str], list[str]]:
@@ -133,7 +138,7 @@ class ProxyFeatures:
         the stage may still connect to it. A stage leaves connections for the later ones.
         """
         port, private, stages = frontend.port, _private(host), []
-        public = [edge.public_bind(port, has_ipv6=host.has_ipv6) + edge.ACKNOWLEDGEMENT_TIMEOUT]
+        public = [self._public_bind(host, port) + edge.ACKNOWLEDGEMENT_TIMEOUT]
         if self.accepts_proxy_protocol:
             stages.append(edge.proxy_protocol_stage(port, public.pop(), connections // 6))
 

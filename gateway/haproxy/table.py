@@ -169,6 +169,7 @@ class ProxyTable:
             self._features = ProxyFeatures(
                 trusts_proxies=bool(item.settings.trusted_sources),
                 accepts_proxy_protocol=bool(item.settings.proxy_protocol_sources),
+                closed_family=item.settings.closed_family,
             )
         self._tcp_ports.pop(key, None)
         if item.frontend.tcp:

@@ -54,7 +54,7 @@ def accept_rules(desired: Forwarding) -> Tables:
     nftables mode keeps only these rules in iptables. They omit the chains that translate or refuse
     connections to Services.
     """
-    table = chains.build_tables(Forwarding(desired.site))[FILTER]
+    table = chains.build_tables(Forwarding(replace(desired.site, allowed=None)))[FILTER]
     omitted = {chains.OUTPUT, chains.UNSERVED, chains.CLOSED, chains.OUTSIDE, chains.LOOPBACK_GUARD}
     kept = {
         chain: tuple(rule for rule in rules if rule.rpartition(" ")[2] not in omitted)

@@ -38,6 +38,8 @@ The filter table accepts cluster traffic, and rejects Service traffic that was n
     HOLDFAST-LOOPBACK     Drops external packets to 127.0.0.0/8. (KUBE-FIREWALL)
     HOLDFAST-VXLAN…       Accepts the tunnel's port only from other nodes. See `tunnel_rules`.
 
+In a closed network, both tables also have the chains of `source_rules`.
+
 The Service range is split into about as many subranges as each has addresses. A new connection
 therefore passes a few hundred rules at most for any number of Services, and adding a Service
 rewrites one short chain. Only the first packet of a connection traverses the nat table.
@@ -66,7 +68,7 @@ from holdfast.netproxy.forwarding import (
     ServicePort,
     addresses_outside,
 )
-from holdfast.netproxy.iptables import tunnel_rules
+from holdfast.netproxy.iptables import source_rules, tunnel_rules
 from holdfast.netproxy.iptables.rules import (
     FILTER,
     NAT,
@@ -137,6 +139,7 @@ def _nat(site: ProxySite, ports: list[ServicePort]) -> IptablesTable:
         POSTROUTING: _lines(*_postrouting(site)),
         EGRESS: _lines(*_egress(site)),
         **_dispatch(site, ports),
+        **source_rules.chains(NAT, site, ports),
     }
     for port in ports:
         if port.targets:
@@ -161,7 +164,7 @@ def _nat(site: ProxySite, ports: list[ServicePort]) -> IptablesTable:
 def _dispatch(site: ProxySite, ports: list[ServicePort]) -> dict[str, Lines]:
     """Return the chains that dispatch Service addresses and NodePorts to their Service chains."""
     rules_by_subrange: dict[str, list[str]] = {}
-    node_ports: list[str] = []
+    node_ports = [*_lines(*source_rules.entry_rules(site))]
     for port in ports:
         if _has_endpoint(port, port.internal_targets):
             rules_by_subrange.setdefault(_subrange(port.address, site.service_cidr), []).append(
@@ -176,7 +179,7 @@ def _dispatch(site: ProxySite, ports: list[ServicePort]) -> dict[str, Lines]:
     )
     # Masquerade clients that are not pods, so that replies return through this host.
     masquerade = IptablesRule(RuleAction.JUMP, MARK, source=f"!{site.cluster_cidr}")
-    services = [*_lines(*dns, masquerade)]
+    services = [*_lines(*dns, *source_rules.entry_rules(site), masquerade)]
     services += [
         format_rule(IptablesRule(RuleAction.JUMP, _subrange_chain(subrange), destination=subrange))
         for subrange in sorted(rules_by_subrange)
@@ -409,16 +412,17 @@ def _filter(site: ProxySite, ports: list[ServicePort]) -> IptablesTable:
     ]
     chains = {
         **tunnel_rules.chains(site),
+        **source_rules.chains(FILTER, site, ports),
         INPUT: _lines(
             guard,
             *tunnel_rules.input_rules(site),
-            closed,
             outside,
+            closed,
             *_dns_accept(site, dns),
             *_health_check_accept(site),
         ),
         OUTPUT: _lines(unserved, closed, outside),
-        FORWARD: _lines(unserved, outside, *tunnel_rules.forward_rules(site), *_forward(site)),
+        FORWARD: _lines(outside, unserved, *tunnel_rules.forward_rules(site), *_forward(site)),
         UNSERVED: _lines(
             *([IptablesRule(RuleAction.RETURN, destination=dns)] if dns else []),
             *(
@@ -436,7 +440,7 @@ def _filter(site: ProxySite, ports: list[ServicePort]) -> IptablesTable:
                 if port.node_port and not _has_endpoint(port, port.local_targets)
             )
         ),
-        OUTSIDE: _lines(*_outside_rejections(site, ports)),
+        OUTSIDE: _lines(*source_rules.entry_rules(site), *_outside_rejections(site, ports)),
         LOOPBACK_GUARD: _lines(
             # Allow replies, and traffic that another program's rule sends there on purpose.
             IptablesRule(RuleAction.RETURN, states=("RELATED", "ESTABLISHED", "DNAT")),

@@ -18,8 +18,10 @@ from holdfast.netproxy.nftables.layout import (
     EXTRA_CLUSTER_IPS,
     GATEWAY_FOR,
     HAIRPIN,
+    MACHINES,
     PEER_RANGES,
     POOLED,
+    PRIVATE_NODE_PORTS,
     RESOLVERS,
     RESTRICTED,
     TUNNEL_PEERS,
@@ -117,6 +119,7 @@ def site_entries(site: ProxySite) -> TableEntries:
         POOLED: site.pooled,
         TUNNEL_PEERS: site.tunnel_peers,
         RESOLVERS: site.resolvers,
+        MACHINES: site.allowed.machines if site.allowed else (),
     }
     elements = [
         (name, address)
@@ -147,6 +150,8 @@ def frontend_entries(
         targets_by_locality = {False: targets}
     else:
         entries.elements.update(dict.fromkeys(_external_elements(frontend, port, layout), ""))
+        if port.has_private_node_port and frontend.kind is FrontendKind.NODE_PORT:
+            entries.elements[PRIVATE_NODE_PORTS, frontend.key] = ""
         targets_by_locality = {False: port.targets, True: port.local_targets or ()}
     for local, targets in targets_by_locality.items():
         if targets:

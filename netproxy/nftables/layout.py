@@ -65,6 +65,12 @@ PEER_RANGES = "peer-ranges"
 """The pod ranges of other federated clusters."""
 RESOLVERS = "resolvers"
 """The addresses of this host's DNS servers."""
+MACHINES = "machines"
+"""The addresses of the nodes and control nodes. It is empty while the network is open."""
+ALLOWED_SOURCES = "allowed-sources"
+"""The other ranges that may connect to what is not published. All, while the network is open."""
+PRIVATE_NODE_PORTS = "private-node-ports"
+"""The node ports that are not published."""
 REVISION = "revision"
 """A number that changes with every transaction, which shows that the table is the expected one."""
 
@@ -83,10 +89,11 @@ class NftFamily(NamedTuple):
     address_type: str
     loopback: str
     multicast: str
+    everything: str
 
 
-IPV4 = NftFamily("ip", "ipv4_addr", "127.0.0.0/8", "224.0.0.0/4")
-IPV6 = NftFamily("ip6", "ipv6_addr", "::1", "ff00::/8")
+IPV4 = NftFamily("ip", "ipv4_addr", "127.0.0.0/8", "224.0.0.0/4", "0.0.0.0/0")
+IPV6 = NftFamily("ip6", "ipv6_addr", "::1", "ff00::/8", "::/0")
 
 
 def family_of(address: str) -> NftFamily:
@@ -152,11 +159,14 @@ class TableLayout:
     service_cidr: str
     dns_address: str
     pod_cidr: str
+    allowed_ranges: tuple[str, ...] | None = None
+    """None while the network is open."""
 
     @classmethod
     def of(cls, site: ProxySite) -> TableLayout:
         """Return the layout for a host."""
-        return cls(site.cluster_cidr, site.service_cidr, site.dns_address, site.pod_cidr)
+        ranges = site.allowed.ranges if site.allowed else None
+        return cls(site.cluster_cidr, site.service_cidr, site.dns_address, site.pod_cidr, ranges)
 
     @property
     def family(self) -> NftFamily:
@@ -174,6 +184,9 @@ class TableLayout:
         ]
         if self.pod_cidr:
             commands.append(f"add element {table} {POD_CIDR} {{ {self.pod_cidr} }}")
+        allowed = (self.family.everything,) if self.allowed_ranges is None else self.allowed_ranges
+        if allowed:
+            commands.append(f"add element {table} {ALLOWED_SOURCES} {{ {', '.join(allowed)} }}")
         return commands + [
             line for chain in self.regular_chains() for line in chain.commands(table)
         ]
@@ -197,6 +210,9 @@ class TableLayout:
             ("set", TUNNEL_PORTS, "type inet_service"),
             ("set", TUNNEL_RANGES, f"type {address}; flags interval"),
             ("set", PEER_RANGES, f"type {address}; flags interval"),
+            ("set", MACHINES, f"type {address}"),
+            ("set", ALLOWED_SOURCES, f"type {address}; flags interval"),
+            ("set", PRIVATE_NODE_PORTS, f"type {keys[FrontendKind.NODE_PORT]}"),
             ("set", HAIRPIN, f"type {address} . {address}"),
             ("set", RESTRICTED, f"type {keys[FrontendKind.ADDRESS]}"),
         ]
@@ -231,7 +247,8 @@ class TableLayout:
         chains = [NftChain("refuse", ("meta l4proto tcp reject with tcp reset", "reject"))]
         for kind in FrontendKind:
             chains += [self._policy_local(kind), self._translate(kind)]
-        return [*chains, self._remember(), self._egress(), self._unserved(), self._closed()]
+        chains += [self._remember(), self._egress(), self._unserved(), self._closed()]
+        return [*chains, self._private()]
 
     def base_chains(self) -> list[NftChain]:
         """Return the chains that attach the table to the netfilter hooks.
@@ -275,7 +292,7 @@ class TableLayout:
             f"ct state invalid {ip} saddr @{PEER_RANGES} drop",
         )
         return [
-            _base_chain("nat", "prerouting", -110, ("jump address", not_loopback)),
+            _base_chain("nat", "prerouting", -110, ("jump private", "jump address", not_loopback)),
             _base_chain("nat", "output", -110, ("jump address", from_host)),
             _base_chain("nat", "input", 90, (remember,)),
             _base_chain("nat", "postrouting", 90, postrouting),
@@ -392,6 +409,23 @@ class TableLayout:
         inside = (self.cluster_cidr, self.family.multicast, f"@{GATEWAY_FOR}", f"@{PEER_RANGES}")
         rules = [f"{self.family.name} daddr {network} return" for network in inside]
         return NftChain("egress", (*rules, "masquerade fully-random"))
+
+    def _private(self) -> NftChain:
+        """Return the chain that drops outsiders' connections to what is not published.
+
+        As part of a nat chain, it sees only a connection's first packet, and sees it before any
+        translation. A node that has just joined is known by the time that it repeats the packet.
+        """
+        ip = self.family.name
+        sources = self.cluster_cidr, f"@{MACHINES}", f"@{PEER_RANGES}", f"@{ALLOWED_SOURCES}"
+        destinations = self.cluster_cidr, self.service_cidr, f"@{EXTRA_CLUSTER_IPS}"
+        node_port = self._frontend(FrontendKind.NODE_PORT)
+        rules = (
+            *(f"{ip} saddr {source} return" for source in sources),
+            *(f"{ip} daddr {destination} drop" for destination in destinations),
+            f"{node_port} @{PRIVATE_NODE_PORTS} fib daddr type local drop",
+        )
+        return NftChain("private", rules)
 
     def _unserved(self) -> NftChain:
         """Reject untranslated traffic to the Service range, so that it does not leave or loop."""

@@ -24,6 +24,8 @@ class PeerRoutes(NamedTuple):
     """The pod ranges of its cluster."""
     node: RoutedNode | None
     """None if this proxy adds no route to its pods."""
+    addresses: tuple[str, ...] = ()
+    """The addresses that its connections can come from."""
 
 
 class FederationNetwork(NamedTuple):
@@ -51,7 +53,7 @@ def federation_network(
     nodes, problems = [], {}
     # The cache compares all addresses, so it is asked once for each cluster, not for each node.
     find_overlap = cache(partial(_overlap, own_ranges=(*own_ranges, *sorted(own_addresses))))
-    for cluster_ranges, node in peers:
+    for cluster_ranges, node, _ in peers:
         if overlap := find_overlap(cluster_ranges):
             problems[overlap] = (
                 f"the range {overlap} of another cluster overlaps this cluster's pods, Services "

@@ -36,6 +36,7 @@ from holdfast.netproxy.routes.paths import (
     TunnelPeer,
 )
 from holdfast.netproxy.routes.rtnetlink import NeighbourEntry, RouteSocket, VxlanSettings
+from holdfast.netproxy.sources import outgoing_addresses
 
 _VNIS = {DEVICE: VNI, FEDERATION_DEVICE: FEDERATION_VNI}
 _ETHERNET_MTU = 1500
@@ -50,6 +51,13 @@ T = TypeVar("T")
 async def read_uplink(node_ip: str) -> HostUplink | None:
     """Return this host's uplink, or None if no working interface has `node_ip`. Raises OSError."""
     return await _with_netlink(partial(_read_uplink, node_ip))
+
+
+async def read_outgoing_addresses(node_ips: Collection[str]) -> tuple[str, ...]:
+    """Return the addresses from which this host may connect to other nodes. Raises OSError."""
+    return await _with_netlink(
+        lambda netlink: outgoing_addresses(netlink.addresses(), netlink.routes(), node_ips)
+    )
 
 
 async def read_peer_macs() -> frozenset[str]:

@@ -52,7 +52,7 @@ def encryption_from(annotations: Mapping[str, str], external: Iterable[str]) -> 
     """Parse a node's annotations and ExternalIPs. Invalid values are left out."""
     if not any(key in annotations for key in node_network.ANNOTATIONS):
         return UNENCRYPTED
-    report = node_network.report_of(annotations)
+    report = replace(node_network.report_of(annotations), other_addresses=())
     encryption = MeshNode(
         node_network.stage_of(annotations),
         annotations.get(node_network.KEY_ROTATION, ""),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from holdfast.api.clusternetworks.v1.clusternetworks_pb2 import ClusterNetwork
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
 from holdfast.netproxy.forwarding import SERVICE_LABEL, ProxySite
@@ -59,6 +60,12 @@ def endpoints(
         endpoint = endpoint_slice.endpoints.add(addresses=[address])
         endpoint.conditions.ready = ready
     return endpoint_slice
+
+
+def cluster_network(access: str, *allowed: str) -> ClusterNetwork:
+    return ClusterNetwork(
+        metadata={"name": "default"}, spec={"access": access, "allowedSources": allowed}
+    )
 
 
 def node(name: str, pod_cidr: str, address: str) -> core.Node:

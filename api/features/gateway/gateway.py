@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from holdfast.api.objects.labels import GATEWAY_SWITCH_ANNOTATION
 
 if TYPE_CHECKING:
-    from holdfast.api.core.v1.core_pb2 import Namespace
+    from holdfast.api.core.v1.core_pb2 import Namespace, Service
 
 CONTROLLER_NAME = "holdfast.dev/gateway"
 """The controller of the IngressClasses and GatewayClasses that the built-in gateway serves."""
@@ -44,6 +44,17 @@ TCP_ROUTES = f"tcproutes.{GROUP}"
 UDP_ROUTES = f"udproutes.{GROUP}"
 BACKEND_TLS_POLICIES = f"backendtlspolicies.{GROUP}"
 REFERENCE_GRANTS = f"referencegrants.{GROUP}"
+
+
+def has_private_node_ports(service: Service) -> bool:
+    """Return whether a Service is the gateway's, and has its node ports only for the cluster.
+
+    They would publish its sites on every address of every node. Only a provider's load balancer
+    that is a proxy needs them, because it does not send its own address on.
+    """
+    ingress = service.status.loadBalancer.ingress
+    is_proxied = any(item.ipMode == "Proxy" or not item.ip for item in ingress)
+    return SERVICE_LABEL in service.metadata.labels and not is_proxied
 
 
 def is_switched_off(settings: Namespace) -> bool:

@@ -1,15 +1,21 @@
-"""Change the encryption between nodes, and wait for the result. All functions raise ApiError."""
+"""Change the ClusterNetwork, and wait for the result. All functions raise ApiError."""
 
 from __future__ import annotations
 
 import asyncio
 import json
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.network.cluster_network import CHANGING, NAME, RESOURCE, EncryptionMode
+from holdfast.api.features.network.cluster_network import (
+    CHANGING,
+    NAME,
+    RESOURCE,
+    EncryptionMode,
+    NetworkAccess,
+)
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -27,7 +33,7 @@ async def get_network(client: Client) -> ClusterNetwork:
         if error.reason is not Reason.NOT_FOUND:
             raise
     message = (
-        "this cluster cannot encrypt the traffic between its nodes yet: upgrade all control nodes "
+        "this cluster cannot encrypt or close its network yet: upgrade all control nodes "
         "to this release, and run `holdfast upgrade finish`"
     )
     raise ApiError(Reason.NOT_FOUND, message)
@@ -39,6 +45,21 @@ async def set_encryption(client: Client, mode: EncryptionMode, *, force: bool = 
     if spec.encryption == mode and spec.force == force:
         return False
     await _patch_spec(client, encryption=mode, force=force or None)
+    return True
+
+
+async def set_access(
+    client: Client, access: NetworkAccess, sources: Sequence[str] | None = None
+) -> bool:
+    """Set who may connect, and return whether that has changed. None keeps the allowed sources."""
+    spec = (await get_network(client)).spec
+    sources = list(spec.allowedSources if sources is None else sources)
+    if (spec.access, list(spec.allowedSources)) == (access, sources):
+        return False
+    await _patch_spec(client, access=access, allowedSources=sources or None)
+    if (await get_network(client)).spec.access != access:
+        message = "the cluster has not kept the setting: upgrade all control nodes to this release"
+        raise ApiError(Reason.CONFLICT, message)
     return True
 
 

@@ -1,4 +1,4 @@
-"""The names and rules of ClusterNetwork, which says whether nodes encrypt pod traffic.
+"""The names and rules of ClusterNetwork: who may reach pods, and whether nodes encrypt.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -7,9 +7,10 @@ from __future__ import annotations
 
 import math
 from enum import StrEnum
+from ipaddress import IPv4Network, IPv6Network, collapse_addresses, ip_network
 from typing import TYPE_CHECKING
 
-from holdfast.api import times
+from holdfast.api import ip_families, times
 
 if TYPE_CHECKING:
     from holdfast.api.clusternetworks.v1.clusternetworks_pb2 import ClusterNetwork
@@ -20,6 +21,19 @@ NAME = "default"
 KEY = (RESOURCE, "", NAME)
 ROTATION_INTERVAL_S_MIN = 3600
 TEXT_BYTES_MAX = 128
+SOURCES_MAX = 256
+CLOSE_COMMAND = "holdfast network access closed"
+OPEN_EFFECT = (
+    "any machine that can send to a node reaches the gateway's node ports and, with a route, all "
+    "pods and Services"
+)
+
+
+class NetworkAccess(StrEnum):
+    """The values of `spec.access`. A cluster that has only been upgraded has none, and is open."""
+
+    CLOSED = "Closed"
+    OPEN = "Open"
 
 
 class EncryptionMode(StrEnum):
@@ -46,6 +60,37 @@ class EncryptionPhase(StrEnum):
 CHANGING = (EncryptionPhase.ENABLING, EncryptionPhase.DISABLING)
 
 
+def is_closed(network: ClusterNetwork) -> bool:
+    """Return whether machines outside the cluster reach only what is published."""
+    return network.spec.access == NetworkAccess.CLOSED
+
+
+def access_summary(network: ClusterNetwork) -> str:
+    """Return a sentence without a period that says who can reach what is not published."""
+    if not is_closed(network):
+        return f"the network is open: {OPEN_EFFECT}"
+    sources = ", ".join(network.spec.allowedSources)
+    others = f"other machines, except for {sources}," if sources else "other machines"
+    return f"the network is closed: {others} reach only what is published"
+
+
+def allowed_ranges(network: ClusterNetwork, family: str) -> list[ip_families.IpRange]:
+    """Return the allowed sources of an IP family as sorted, disjoint ranges."""
+    ranges = [_parse_source(text) for text in network.spec.allowedSources]
+    if family == ip_families.IPV4:
+        return list(collapse_addresses(cidr for cidr in ranges if isinstance(cidr, IPv4Network)))
+    return list(collapse_addresses(cidr for cidr in ranges if isinstance(cidr, IPv6Network)))
+
+
+def _parse_source(text: str) -> ip_families.IpRange | None:
+    try:
+        cidr = ip_network(text)
+    except ValueError:
+        return None
+    is_mapped = isinstance(cidr, IPv6Network) and cidr.network_address.ipv4_mapped is not None
+    return None if is_mapped or "%" in text else cidr
+
+
 def rotation_interval_s(network: ClusterNetwork) -> float:
     """Return the time between key rotations, which may be infinite. Raises ValueError."""
     text = network.spec.keyRotationInterval
@@ -68,6 +113,7 @@ def validate(network: ClusterNetwork, errors: FieldErrors) -> None:
     """Report the field errors of a ClusterNetwork."""
     spec = network.spec
     errors.one_of("spec.encryption", spec.encryption, tuple(map(str, EncryptionMode)))
+    _validate_access(network, errors)
     for field in ("keyRotationInterval", "keyRotationRequest"):
         if len(getattr(spec, field).encode()) > TEXT_BYTES_MAX:
             errors.too_long(f"spec.{field}", TEXT_BYTES_MAX)
@@ -79,3 +125,16 @@ def validate(network: ClusterNetwork, errors: FieldErrors) -> None:
     if not is_valid:
         rule = "must be a duration of at least 1h, such as 30d, or Never"
         errors.invalid("spec.keyRotationInterval", spec.keyRotationInterval, rule)
+
+
+def _validate_access(network: ClusterNetwork, errors: FieldErrors) -> None:
+    spec = network.spec
+    if spec.access:
+        errors.one_of("spec.access", spec.access, tuple(map(str, NetworkAccess)))
+    if len(spec.allowedSources) > SOURCES_MAX:
+        errors.too_many("spec.allowedSources", len(spec.allowedSources), SOURCES_MAX)
+        return
+    for index, text in enumerate(spec.allowedSources):
+        if _parse_source(text) is None:
+            rule = "must be an address, or a CIDR range without host bits, such as 192.0.2.0/24"
+            errors.invalid(f"spec.allowedSources[{index}]", text, rule)

@@ -5,7 +5,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from holdfast.api.kinds.declaration import BuiltinKind, KindRules
+from holdfast.api.kinds.declaration import READ_VERBS, BuiltinKind, KindRules
 from holdfast.api.kinds.kind import AGE, NAME, field_column
 
 
@@ -28,10 +28,12 @@ KINDS = (
             NAME,
             field_column("Encryption", "spec.encryption"),
             field_column("Phase", "status.phase"),
+            field_column("Access", "spec.access"),
             AGE,
             field_column("Message", "status.message"),
         ),
         rules=_rules,
+        node_verbs=READ_VERBS,
         held_data=lambda _: "it holds the state of the cluster's encryption",
         status_ignores_metadata=True,
         built=True,

@@ -1,4 +1,4 @@
-"""`holdfast network`: turn the encryption between nodes on or off, and rotate its keys."""
+"""`holdfast network`: close or open the pod network, encrypt it, and rotate its keys."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import click
 
 from holdfast.api.escapes import printable
 from holdfast.api.features.network import client as networks
-from holdfast.api.features.network.cluster_network import MODES, NAME
+from holdfast.api.features.network.cluster_network import MODES, NAME, NetworkAccess, access_summary
 from holdfast.api.times import time_text
 from holdfast.cli import session
 from holdfast.cli.session import ClusterTarget
@@ -31,7 +31,39 @@ _timeout = duration_option(
 
 @click.group("network")
 def command() -> None:
-    """Encrypt the pod traffic between nodes. To test the paths, use `holdfast check network`."""
+    """Close or encrypt the pod network. To test its paths, use `holdfast check network`."""
+
+
+@command.command()
+@session.flags
+@click.argument("mode", type=click.Choice(["closed", "open"], case_sensitive=False), required=False)
+@click.option(
+    "--allow",
+    multiple=True,
+    metavar="RANGE",
+    help="An address or CIDR range that may connect although the network is closed. Repeat it, or"
+    " use commas. It replaces the earlier ranges, and `none` removes them.",
+)
+def access(target: ClusterTarget, mode: str | None, allow: tuple[str, ...]) -> None:
+    """Show or set whether other machines can reach pods and Services that are not published.
+
+    In a closed network, only nodes, pods and the allowed ranges reach pods, cluster IPs, the
+    cluster DNS and the gateway's node ports. Connections that exist are not cut.
+    """
+    if allow and mode != "closed":
+        raise click.UsageError("--allow needs the mode closed")
+    words = ",".join(allow).replace(",", " ").split()
+    sources = [] if words == ["none"] else words or None
+    if allow and sources is None:
+        raise click.UsageError("--allow needs an address, a CIDR range or none")
+
+    async def work(client: Client) -> None:
+        if mode:
+            is_changed = await networks.set_access(client, NetworkAccess(mode.title()), sources)
+            click.echo(f"clusternetwork/{NAME} {'configured' if is_changed else 'unchanged'}")
+        click.echo(printable(access_summary(await networks.get_network(client))))
+
+    session.run(target, work)
 
 
 @command.command()

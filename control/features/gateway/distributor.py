@@ -18,6 +18,7 @@ from holdfast.api.concurrency import cancel_and_wait, wait_for_event
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.routing.keys import SETTINGS_KEY, STANDBY_KEY
+from holdfast.api.features.network import cluster_network
 from holdfast.api.ip_families import parse_address
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.api.rpc.v1.gateways_pb2 import GatewayReport, RoutingItem
@@ -175,6 +176,8 @@ class RoutingTerm:
             for resource in backends.RESOURCES:
                 callback = partial(self._on_updates, resource)
                 subscriptions.callback(self._cache.subscribe(resource, callback))
+            on_network = self._cache.subscribe(cluster_network.RESOURCE, self._on_network_updates)
+            subscriptions.callback(on_network)
             for entry in self._cache.list("services"):
                 self._track_service(entry.key, entry)
             self._refresh_settings()
@@ -313,6 +316,10 @@ class RoutingTerm:
             for update in updates:
                 if update.old is not None:
                     self._on_node_changed(update.old, update.new)
+
+    def _on_network_updates(self, _updates: Sequence[CacheUpdate]) -> None:
+        self._has_stale_settings = True
+        self._needs_refresh.set()
 
     def _on_node_changed(self, old: CacheEntry, new: CacheEntry | None) -> None:
         node, stream = old.key.name, self._streams.get(old.key.name)

@@ -1,4 +1,4 @@
-"""Derives the routing table's settings from the annotations of the namespace kube-system.
+"""Derives the routing table's settings from annotations of kube-system and the ClusterNetwork.
 
 A load balancer often shares its range with the nodes, and masquerading gives any pod's connections
 the address of its node. A range of proxies therefore loses the addresses of the nodes and the pods,
@@ -12,8 +12,10 @@ from __future__ import annotations
 from ipaddress import IPv4Network, IPv6Network, summarize_address_range
 from typing import TYPE_CHECKING, TypeVar
 
+from holdfast.api import ip_families
 from holdfast.api.features.gateway.gateway import SETTINGS_NAMESPACE
 from holdfast.api.features.gateway.routing.keys import SETTINGS_KEY
+from holdfast.api.features.network import cluster_network
 from holdfast.api.ip_families import parse_address
 from holdfast.api.objects import gateway_settings as annotated
 from holdfast.api.rpc.v1.gateways_pb2 import GatewaySettings, RoutingItem
@@ -39,8 +41,16 @@ def settings_items(view: ClusterView, pod_ranges: Sequence[_Network]) -> list[Ro
         ],
         hsts=_read(view, annotated.HSTS, annotated.parse_hsts) or "",
         header_bytes=_read(view, annotated.HEADER_SIZE, annotated.parse_header_bytes) or 0,
+        closed_family=_closed_family(view, pod_ranges),
     )
     return [RoutingItem(key=SETTINGS_KEY, settings=settings)] if settings.ListFields() else []
+
+
+def _closed_family(view: ClusterView, pod_ranges: Sequence[_Network]) -> str:
+    network = view.get(*cluster_network.KEY)
+    if len(pod_ranges) != 1 or network is None or not cluster_network.is_closed(network.message):
+        return ""
+    return ip_families.other(ip_families.family_of(pod_ranges[0]))
 
 
 def _read(view: ClusterView, name: str, parse: Callable[[str], T]) -> T | None:

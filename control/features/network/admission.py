@@ -42,6 +42,8 @@ class ClusterNetworkStrategy(Strategy):
     def before_update(self, new: ClusterNetwork, old: ClusterNetwork) -> None:
         super().before_update(new, old)
         new.spec.encryption = new.spec.encryption or old.spec.encryption
+        if old.spec.access and not new.spec.access:
+            new.spec.access = old.spec.access
 
     def admit(
         self, new: ClusterNetwork, old: ClusterNetwork | None, context: RequestContext

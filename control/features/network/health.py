@@ -16,7 +16,7 @@ from holdfast.api.features.network.cluster_network import (
 from holdfast.api.objects.conditions import condition, is_true
 from holdfast.api.objects.node_network import WIREGUARD_PORT, EncryptionStage, report_of, stage_of
 from holdfast.api.recovery_steps import RecoveryStep, repair_step
-from holdfast.control.features.network import nodes, pool, stages
+from holdfast.control.features.network import access, nodes, pool, stages
 from holdfast.control.features.network.broken_paths import broken_peers, culprit_of, diagnose_paths
 from holdfast.control.features.network.failed_probes import (
     diagnose_coverage,
@@ -53,7 +53,7 @@ def register(rules: HealthRules) -> None:
 def diagnose(
     context: DiagnosisContext, entry: CacheEntry[ClusterNetwork], _pods: object
 ) -> Diagnosis:
-    """Report broken paths, what a change waits for, and traffic that should be encrypted."""
+    """Report broken paths, what a change waits for, and a network that should be protected."""
     spec, status = entry.message.spec, entry.message.status
     diagnosis = diagnose_paths(context, broken_peers(context))
     diagnosis.summary, is_changing = status.message, status.phase in CHANGING
@@ -89,6 +89,7 @@ def diagnose(
             is_quiet=True,
             topic="encryption",
         )
+    access.report_open(context, entry.message, diagnosis)
     return diagnosis
 
 
@@ -105,6 +106,7 @@ def _has_plain_pair(context: DiagnosisContext) -> bool:
 def _add_to_node(context: DiagnosisContext, entry: CacheEntry[Node], diagnosis: Diagnosis) -> None:
     name, node = entry.key.name, entry.message
     diagnosis.include(diagnose_probes(context, node))
+    access.report_foreign_pods(context, node, diagnosis)
     if is_true(node.status.conditions, "NetworkUnavailable") and not is_proxy_silent(node):
         _explain_condition(context, node, diagnosis)
     if name in broken_peers(context):

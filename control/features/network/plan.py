@@ -5,13 +5,14 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import AsyncIterator, Collection, Iterator
+from contextlib import asynccontextmanager
 
-from holdfast.api.features.network.cluster_network import KEY, NAME, EncryptionPhase
+from holdfast.api.features.network.cluster_network import KEY, NAME, EncryptionPhase, access_summary
 from holdfast.api.objects.node_network import WIREGUARD_PORT
 from holdfast.control.features.network import nodes, stages
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
-from holdfast.control.planning.simulation.hooks import PlanHooks
+from holdfast.control.planning.simulation.hooks import PlanHooks, SimulatedChange
 
 
 def _remarks(context: DiagnosisContext, written: Collection[tuple[str, str, str]]) -> Iterator[str]:
@@ -33,6 +34,19 @@ def _remarks(context: DiagnosisContext, written: Collection[tuple[str, str, str]
         yield f"{subject} all nodes would replace their WireGuard keys"
 
 
+@asynccontextmanager
+async def _compare_access(change: SimulatedChange) -> AsyncIterator[None]:
+    def summary() -> str:
+        entry = change.context.get(*KEY)
+        return access_summary(entry.message) if entry else ""
+
+    before = summary()
+    yield
+    if (after := summary()) != before:
+        change.reply.remarks.append(f"clusternetwork/{NAME}: afterwards, {after}")
+
+
 def register(hooks: PlanHooks) -> None:
     """Add the remarks about the ClusterNetwork."""
     hooks.add_remarks(_remarks)
+    hooks.comparisons.append(_compare_access)

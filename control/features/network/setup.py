@@ -10,12 +10,19 @@ import structlog
 
 from holdfast.api.clusternetworks.v1.clusternetworks_pb2 import ClusterNetwork
 from holdfast.api.errors import ApiError
-from holdfast.api.features.network.cluster_network import KEY, NAME, RESOURCE, EncryptionMode
+from holdfast.api.features.network.cluster_network import (
+    KEY,
+    NAME,
+    RESOURCE,
+    EncryptionMode,
+    NetworkAccess,
+)
 from holdfast.api.features.network.paths import SERVICE
 from holdfast.api.rpc.v1.network_pb2 import MeasureNetworkRequest
 from holdfast.control.cache import Cache
 from holdfast.control.cluster.leader import TRANSIENT
 from holdfast.control.cluster.manager import ControlManager, RpcGuards
+from holdfast.control.features.network.access import ClusterPodRanges
 from holdfast.control.features.network.measurement import NetworkMeasurer
 from holdfast.control.registry import Intent, IntentVerb, Registry
 from holdfast.control.registry.bootstrap import IDENTITY
@@ -27,6 +34,8 @@ def register(manager: ControlManager) -> None:
     """Add the feature to a control node."""
     manager.hooks.bootstrap.append(partial(create_network, manager.registry, manager.cache))
     manager.hooks.services.append(partial(_services, manager))
+    registry = manager.registry
+    manager.planner.hooks.live_data.append(lambda: ClusterPodRanges(registry.ranges.pod_ranges))
 
 
 def _services(manager: ControlManager, rpc: RpcGuards) -> Iterator[grpc.GenericRpcHandler]:
@@ -44,6 +53,8 @@ async def create_network(registry: Registry, cache: Cache) -> None:
     is_new = written and namespace and written.revision < namespace.created
     network = ClusterNetwork()
     network.spec.encryption = EncryptionMode.AUTO if is_new else EncryptionMode.NONE
+    if is_new:
+        network.spec.access = NetworkAccess.CLOSED
     intent = Intent(IntentVerb.CREATE, RESOURCE, "", NAME, network)
     (result,) = await registry.commit([intent], IDENTITY)
     if isinstance(result, ApiError):

@@ -7,6 +7,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+from holdfast.api import ip_families
 from holdfast.gateway.haproxy.stages import route
 
 KEEPALIVE = """\
@@ -20,9 +21,13 @@ ACKNOWLEDGEMENT_TIMEOUT = " tcp-ut 50s"
 """The bind option that does the same while data is in flight, or while the client reads none."""
 
 
-def public_bind(port: int, *, has_ipv6: bool) -> str:
+def public_bind(port: int, closed_family: str, *, has_ipv6: bool) -> str:
     """Return the start of a bind line. HAProxy loads all certificates once for each line."""
-    return f"    bind ipv4@0.0.0.0:{port}" + (f",ipv6@:::{port} v6only" if has_ipv6 else "")
+    ipv4 = "127.0.0.1" if closed_family == ip_families.IPV4 else "0.0.0.0"  # noqa: S104
+    # A node port never answers on ::1, so a closed IPv6 needs no socket.
+    if not has_ipv6 or closed_family == ip_families.IPV6:
+        return f"    bind ipv4@{ipv4}:{port}"
+    return f"    bind ipv4@{ipv4}:{port},ipv6@:::{port} v6only"
 
 
 def proxy_protocol_stage(port: int, bind: str, connections: int) -> str:

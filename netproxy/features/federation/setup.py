@@ -12,11 +12,13 @@ from holdfast.api.features.federation.peer_nodes import (
     parse_range,
 )
 from holdfast.api.ip_families import is_subrange
+from holdfast.api.objects.node_network import report_of
 from holdfast.api.peernodes.v1.peernodes_pb2 import PeerNode
 from holdfast.netproxy.extensions import PeerSource, ProxyHooks
 from holdfast.netproxy.features.federation.clusterset import ClusterSetNames
 from holdfast.netproxy.routes.desired import RoutedNode
 from holdfast.netproxy.routes.peers import PeerRoutes
+from holdfast.netproxy.sources import unicast_addresses
 from holdfast.netproxy.wireguard.peers import MeshNode, encryption_from
 
 
@@ -38,7 +40,9 @@ def peer_routes(message: PeerNode) -> PeerRoutes:
         member=spec.member,
     )
     is_routed = spec.member and spec.routing in (PeerRouting.AUTO, PeerRouting.TUNNEL)
-    return PeerRoutes(tuple(map(str, cluster_ranges)), node if is_routed else None)
+    others = report_of(spec.networkAnnotations).other_addresses
+    addresses = unicast_addresses(*spec.addresses, *spec.externalAddresses, *others)
+    return PeerRoutes(tuple(map(str, cluster_ranges)), node if is_routed else None, addresses)
 
 
 def _peer_encryption(message: PeerNode) -> MeshNode:

@@ -30,6 +30,7 @@ async def test_an_upgraded_cluster_gets_none_when_its_format_rises(
     await world.join("c", PUBLIC)
     await world.configure(encryption="")
     assert (world.network.spec.encryption, world.stages()) == ("None", "000")
+    assert not world.network.spec.access
 
 
 async def test_stages_go_up_and_down_one_at_a_time_and_leave_nothing() -> None:

@@ -34,7 +34,7 @@ from holdfast.netproxy.forwarding import (
 )
 from holdfast.netproxy.routes import sysctls
 from tests.integration.netproxy import topology
-from tests.integration.netproxy.topology import PODS, Topology, create_topology, serve
+from tests.integration.netproxy.topology import PODS, Topology, add_ipv6, create_topology, serve
 from tests.machines.light.programs import Program
 from tests.machines.namespaces import Namespace
 from tests.netproxy.builders import endpoints, node, service
@@ -43,8 +43,8 @@ pytestmark = pytest.mark.integration
 
 TIMEOUT_S = 60.0
 MODES = [ProxyMode.IPTABLES, ProxyMode.NFTABLES]
-POD_A, POD_B, POD_C = "fd44:0:0:1::2", "fd44:0:0:1::3", "fd44:0:0:2::2"
-NODE, CLIENT, DNS = "fd99::1", "fd99::9", "fd96::a"
+POD_A, POD_B, POD_C = topology.IPV6_PODS
+NODE, CLIENT, DNS = "fd99::1", topology.IPV6_CLIENT, "fd96::a"
 DUAL_STACK = (
     *("--cluster-cidr", "10.244.0.0/16,fd44::/56", "--service-cidr", "10.96.0.0/16,fd96::/112"),
     *("--dns", DNS),
@@ -58,25 +58,6 @@ ask = partial(topology.ask, timeout_s=TIMEOUT_S)
 def lab() -> Iterator[Topology]:
     with create_topology() as places:
         yield places
-
-
-def add_ipv6(lab: Topology) -> None:
-    def add(place: str, address: str, device: str = "eth0") -> None:
-        lab[place].ip("address", "add", f"{address}/64", "dev", device, "nodad")
-        # The kernel's own link-local address is not usable for the first seconds.
-        lab[place].ip(
-            "address", "add", f"fe80::{address.replace(':', '')[-4:]}/64", "dev", device, "nodad"
-        )
-
-    add("client", CLIENT)
-    for number in (1, 2):
-        add(f"n{number}", f"fd99::{number}")
-        add(f"n{number}", f"fd44:0:0:{number}::1", "pods")
-    for pod, address in zip(PODS, (POD_A, POD_B, POD_C), strict=True):
-        add(pod, address)
-        lab[pod].ip("route", "add", "::/0", "via", f"{address[:-1]}1")
-    lab["n2"].run("sysctl", "-w", "net.ipv6.conf.all.forwarding=1")
-    lab["n2"].ip("route", "add", "fd44:0:0:1::/64", "via", NODE)
 
 
 def cluster_objects() -> Iterator[tuple[str, Message]]:

@@ -21,6 +21,8 @@ from tests.machines.namespaces import Namespace
 NODES = {"n1": "10.99.0.1", "n2": "10.99.0.2"}
 CLIENT = "10.99.0.9"
 PODS = {"a": ("n1", "10.244.1.2"), "b": ("n1", "10.244.1.3"), "c": ("n2", "10.244.2.2")}
+IPV6_CLIENT = "fd99::9"
+IPV6_PODS = ("fd44:0:0:1::2", "fd44:0:0:1::3", "fd44:0:0:2::2")
 ANSWER_S = 20.0
 """The timeout for connecting to a server and reading its answer."""
 
@@ -54,6 +56,27 @@ def _connect_pods(places: Topology, node: str) -> None:
         if home == node:
             bridge.plug(places[pod], f"{address}/24")
             places[pod].ip("route", "add", "default", "via", gateway)
+
+
+def add_ipv6(lab: Topology) -> None:
+    """Give all namespaces IPv6 addresses too. Node N gets fd99::N."""
+
+    def add(place: str, address: str, device: str = "eth0") -> None:
+        lab[place].ip("address", "add", f"{address}/64", "dev", device, "nodad")
+        # The kernel's own link-local address is not usable for the first seconds.
+        lab[place].ip(
+            "address", "add", f"fe80::{address.replace(':', '')[-4:]}/64", "dev", device, "nodad"
+        )
+
+    add("client", IPV6_CLIENT)
+    for number in (1, 2):
+        add(f"n{number}", f"fd99::{number}")
+        add(f"n{number}", f"fd44:0:0:{number}::1", "pods")
+    for pod, address in zip(PODS, IPV6_PODS, strict=True):
+        add(pod, address)
+        lab[pod].ip("route", "add", "::/0", "via", f"{address[:-1]}1")
+    lab["n2"].run("sysctl", "-w", "net.ipv6.conf.all.forwarding=1")
+    lab["n2"].ip("route", "add", "fd44:0:0:1::/64", "via", "fd99::1")
 
 
 def stream_socket(namespace: Namespace, address: str) -> socket.socket:
