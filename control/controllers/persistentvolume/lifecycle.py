@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api.kinds.columns.storage import node_of
 from holdfast.api.objects import readiness
-from holdfast.api.objects.storage import claims, csi, deleted, directories
+from holdfast.api.objects.storage import claims, csi, deleted, directories, forgotten
 from holdfast.control.cache.indexes import CLAIM, CLAIMS_AT
 from holdfast.control.controllers import updates
 from holdfast.control.controllers.reconcile import (
@@ -87,6 +87,8 @@ class VolumeLifecycleController:
         if claimed_volume == key.name:
             return _set_phase(entry, "Bound", now)
         deletes = volume.spec.persistentVolumeReclaimPolicy == "Delete"
+        if deletes and forgotten.ADOPT_FOR in volume.metadata.annotations:
+            return NOTHING  # it is about to replace the claim's volume
         if deletes and claims.is_provisioned(volume):
             return _reclaim(entry, now)
         return _unbind(entry)

@@ -88,5 +88,8 @@ def _records(context: DiagnosisContext, namespace: str) -> Iterator[DeletionReco
 
 
 def _holders(context: DiagnosisContext) -> list[CacheEntry]:
-    entries = (*context.cluster.list("nodes"), *context.cluster.list(pools.RESOURCE))
+    entries: list[CacheEntry] = [
+        *context.cluster.list("nodes"),
+        *context.cluster.list(pools.RESOURCE),
+    ]
     return [each for each in entries if deleted.ANNOTATION in each.message.metadata.annotations]

@@ -1,0 +1,226 @@
+"""Test who sees a deleted volume, and what taking it back or erasing it does to the cluster."""
+
+from __future__ import annotations
+
+import pytest
+
+from holdfast.api import identity
+from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.objects.storage import claims, deleted
+from holdfast.api.rpc.v1 import deleted_volumes_pb2 as wire
+from holdfast.control.controllers.persistentvolume import (
+    ClaimBinder,
+    VolumeLifecycleController,
+    lifecycle,
+)
+from holdfast.control.features.nodepools.machine_data import MachineDataIndex
+from holdfast.control.features.volumes.adoption import RECHECK_S, VolumeAdopter
+from holdfast.control.features.volumes.deleted_service import DeletedVolumeService
+from holdfast.control.planning.diagnosis.context import DiagnosisContext
+from holdfast.control.registry.intents import Intent, IntentVerb
+from tests.control.controllers.persistentvolume.storage import claim, mounting
+from tests.control.controllers.world import World, pod
+
+ADMIN = identity.Identity("root", (identity.ADMINS,))
+EDITOR, VIEWER, STRANGER = (identity.Identity(name, ()) for name in ("edit", "view", "stranger"))
+
+
+class Team:
+    """A cluster in which the users "edit" and "view" have those roles in the namespace default."""
+
+    def __init__(self, world: World) -> None:
+        self.world = world
+        self.service = DeletedVolumeService(world.cache, world.registry, lambda: world.now)
+
+    async def provision(self, name: str = "data", **spec: object) -> str:
+        """Create a claim with a volume on n1, and return the volume's name."""
+        tree = claim(name, **spec)
+        tree["metadata"]["annotations"] = {claims.SELECTED_NODE: "n1"}
+        await self.world.create(claims.CLAIMS, tree)
+        await self.world.settle(agents=False)
+        return self.world.get(claims.CLAIMS, name).spec.volumeName
+
+    async def delete(self, **changes: str) -> str:
+        """Provision and delete the claim "data", with these changes to its record."""
+        name = await self.provision()
+        await self.world.delete(claims.CLAIMS, "data")
+        await self.finalize(name, **changes)
+        return name
+
+    async def finalize(self, name: str, **changes: str) -> None:
+        """Do the node's part in the deletion of a volume."""
+        world = self.world
+        await world.settle(agents=False)
+        volume = world.get(claims.VOLUMES, name)
+        assert volume.metadata.finalizers == [claims.NODE_DATA_FINALIZER]
+        record = deleted.record_of(volume, world.now)._replace(**changes)
+        text = {deleted.ANNOTATION: deleted.encode([record] * deleted.is_kept(volume))}
+        await world.change("nodes", "n1", lambda node: node.metadata.annotations.update(text))
+        await world.change(
+            claims.VOLUMES, name, lambda each: each.metadata.ClearField("finalizers")
+        )
+        await world.settle(agents=False)
+
+    async def states(self, caller: identity.Identity) -> dict[str, str]:
+        reply = await self.service.list_volumes(wire.ListDeletedVolumesRequest(), caller)
+        return {volume.name: volume.state for volume in reply.volumes}
+
+    async def adopt(self, name: str, caller: identity.Identity, namespace: str = "default") -> None:
+        request = wire.AdoptVolumeRequest(name=name, namespace=namespace, claim="data")
+        await self.service.adopt(request, caller)
+        await self.world.settle(agents=False)
+
+    async def discard(self, name: str, caller: identity.Identity) -> None:
+        await self.service.discard(wire.DiscardVolumeRequest(name=name), caller)
+
+    async def grant(self, role: str, namespace: str = "default") -> None:
+        verbs = ["list"] if role == "view" else ["list", "create", "update", "delete"]
+        rule = {"apiGroups": [""], "resources": [claims.CLAIMS, "pods"], "verbs": verbs}
+        metadata, group = {"name": role, "namespace": namespace}, "rbac.authorization.k8s.io"
+        await self.world.create(f"roles.{group}", {"metadata": metadata, "rules": [rule]})
+        binding = {"roleRef": {"kind": "Role", "name": role}, "metadata": metadata}
+        binding["subjects"] = [{"kind": "User", "name": role}]
+        await self.world.create(f"rolebindings.{group}", binding)
+
+    def commands(self, resource: str, name: str) -> list[str]:
+        context = DiagnosisContext(self.world.cache, self.world.now)
+        entry = self.world.cache.get(resource, "default", name)
+        return [hint.command for hint in context.rules.examine(context, entry).hints]
+
+
+@pytest.fixture
+async def team() -> Team:
+    world = await World().boot()
+    await world.node()
+    world.writer = identity.for_controller(VolumeAdopter.name)
+    world.start(ClaimBinder(), VolumeLifecycleController(), VolumeAdopter())
+    result = Team(world)
+    for role in ("edit", "view"):
+        await result.grant(role)
+    return result
+
+
+async def test_a_team_takes_its_volume_back(team):
+    name = await team.delete()
+    assert not team.world.all(claims.VOLUMES, "")
+    assert await team.states(VIEWER) == {name: "Deleted"}
+    assert await team.states(STRANGER) == {}
+    await team.world.create(claims.CLAIMS, claim(volumeName=name))
+    await team.world.settle(agents=False)
+    assert team.world.get(claims.CLAIMS, "data").status.phase == "Pending", "nobody has asked"
+    with pytest.raises(ApiError) as refused:
+        await team.adopt(name, VIEWER)
+    assert refused.value.reason is Reason.FORBIDDEN
+    for _ in range(2):
+        await team.adopt(name, EDITOR)
+    assert team.world.get(claims.CLAIMS, "data").status.phase == "Bound"
+    assert await team.states(ADMIN) == {}
+
+
+async def test_a_new_claim_gets_a_new_volume_which_an_adoption_keeps_in_turn(team):
+    old, new = await team.delete(), await team.provision()
+    assert new != old
+    assert f"holdfast volume adopt {old} -n default" in team.commands(claims.CLAIMS, "data")
+    await team.adopt(old, EDITOR)
+    assert team.world.get(claims.CLAIMS, "data").spec.volumeName == old
+    await team.finalize(new)
+    assert await team.states(EDITOR) == {new: "Deleted"}
+
+
+async def test_a_volume_waits_while_its_claim_cannot_be_rebound(team):
+    old, world = await team.delete(), team.world
+    await team.provision()
+    request = wire.AdoptVolumeRequest(name=old, namespace="default", claim="data")
+    await team.service.adopt(request, EDITOR)
+    await world.create("pods", pod("bare", **mounting("data", nodeName="n1")))
+    await world.settle(agents=False)
+    assert not world.cache.get(claims.VOLUMES, "", old).is_deleting
+    await world.delete("pods", "bare", grace_period_s=0)
+    await world.wait(RECHECK_S)
+    assert world.get(claims.CLAIMS, "data").spec.volumeName == old
+
+
+async def test_a_later_namespace_of_the_same_name_gets_nothing(team):
+    name = await team.delete(namespace_uid="earlier")
+    await team.provision()
+    assert await team.states(EDITOR) == {}
+    assert not any(name in command for command in team.commands(claims.CLAIMS, "data"))
+    for attempt in (team.adopt, team.discard):
+        with pytest.raises(ApiError, match="there is no deleted volume"):
+            await attempt(name, EDITOR)
+    await team.adopt(name, ADMIN)
+    assert team.world.get(claims.CLAIMS, "data").spec.volumeName == name
+
+
+async def test_only_an_administrator_gives_a_volume_to_another_namespace(team):
+    name = await team.delete()
+    await team.world.create("namespaces", {"metadata": {"name": "other"}})
+    await team.grant("edit", "other")
+    await team.world.create(
+        claims.CLAIMS, claim() | {"metadata": {"name": "data", "namespace": "other"}}
+    )
+    with pytest.raises(ApiError, match="cannot create resource"):
+        await team.adopt(name, EDITOR, "other")
+    await team.adopt(name, ADMIN, "other")
+    assert team.world.all(claims.CLAIMS, "other")[0].spec.volumeName == name
+
+
+@pytest.mark.parametrize(
+    ("spec", "words"),
+    [({"size": "1Mi"}, "raise the claim's request"), ({"volumeMode": "Block"}, "volumeMode")],
+)
+async def test_a_claim_that_does_not_fit_is_refused(team, spec, words):
+    name = await team.delete()
+    await team.provision(**spec)
+    with pytest.raises(ApiError, match=words):
+        await team.adopt(name, EDITOR)
+    assert await team.states(EDITOR) == {name: "Deleted"}
+
+
+async def test_a_team_erases_its_volume_and_frees_the_machine(team):
+    name = await team.delete()
+    machines = MachineDataIndex(team.world.cache)
+    assert f"the deleted volume {name}" in machines.reason("n1")
+    with pytest.raises(ApiError, match="cannot delete"):
+        await team.discard(name, VIEWER)
+    await team.discard(name, EDITOR)
+    assert await team.states(EDITOR) == {name: "Erasing"}
+    await team.finalize(name)
+    assert await team.states(ADMIN) == {}
+    assert not machines.reason("n1")
+
+
+async def test_a_volume_waits_for_an_agent_that_would_erase_it(team):
+    def declare(node: core.Node) -> None:
+        node.status.declaredFeatures.append(features.pop(0))
+
+    world, features = team.world, [claims.CLAIMS_FEATURE, deleted.FEATURE]
+    await world.change("nodes", "n1", declare, "status")
+    name = await team.provision()
+    await world.delete(claims.CLAIMS, "data")
+    await world.settle(agents=False)
+    assert claims.VOLUME_PROTECTION in world.get(claims.VOLUMES, name).metadata.finalizers
+    assert await team.states(EDITOR) == {name: "Deleting"}
+    await world.change("nodes", "n1", declare, "status")
+    await world.wait(lifecycle.UPGRADE_RECHECK_S, agents=False)
+    await team.finalize(name)
+    assert await team.states(EDITOR) == {name: "Deleted"}
+
+
+async def test_a_claim_can_ask_to_be_erased(team):
+    name, wish = await team.provision(), {deleted.ERASE: "true"}
+    await team.world.change(claims.CLAIMS, "data", lambda c: c.metadata.annotations.update(wish))
+    await team.world.settle(agents=False)
+    await team.world.delete(claims.CLAIMS, "data")
+    await team.finalize(name)
+    assert await team.states(ADMIN) == {}
+
+
+async def test_why_leads_from_a_pod_to_its_deleted_claim(team):
+    name = await team.delete()
+    await team.world.create("pods", pod("db", **mounting("data")))
+    status = team.world.copy("pods", "db")
+    status.status.conditions.add(type="PodScheduled", status="False", reason="Unschedulable")
+    await team.world.do(Intent(IntentVerb.UPDATE, "pods", "default", "db", status, "status"))
+    assert f"holdfast volume adopt {name} -n default" in team.commands("pods", "db")
