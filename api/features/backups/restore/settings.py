@@ -32,7 +32,7 @@ PLACEHOLDERS = (CRD_RESOURCE, "apiservices.apiregistration.k8s.io")
 _SYSTEM = BulkKey(NAMESPACES, "", "kube-system")
 _DNS = BulkKey("services", *dns_service.KEY)
 _NETWORK = BulkKey(*cluster_network.KEY)
-_NETWORK_DEFAULTS = {"encryption": "Auto", "keyRotationInterval": "30d"}
+_NETWORK_DEFAULTS = {"encryption": "Auto", "keyRotationInterval": "30d", "allowedSources": None}
 _CLASSES = (
     BulkKey(references.STORAGE_CLASSES, "", "standard"),
     BulkKey(snapshots.CLASSES, "", "standard"),
