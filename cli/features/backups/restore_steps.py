@@ -22,6 +22,7 @@ from holdfast.api.features.backups.restore.plan import (
     RestorePlan,
     unrestored_claims,
 )
+from holdfast.api.features.backups.restore.storage import is_being_restored
 from holdfast.api.recovery_steps import shell_line
 from holdfast.cli.progress import StatusLine
 
@@ -72,16 +73,21 @@ def point_to_resumption(plan: RestorePlan, scope: RestoreScope) -> None:
 
 
 def report_kept_claims(plan: RestorePlan) -> None:
-    """Name the claims that keep their data. Raises ApiError if nothing else was restored (I17)."""
-    if not (kept := unrestored_claims(plan)):
+    """Name the claims that keep their data. Raises ApiError if nothing was restored at all (I17).
+
+    It is no error if an earlier run restored them all, because that run may have been interrupted.
+    """
+    kept = unrestored_claims(plan)
+    earlier = [i for i in plan.with_action(RestoreAction.RESTORED) if i.data_bytes is not None]
+    complete = [item for item in earlier if not is_being_restored(item.existing or {})]
+    if not (listed := kept + complete):
         return
-    names = phrases.join_first([f"{i.key.namespace}/{i.key.name}" for i in kept], NAMED_MAX)
-    commands = "".join(f"\n  {_replacement_command(plan, item)}" for item in kept[:NAMED_MAX])
-    text = f"the data of {names} is as it was. To replace it with that of the backup:{commands}"
-    resumed = (item.data_bytes is not None for item in plan.with_action(RestoreAction.RESTORED))
-    if not plan.with_action(*WRITES) and not any(resumed):
-        raise ApiError(Reason.ALREADY_EXISTS, f"nothing was restored, and {text}")
-    click.echo(f"The objects were restored, but {text}")
+    names = phrases.join_first([f"{i.key.namespace}/{i.key.name}" for i in listed], NAMED_MAX)
+    commands = "".join(f"\n  {_replacement_command(plan, item)}" for item in listed[:NAMED_MAX])
+    text = f"did not change the data of {names}. To replace it with that of the backup:{commands}"
+    if kept and not plan.with_action(*WRITES) and len(complete) == len(earlier):
+        raise ApiError(Reason.ALREADY_EXISTS, f"nothing was restored, and this run {text}")
+    click.echo(f"This run {text}")
 
 
 def _replacement_command(plan: RestorePlan, item: RestoreItem) -> str:

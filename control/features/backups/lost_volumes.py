@@ -1,24 +1,23 @@
 """Leads from a claim whose data is lost to the backup that has it (I17).
 
-The loss shows in the claim, in its pods or in their workload, so each of them gets the step.
+The loss shows in the claim or in its pods, so both get the step. A workload inherits its pods'.
 
 Pure module: no I/O, clock or randomness.
 """
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from holdfast.api.features.backups import backups, restores
 from holdfast.api.features.backups.restore import choice, replacement
 from holdfast.api.kinds.columns.storage import node_of
 from holdfast.api.kinds.indexes import CLAIM
+from holdfast.api.objects import readiness
 from holdfast.api.objects.storage import claims, directories
 from holdfast.api.recovery_steps import RecoveryStep, shell_line
 from holdfast.control.features.backups.lost_objects import offer_steps
-from holdfast.control.planning import pod_problems, workloads
-from holdfast.control.planning.diagnosis.result import hint_of
+from holdfast.control.planning import pod_problems
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup
@@ -32,9 +31,9 @@ _CLAIM_REASONS = ("Lost", "DataNodeGone", "FailedMount")
 
 
 def register(rules: HealthRules) -> None:
-    """Extend the rules of claims, and of the kinds that use them."""
+    """Extend the rules of claims, and of their pods."""
     rules.extend([claims.CLAIMS], _add_to_claim)
-    rules.extend(["pods", *workloads.ROLLING], _add_to_user)
+    rules.extend(["pods"], _add_to_pod)
 
 
 def _add_to_claim(
@@ -50,16 +49,21 @@ def _add_to_claim(
         offer_steps(diagnosis, _replacement_steps(context, entry, period), "VolumeRewound")
 
 
-def _add_to_user(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
-    for problem in (*diagnosis.problems, *diagnosis.inherited):
-        if problem.pod is None:
-            continue
-        for name in claims.used_by(problem.pod.message):
-            claim = context.cluster.get(claims.CLAIMS, entry.key.namespace, name)
-            if claim is None:
-                _offer_last(diagnosis, _return_steps(context, entry, name), problem.reason)
-            elif _is_lost(context, claim):
-                offer_steps(diagnosis, _replacement_steps(context, claim), problem.reason)
+def _add_to_pod(
+    context: DiagnosisContext, entry: CacheEntry[core.Pod], diagnosis: Diagnosis
+) -> None:
+    if not diagnosis.problems or not readiness.pod_active(entry.message):
+        return
+    namespace, reason = entry.key.namespace, diagnosis.problems[0].reason
+    for name in claims.used_by(entry.message):
+        claim = context.cluster.get(claims.CLAIMS, namespace, name)
+        if claim is None:
+            # This comes last, because a deleted volume that can be taken back is newer.
+            if steps := _return_steps(context, namespace, name):
+                diagnosis.propose(reason, *steps)
+                diagnosis.hints.sort(key=lambda hint: not hint.command)  # An empty claim is last.
+        elif _is_lost(context, claim):
+            offer_steps(diagnosis, _replacement_steps(context, claim), reason)
 
 
 def _is_lost(context: DiagnosisContext, entry: CacheEntry[core.PersistentVolumeClaim]) -> bool:
@@ -82,7 +86,11 @@ def _replacement_steps(
 ) -> list[RecoveryStep]:
     """Return the step that gives a claim the files of a backup, which is from `period` if any."""
     claim, (_, namespace, name) = entry.message, entry.key
-    if entry.is_deleting or not replacement.is_replaceable(claim):
+    volume = context.cluster.get(claims.VOLUMES, "", claim.spec.volumeName)
+    is_replaceable = (
+        volume is None or claim.status.phase == "Lost" or claims.is_builtin(volume.message)
+    )
+    if entry.is_deleting or not is_replaceable:
         return []
     start, end = period or (claim.metadata.creationTimestamp.seconds, context.now)
     # A restored claim has its first data in the backup that it came from.
@@ -92,10 +100,10 @@ def _replacement_steps(
     return _steps(context, backup, namespace, name, replacement.FLAG) if backup else []
 
 
-def _return_steps(context: DiagnosisContext, user: CacheEntry, name: str) -> list[RecoveryStep]:
+def _return_steps(context: DiagnosisContext, namespace: str, name: str) -> list[RecoveryStep]:
     """Return the step that brings back a deleted claim."""
-    backup = _backup_with(context, user.key.namespace, name, (0, context.now), "")
-    return _steps(context, backup, user.key.namespace, name) if backup else []
+    backup = _backup_with(context, namespace, name, (0, context.now), "")
+    return _steps(context, backup, namespace, name) if backup else []
 
 
 def _backup_with(
@@ -126,13 +134,3 @@ def _steps(
         text += ", although no backup has them as of one moment"
     command = shell_line("holdfast", "restore", name, "-n", namespace, "--claim", claim, *flags)
     return [RecoveryStep(text, (command,))]
-
-
-def _offer_last(diagnosis: Diagnosis, steps: list[RecoveryStep], reason: str) -> None:
-    """Add steps after the others, because a deleted volume that can be taken back is newer."""
-    for problems in (diagnosis.problems, diagnosis.inherited) if steps else ():
-        for index, problem in enumerate(problems):
-            if problem.reason == reason:
-                ordered = tuple(dict.fromkeys((*problem.steps, *steps)))
-                problems[index] = replace(problem, step=hint_of(ordered[0]), steps=ordered)
-                diagnosis.hints = [*dict.fromkeys((*map(hint_of, ordered), *diagnosis.hints))]

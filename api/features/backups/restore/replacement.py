@@ -31,16 +31,11 @@ _POLL_S = 0.25
 _STATEFUL_SETS = "statefulsets.apps"
 
 
-def is_replaceable(claim: PersistentVolumeClaim) -> bool:
-    """Return whether deleting a claim destroys no data, as its built-in volume is kept a while."""
-    return claim.metadata.annotations.get(claims.PROVISIONER) == claims.LOCAL
-
-
 async def check(client: Client, doomed: Sequence[PersistentVolumeClaim]) -> None:
     """Raise ApiError if removing one of the claims would lose something for good."""
     for claim in doomed:
         namespace, name = claim.metadata.namespace, claim.metadata.name
-        if claims.is_bound(claim) and not is_replaceable(claim):
+        if not await _is_replaceable(client, claim):
             message = (
                 f"claim {namespace}/{name} has no built-in volume, so its present data would be"
                 " lost: restore beside it with --claim and --to-claim, or delete it and restore"
@@ -79,6 +74,17 @@ async def scale_up(client: Client, namespace: str) -> None:
     for owner in (await client.list(_STATEFUL_SETS, namespace)).objects:
         if re.fullmatch("[0-9]{1,9}", before := owner.metadata.annotations.get(REPLICAS, "")):
             await _scale(client, owner, int(before), None)
+
+
+async def _is_replaceable(client: Client, claim: PersistentVolumeClaim) -> bool:
+    """Return whether a claim has no data, or a built-in volume, which outlasts its deletion."""
+    if not claims.is_bound(claim) or claim.status.phase == "Lost":
+        return True
+    with tolerating(Reason.FORBIDDEN, Reason.NOT_FOUND):
+        return claims.is_builtin(await client.get(claims.VOLUMES, claim.spec.volumeName))
+    # A team may not read volumes. Only drivers and external provisioners annotate the claim.
+    is_own = claim.spec.volumeName == claims.volume_name_for(claim)
+    return is_own and claims.PROVISIONER not in claim.metadata.annotations
 
 
 async def _wait_until_gone(client: Client, claim: PersistentVolumeClaim) -> None:
