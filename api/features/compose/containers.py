@@ -76,7 +76,7 @@ def convert(pod: PodDraft) -> None:
     if command in ([], [""]):
         command, arguments = arguments, None
         if not command:
-            pod.warn("entrypoint", "an empty one needs a command, so the image's is used")
+            pod.refuse("entrypoint", "an empty one needs a command, or the image's would run")
     pod.container |= compact(
         {
             **_image(pod),
@@ -113,7 +113,8 @@ def _variables(pod: PodDraft) -> Tree:
     conversion, values = pod.conversion, {}
     for name, value in sorted(pod.service.get("environment", {}).items()):
         if names.env(name):
-            pod.warn("environment", f'"{name}" is ignored: a name must be ASCII text without "="')
+            report = pod.refuse if name and value is not None else pod.warn
+            report("environment", f'"{name}" cannot be set: a name must be ASCII text without "="')
         elif value is not None:
             values[name] = value
     site, data = conversion.options.site, None
@@ -213,11 +214,11 @@ def _lifecycle(pod: PodDraft) -> Tree:
         if hooks := [hook for hook in pod.service.get(key, ()) if hook.get("command")]:
             lifecycle[field] = {"exec": {"command": hooks[0]["command"]}}
             if len(hooks) > 1:
-                pod.warn(key, "only the first hook runs")
+                pod.refuse(key, "only one hook can run; join the commands with sh -c '... && ...'")
     if signal := pod.service.get("stop_signal", "").upper().removeprefix("SIG"):
         signal = f"SIG{_SIGNALS.get(signal, signal)}"
         if signal not in probes.SIGNALS:
-            pod.warn("stop_signal", "ignored: give the name of a signal, such as SIGINT")
+            pod.refuse("stop_signal", "give the name of a signal, such as SIGINT")
         else:
             lifecycle["stopSignal"] = signal
             pod.spec["os"] = {"name": "linux"}
@@ -243,16 +244,28 @@ def _security_context(pod: PodDraft) -> Tree:
             if number:
                 context[field] = 0 if number == "root" else int(number)
     elif user:
-        pod.warn("user", f'ignored, so the image\'s user runs: only `up` can look up "{user}"')
-    is_privileged = service.get("privileged") or "SYS_ADMIN" in capabilities["add"]
-    for option in service.get("security_opt", ()):
+        pod.warn("user", f'ignored: only `up` can look up "{user}", so give its number')
+        context |= compact({"runAsNonRoot": user.partition(":")[0] not in ("", "0", "root")})
+    is_privileged = bool(service.get("privileged")) or "SYS_ADMIN" in capabilities["add"]
+    return context | _security_options(pod, is_privileged=is_privileged)
+
+
+def _security_options(pod: PodDraft, *, is_privileged: bool) -> Tree:
+    context: Tree = {}
+    for option in pod.service.get("security_opt", ()):
         match re.split("[:=] *", option.strip(), maxsplit=1):
             case ["no-new-privileges"] | ["no-new-privileges", "true"] if not is_privileged:
                 context["allowPrivilegeEscalation"] = False
-            case ["no-new-privileges", "false"]:
+            case ["no-new-privileges"] | ["no-new-privileges", "true"]:
+                reason = "no-new-privileges cannot be combined with privileged or SYS_ADMIN"
+                pod.refuse("security_opt", f"{reason}; remove one of them")
+            case ["no-new-privileges", "false"] | ["seccomp", "builtin"]:
                 pass
             case ["seccomp", "unconfined"]:
                 context["seccompProfile"] = {"type": "Unconfined"}
+            case ["seccomp", _]:
+                reason = "a seccomp file cannot be loaded; remove it to get the default profile"
+                pod.refuse("security_opt", reason)
             case ["apparmor", "unconfined"]:
                 context["appArmorProfile"] = {"type": "Unconfined"}
             case ["apparmor", "" | "docker-default"]:

@@ -66,11 +66,6 @@ def convert(
     pods = []
     for name in selected:
         service = project.services[name]
-        if "provider" in service:
-            raise invalid(f"{project.source}: services.{name}.provider", "it needs Docker's plugin")
-        if service.get("use_api_socket"):
-            key = f"{project.source}: services.{name}.use_api_socket"
-            raise invalid(key, f"Docker's socket {support.DOCKER_SOCKET}")
         _check_guest(project, name, selected)
         extension.check(project, name, is_job=is_job(project, name))
         replicas = project.replicas(name)

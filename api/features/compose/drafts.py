@@ -14,10 +14,12 @@ from holdfast.api.features.compose import (
     blanks,
     conversion,
     copies,
+    errors,
     names,
     one_off,
     shared_pods,
     steps,
+    volumes,
 )
 from holdfast.api.features.compose.context import ComposeConversion, ConvertOptions, Tree
 from holdfast.api.features.compose.loader import ProjectFiles
@@ -132,9 +134,17 @@ def draft(
     result = {**live, **{change.key: change.after for change in wanted}}
     blanks.check(converted, live, result)
     workloads = [each.after for each in wanted if each.after and each.kind in records.WORKLOADS]
+    losses: list[str] = []
     for workload in workloads:
         warnings += _overridden_variables(workload, result)
-        warnings += _unmounted_volumes(workload, converted)
+        for path, sentence in _unmounted_volumes(workload, converted):
+            # A running service would lose its files with a new volume too, so it is only warned.
+            is_new = (workload["kind"], workload["metadata"]["name"]) not in live
+            is_serving = workload["kind"] == "Deployment" and workload["spec"].get("replicas", 1)
+            is_loss = is_new and is_serving and not volumes.is_scratch(path)
+            (losses if is_loss else warnings).append(sentence)
+    if losses:
+        raise errors.invalid_keys("", losses)
     releasing = [
         (tree["kind"], tree["metadata"]["name"])
         for tree in workloads
@@ -217,8 +227,8 @@ def _overridden_variables(
         )
 
 
-def _unmounted_volumes(workload: Tree, converted: ComposeConversion) -> Iterator[str]:
-    """Name the paths at which a built image expects a volume, and gets none."""
+def _unmounted_volumes(workload: Tree, converted: ComposeConversion) -> Iterator[tuple[str, str]]:
+    """Yield each path at which a built image expects a volume and gets none, with a sentence."""
     container = one_off.main_container(workload)
     mount_paths = [mount["mountPath"] for mount in container.get("volumeMounts", ())]
     builds = (
@@ -227,4 +237,4 @@ def _unmounted_volumes(workload: Tree, converted: ComposeConversion) -> Iterator
     declared = (path for build in builds for path in build.volumes)
     for path in image_volumes.unmounted(declared, mount_paths):
         hint = f"give --volume {path}" if converted.options.site else "add it to its volumes"
-        yield f"{image_volumes.describe(container['name'], path)}: {hint}"
+        yield path, f"{image_volumes.describe(container['name'], path)}: {hint}"

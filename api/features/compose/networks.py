@@ -25,6 +25,7 @@ def convert(pod: PodDraft) -> None:
     """Add the Services and policies of a service, and the network fields of its pod."""
     mode = pod.service.get("network_mode", "")
     _add_names(pod)
+    _check_links(pod)
     _set_resolver(pod)
     if mode == "host":
         pod.spec |= {"hostNetwork": True, "dnsPolicy": "ClusterFirstWithHostNet"}
@@ -38,8 +39,8 @@ def convert(pod: PodDraft) -> None:
         key = f"{pod.conversion.project.source}: services.{pod.name}.network_mode"
         raise invalid(key, "it can share only the network of a service: write service:NAME")
     if mode not in ("", "none", "bridge", "default"):
-        reason = f'"{mode}" is ignored: the service has its own address, and is not isolated'
-        pod.warn("network_mode", reason)
+        reason = f'the service would not be confined to "{mode}"; name that under networks instead'
+        pod.refuse("network_mode", reason)
     hostname = pod.service.get("hostname", "").lower()
     if _HOSTNAME.fullmatch(hostname):
         pod.spec["hostname"] = hostname
@@ -99,6 +100,22 @@ def _add_names(pod: PodDraft) -> None:
         own["metadata"]["annotations"] = {dns_service.ALIASES_ANNOTATION: ",".join(irregular)}
 
 
+def _check_links(pod: PodDraft) -> None:
+    """Refuse a link whose name would lead to another service, since all pods share the names."""
+    if pod.service.keys().isdisjoint(("links", "external_links")):
+        return
+    services = pod.conversion.project.services
+    links = (link.partition(":") for each in services.values() for link in each.get("links", ()))
+    meanings = [*((alias, name) for name, _, alias in links), *((name, name) for name in services)]
+    for key in ("links", "external_links"):
+        for link in pod.service.get(key, ()):
+            target, _, alias = link.partition(":")
+            for other in (
+                name for host, name in meanings if alias == host != "" and name != target
+            ):
+                pod.refuse(key, f'the name "{alias}" would lead to {other}; choose another one')
+
+
 def _valid(
     pod: PodDraft, key: str, values: Iterable[str], check: Callable[[str], str]
 ) -> list[str]:
@@ -115,7 +132,10 @@ def _set_resolver(pod: PodDraft) -> None:
     for entry in service.get("extra_hosts", ()):
         hosts, _, address = map(str.strip, entry.partition("="))
         if ip(address):
-            pod.warn("extra_hosts", f'"{entry}" is ignored: give an IP address, such as a node\'s')
+            # A public name would still resolve, and lead to the real host instead.
+            is_public = "." in hosts and not hosts.endswith((".internal", ".localhost", ".test"))
+            report, verb = (pod.refuse, "cannot be set") if is_public else (pod.warn, "is ignored")
+            report("extra_hosts", f'"{entry}" {verb}: give an IP address, such as a node\'s')
             continue
         for host in _valid(pod, "extra_hosts", hosts.removesuffix(".").split(), subdomain):
             aliases.setdefault(address, []).append(host)

@@ -24,7 +24,7 @@ from holdfast.api.features.compose.errors import invalid
 from holdfast.api.features.gateway import exposure
 
 EXTENSION = "x-holdfast"
-"""The key of a service with the settings that Compose lacks."""
+"""The key of a service or a volume with the settings that Compose lacks."""
 
 Parser = Callable[[Any, str], Any]
 """Takes a value and its key path, and returns the canonical value. Raises ApiError."""
@@ -534,7 +534,9 @@ _DOCUMENT = _struct(
                 "ipam": _struct({"driver": _text, "config": _list(_anything), "options": _labels}),
             }
         ),
-        "volumes": _resource(_DRIVER),
+        "volumes": _resource(
+            {**_DRIVER, EXTENSION: _struct({"shared": _boolean}, owner=EXTENSION)}
+        ),
         "secrets": _resource({**_DRIVER, **_FILE_SOURCE}),
         "configs": _resource({"content": _text, **_FILE_SOURCE}),
     }

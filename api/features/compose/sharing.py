@@ -1,41 +1,33 @@
 """Decide which volumes become replicated ReadWriteMany claims, which any node can mount.
 
+A volume must ask for that. SQLite in WAL mode and Unix sockets work only among the processes of one
+machine, and nothing shows whether a volume will hold them.
+
 Pure module: no I/O, clock or randomness.
 """
 
 from __future__ import annotations
 
-import posixpath
-import re
-
 from holdfast.api.features.compose.context import ComposeConversion, PodDraft, Tree
+from holdfast.api.features.compose.schema import EXTENSION
 from holdfast.api.objects.storage import replicated
 
 SIZE = "10Gi"
 """The default size of such a claim. It is enforced, but takes no space until it is written."""
-_SOCKET_PATH = re.compile(r"^/(var/)?(run|tmp)(/|$)|sock")
-"""Where programs put Unix sockets, which connect only the processes of one node."""
 
 
 def shared_class(conversion: ComposeConversion, name: str, mount: Tree) -> str:
     """Return the class of a mount's claim if that is ReadWriteMany, or else ""."""
-    options, project = conversion.options, conversion.project
+    options = conversion.options
     if name in options.claim_sizes:  # An existing claim cannot change.
         return options.shared_claims.get(name, "")
-    if not options.has_pool or "source" not in mount:
-        return ""
-    is_named = mount["type"] == "volume"
-    if is_named and project.model["volumes"].get(mount["source"], {}).get("driver") == "local":
-        return ""
-    uses = [
-        (service, other["target"])
-        for service, settings in project.services.items()
-        for other in settings.get("volumes", ())
-        if posixpath.normpath(other.get("source", "")) == mount["source"]
-    ]
-    pods = sum(max(1, project.replicas(service)) for service in dict(uses))
-    has_sockets = any(_SOCKET_PATH.search(target) for _, target in uses)
-    return replicated.CLASS if pods > 1 and not has_sockets else ""
+    return replicated.CLASS if options.has_pool and is_requested(conversion, mount) else ""
+
+
+def is_requested(conversion: ComposeConversion, mount: Tree) -> bool:
+    """Return whether a mount's volume says that several nodes may use it at once."""
+    volume = conversion.project.model.get("volumes", {}).get(mount.get("source"), {})
+    return bool(volume.get(EXTENSION, {}).get("shared"))
 
 
 def has_rivals(pod: PodDraft) -> bool:

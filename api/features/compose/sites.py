@@ -77,6 +77,8 @@ class Site:
     """Hosts that redirect to the site, in addition to those that already do."""
     volumes: Sequence[str] = ()
     """Paths that get a volume, in addition to those that already have one."""
+    shared_volumes: Sequence[str] = ()
+    """Those of `volumes` that several nodes may use at once, if they are new."""
     processes: Mapping[str, Sequence[str]] | None = None
     """The command of each process type in the Procfile, if a folder is deployed."""
     build: ServiceBuild | None = None
@@ -316,7 +318,10 @@ def _project(site: Site, port: int) -> ComposeProject:
     }
     replicas = 1 if site.replicas is None else site.replicas
     services[site.name] |= {"scale": replicas, EXTENSION: compact(settings)}
-    volumes = {path: {"name": _claim(site.name, path)} for path in site.volumes}
+    volumes = {
+        path: {"name": _claim(site.name, path), EXTENSION: {"shared": path in site.shared_volumes}}
+        for path in site.volumes
+    }
     model = projects.normalize({"services": services, "volumes": volumes}, site.name)
     return ComposeProject(site.name, "/", "the site", model, {}, frozenset())
 

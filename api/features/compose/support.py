@@ -3,11 +3,14 @@
 The tables list what is honored, so a key that nobody thought of is reported, not dropped. Values
 that cannot be honored are reported by the module that converts their key.
 
+A key is refused if ignoring it could lose data, open access or skip work without any sign.
+
 Pure module: no I/O, clock or randomness.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from typing import Any
 
@@ -63,7 +66,9 @@ _SERVICE: dict[str, Any] = {
 _PROJECT: dict[str, Any] = {
     "name": True,
     "services": {"*": _SERVICE},
-    "networks": {"*": {**_keys("attachable driver external internal name"), "ipam": {}}},
+    "networks": {
+        "*": {**_keys("attachable driver external internal name"), "driver_opts": {}, "ipam": {}}
+    },
     "volumes": {"*": _keys("driver driver_opts external name")},
     "secrets": {"*": _keys("environment external file name")},
     "configs": {"*": _keys("content environment external file name")},
@@ -80,13 +85,50 @@ _REASONS = {
     "logging": "the node keeps the logs, which `holdfast compose logs` prints",
     "runtime": "the container runs with the node's default runtime",
     "ulimits": "containers inherit the limits of the node's runtime",
-    "volumes_from": "mount the same named volume in both services",
+}
+_HOOK = r"services\..+\.(post_start|pre_stop)"
+_OPEN_NETWORK = "the cluster cannot restrict a network in this way"
+# A pattern is for PATH=VALUE, in which only a single value is spelled out.
+_REFUSED = {
+    r"services\..+\.volumes_from=": "mount the same named volume in both services instead",
+    r"services\..+\.pre_start=.*": (
+        "it would not run; use x-holdfast.release, or a service that this one awaits with"
+        " service_completed_successfully"
+    ),
+    rf"{_HOOK}\.(environment|privileged|user|working_dir)=.*": (
+        "a hook runs as the service's own command does; remove this, or set it inside the hook"
+    ),
+    r"services\..+\.provider=.*": "it needs Docker's plugin",
+    r"services\..+\.use_api_socket=.*": f"Docker's socket {DOCKER_SOCKET}",
+    r"services\..+\.runtime=(?!(runc|crun|nvidia)$).*": (
+        "the container would run without this runtime's sandbox; remove it to accept that"
+    ),
+    r"services\..+\.userns_mode=(?!host$|keep-id).*": (
+        "the container would have the node's own users; remove it to accept that"
+    ),
+    r"services\..+\.umask=.*": "files would get other permissions; set it in the entry point",
+    r"services\..+\.bind\.recursive=(disabled|readonly)": (
+        "mounts below the source would be writable; mount only the directories that it needs"
+    ),
+    r"(configs|secrets)\..+\.template_driver=.*": "the template would not be filled in",
+    r"networks\..+\.host_binding_ipv4=(?!0\.0\.0\.0$).*": (
+        "ports would be published on all addresses; write the address into each entry of ports"
+    ),
+    r"networks\..+\.enable_icc=(false|0)": f"{_OPEN_NETWORK}; use separate networks",
+    r"networks\..+\.(enable_ip_masquerade=(false|0)|gateway_mode_ipv[46]=isolated)": (
+        f"{_OPEN_NETWORK}; use internal: true"
+    ),
+    r"jobs=.*": "they would not run; make each a service with x-holdfast.schedule",
 }
 
 
 def report_ignored_keys(conversion: ComposeConversion, model: dict[str, Any]) -> None:
-    """Add a warning for each key of the model that has no effect."""
-    for path in _ignored(model, _PROJECT, ""):
+    """Refuse, or warn about, each key of the model that has no effect."""
+    for path, value in _ignored(model, _PROJECT, ""):
+        setting = f"{path}={'' if isinstance(value, dict | list) else value}"
+        if pattern := next((each for each in _REFUSED if re.fullmatch(each, setting)), None):
+            conversion.refuse(path, _REFUSED[pattern])
+            continue
         reason = _REASONS.get(path.rpartition(".")[2], "the cluster has no equivalent")
         conversion.warn(path, f"ignored: {reason}")
 
@@ -105,11 +147,11 @@ def report_remarks(conversion: ComposeConversion) -> None:
             report(f"services.{name}.{key}", reason)
 
 
-def _ignored(value: Any, honored: dict[str, Any], prefix: str) -> Iterator[str]:
+def _ignored(value: Any, honored: dict[str, Any], prefix: str) -> Iterator[tuple[str, object]]:
     for entry in value if isinstance(value, list) else [value or {}]:
         for key, item in entry.items():
             below = honored.get(key, honored.get("*"))
             if isinstance(below, dict):
                 yield from _ignored(item, below, f"{prefix}{key}.")
             elif below is None and not key.startswith("x-"):
-                yield prefix + key
+                yield prefix + key, item

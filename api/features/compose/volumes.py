@@ -23,6 +23,11 @@ TOOLS_DIRECTORY = "/.compose/tools"
 _SHARED_MEMORY = "/dev/shm"  # noqa: S108
 _ENGINE_SOCKETS = ("docker.sock", "docker.sock.raw", "podman.sock", *RUNTIME_SOCKETS)
 _PRIVATE_PATH = re.compile(r"\.(env|key)\b|secret|passw|credential|token", re.IGNORECASE)
+_SCRATCH_NAMES = {"cache", ".cache", "log", "logs", "node_modules", "run", "temp", "tmp"}
+_OTHER_STORAGE = (
+    "this storage cannot be mounted, so its files would go elsewhere. Mount it on the node and use"
+    " a bind mount, or create a claim for it and declare the volume as external"
+)
 _PROPAGATIONS = {"shared": "Bidirectional", "slave": "HostToContainer"}
 # The arguments are pairs of a directory in the image and the volume that will hide it. The marker
 # makes an interrupted copy start again. Debian's busybox has no flock, so this is only for volumes
@@ -112,13 +117,19 @@ def mount_volumes(pod: PodDraft) -> list[Tree]:
                 source = {"image": {"reference": mount["source"]}}
                 _mount(pod, source, mount["target"], subPath=mount.get("image", {}).get("subpath"))
             case other:
-                pod.warn("volumes", f"{mount['target']} is not mounted: it has the type {other}")
+                reason = f"the type {other} cannot be mounted, so use a volume or a bind mount"
+                pod.refuse("volumes", f"at {mount['target']}, {reason}")
     return filled
 
 
 def is_engine_socket(path: str) -> bool:
     """Return whether a path is the socket of Docker or of another container engine."""
     return posixpath.basename(posixpath.normpath(path)) in _ENGINE_SOCKETS
+
+
+def is_scratch(path: str) -> bool:
+    """Return whether a container's path is, by its name, for files that may be lost."""
+    return not _SCRATCH_NAMES.isdisjoint(path.split("/"))
 
 
 def tools_container(image: str) -> Tree:
@@ -173,6 +184,9 @@ def _claim(
 ) -> Tree:
     sizes = pod.conversion.options.claim_sizes
     shared_class = sharing.shared_class(pod.conversion, name, mount)
+    if not shared_class and sharing.is_requested(pod.conversion, mount):
+        cause = "it exists already" if name in sizes else "there are no replicated volumes"
+        pod.conversion.warn(origin, f"it stays on one node, because {cause}")
     if shared_class and not size and name not in sizes:
         size = sharing.SIZE
         reason = f"it is shared, so it becomes a replicated volume that holds at most {size}"
@@ -208,34 +222,53 @@ def _mount_volume(pod: PodDraft, mount: Tree) -> Tree | None:
     }
     if key is None:
         if pod.replicas > 1:  # Each replica has its own.
+            _check_disposable(pod, target)
             return _mount(pod, {"emptyDir": {}}, target, **options)
         name = names.object_name(project.name, pod.name, names.digest(target))
         claim = _claim(pod, mount, f"services.{pod.name}.volumes", name, pod.name)
         return _mount(pod, claim, target, **options)
     volume = project.model["volumes"][key]
     name, driver = names.object_name(volume["name"]), volume.get("driver_opts", {})
-    server = re.search(r"\baddr=([^,]+)", driver.get("o", ""))
+    flags = dict(flag.partition("=")[::2] for flag in driver.get("o", "").split(","))
+    is_read_only, options_key = (
+        "ro" in flags or mount.get("read_only"),
+        f"volumes.{key}.driver_opts",
+    )
     pod.is_exclusive = True
     if volume.get("driver", "local") != "local":
-        pod.conversion.warn(f"volumes.{key}.driver", "ignored: the default storage class is used")
+        pod.conversion.refuse(f"volumes.{key}.driver", _OTHER_STORAGE)
     if volume.get("external"):
         source: Tree = {"persistentVolumeClaim": {"claimName": name}}
-    elif "bind" in driver.get("o", "").split(",") and "device" in driver:
-        _mount_bind(pod, mount | {"source": driver["device"]})
+    elif "bind" in flags and "device" in driver:
+        _mount_bind(pod, mount | {"source": driver["device"], "read_only": is_read_only})
         return None
-    elif driver.get("type") in ("nfs", "nfs4") and server and "device" in driver:
-        if server[0] != driver["o"]:
-            pod.conversion.warn(f"volumes.{key}.driver_opts", "options other than addr are ignored")
-        path = driver["device"].rpartition(":")[2]
-        _mount(pod, {"nfs": {"server": server[1], "path": path}}, target, **options)
+    elif driver.get("type") in ("nfs", "nfs4") and flags.get("addr") and "device" in driver:
+        if flags.get("sec", "sys") != "sys" or "xprtsec" in flags:
+            pod.conversion.refuse(options_key, f"sec and xprtsec cannot be set: {_OTHER_STORAGE}")
+        elif flags.keys() - {"addr", "ro", "rw"}:
+            pod.conversion.warn(options_key, "options other than addr and ro are ignored")
+        nfs = {"server": flags["addr"], "path": driver["device"].rpartition(":")[2]}
+        _mount(pod, {"nfs": nfs}, target, **options | {"readOnly": is_read_only})
         return None
     else:
-        if driver.keys() - {"size"}:
-            reason = "ignored: only bind, nfs and size work"
-            pod.conversion.warn(f"volumes.{key}.driver_opts", reason)
+        if "device" in driver and driver.get("type") != "tmpfs":
+            pod.conversion.refuse(options_key, _OTHER_STORAGE)
+        elif driver.keys() - {"size"}:
+            pod.conversion.warn(options_key, "ignored: only bind, nfs and size work")
         size = _declared_size(pod.conversion, key, name, driver["size"]) if "size" in driver else ""
         source = _claim(pod, mount, f'the volume "{volume["name"]}"', name, size=size)
     return _mount(pod, source, target, **options)
+
+
+def _check_disposable(pod: PodDraft, target: str) -> None:
+    """Refuse an anonymous volume that goes with its pod, unless it is not meant for data.
+
+    One inside a bind mount only keeps the image's files visible, such as node_modules.
+    """
+    binds = (each["target"] for each in pod.service["volumes"] if each["type"] == "bind")
+    if not (is_scratch(target) or any(target.startswith(f"{each}/") for each in binds)):
+        reason = "with several replicas, each release would erase the anonymous volume"
+        pod.refuse("volumes", f"{reason} {target}; give it a name, or use tmpfs")
 
 
 def _fill_from_image(pod: PodDraft, mounts: list[Tree]) -> None:
@@ -276,8 +309,8 @@ def _mount_bind(pod: PodDraft, mount: Tree) -> None:
     mount, target = mount | {"source": source}, mount["target"]
     is_read_only, bind = mount.get("read_only"), mount.get("bind", {})
     if is_engine_socket(source):
-        key = f"{conversion.project.source}: services.{pod.name}.volumes"
-        raise invalid(key, f"{source} {support.DOCKER_SOCKET}")
+        pod.refuse("volumes", f"{source} {support.DOCKER_SOCKET}")
+        return
     creates = bind.get("create_host_path", True) and not conversion.files.is_file(source)
     options, relative = conversion.options, posixpath.relpath(source, conversion.project.directory)
     name = names.object_name(conversion.project.name, "bind", relative)

@@ -219,30 +219,29 @@ def test_build_arguments_and_secrets_stay_out_of_the_command(tmp_path: Path, bui
 
 _EXISTS = {"claim_sizes": {"p-files": "3Gi"}}
 _LOCAL = ("ReadWriteOnce", None, "1Gi")
+_SHARED = {"x-holdfast": {"shared": True}}
 
 
 @pytest.mark.parametrize(
-    ("volume", "target", "options", "expected"),
+    ("volume", "options", "expected"),
     [
-        ({}, "/files", {}, ("ReadWriteMany", "replicated", "10Gi")),
-        ({"driver_opts": {"size": "2g"}}, "/files", {}, ("ReadWriteMany", "replicated", "2Gi")),
-        ({}, "/files", {"has_pool": False}, _LOCAL),
-        ({"driver": "local"}, "/files", {}, _LOCAL),
-        ({}, "/var/run/php", {}, _LOCAL),
-        ({}, "/files", _EXISTS, ("ReadWriteOnce", None, "3Gi")),
+        ({}, {}, _LOCAL),
+        (_SHARED, {}, ("ReadWriteMany", "replicated", "10Gi")),
+        (_SHARED | {"driver_opts": {"size": "2g"}}, {}, ("ReadWriteMany", "replicated", "2Gi")),
+        (_SHARED, {"has_pool": False}, _LOCAL),
+        (_SHARED, _EXISTS, ("ReadWriteOnce", None, "3Gi")),
         (
             {},
-            "/files",
             _EXISTS | {"shared_claims": {"p-files": "standard"}},
             ("ReadWriteMany", "standard", "3Gi"),
         ),
     ],
 )
-def test_a_new_shared_volume_is_replicated(
-    tmp_path: Path, volume: Any, target: str, options: Any, expected: Any
+def test_a_volume_spans_nodes_only_on_request(
+    tmp_path: Path, volume: Any, options: Any, expected: Any
 ) -> None:
     services = {
-        "web": {"image": "web", "volumes": [f"files:{target}", "own:/own"]},
+        "web": {"image": "web", "volumes": ["files:/files", "own:/own"]},
         "worker": {"image": "web", "volumes": ["files:/work"]},
     }
     project = {"name": "p", "services": services, "volumes": {"files": volume, "own": {}}}

@@ -2,6 +2,7 @@
 
 import base64
 import json
+from dataclasses import replace
 
 import pytest
 
@@ -138,13 +139,26 @@ def test_the_time_for_a_start_only_grows(live):
     assert patient[WEB]["spec"]["progressDeadlineSeconds"] == 1200
 
 
+def test_a_volume_spans_nodes_only_on_request():
+    flags = dict.fromkeys(("issuer", "port", "health_path", "variables"))
+    flags |= {"replicas": 2, "volumes": ["/db", "/media"], "shared_volumes": ["/media"]}
+    site = sites.Site(name="web", namespace="shop", image="web:1", host="a.test", **flags)
+    first = sites.draft(site, ConvertOptions("shop", has_pool=True), {}, DraftOptions())
+    modes = {each.name: each.after["spec"].get("accessModes") for each in first.changes}
+    assert (modes["web-db"], modes["web-media"]) == (["ReadWriteOnce"], ["ReadWriteMany"])
+
+
 def test_the_port_and_the_volumes_of_a_build():
     build = ServiceBuild("web:1", "", "", 3000, ["/data", "/app/media/x"])
-    first = draft({}, host="a.test", build=build, volumes=["/app/media"])
-    assert first.warnings == [
+    lost = (
         "the image of web has a VOLUME at /data, whose files are lost with each pod:"
         " give --volume /data"
-    ]
+    )
+    with pytest.raises(ApiError, match=f"^{lost}$"):
+        draft({}, host="a.test", build=build, volumes=["/app/media"])
+    running = released({}, host="a.test", port=3000, volumes=["/app/media"])
+    assert draft(running, build=build).warnings == [lost]
+    build = replace(build, volumes=["/tmp", "/var/cache/nginx"])
     assert container(released({}, host="a.test", build=build))["env"][0]["value"] == "3000"
     own = container(released({}, host="a.test", build=build, variables={"PORT": b"81"}))
     assert own["ports"][0]["containerPort"] == 81 and "env" not in own

@@ -31,6 +31,7 @@ pytestmark = [
 LINES = (corpus.ROOT / "spellings.txt").read_text().splitlines()
 SPELLINGS = [line for line in LINES if line[:1].isalpha()]
 REFUSED = [line.removeprefix("! ") for line in LINES if line.startswith("! ")]
+UNSAFE = [line.removeprefix("? ") for line in LINES if line.startswith("? ")]
 REFORMATTED = [line.removeprefix("~ ") for line in LINES if line.startswith("~ ")]
 BATCH = 100
 HEADER = """
@@ -54,8 +55,9 @@ EXCLUSIVE = (
     {"networks", "network_mode"},
     {"deploy", "scale", "cpus", "mem_limit", "mem_reservation", "pids_limit"},
     {"volumes", "tmpfs"},
+    {"security_opt", "privileged", "cap_add"},
 )
-"""Sets of keys whose values Compose may reject in combination."""
+"""Sets of keys whose values may be rejected in combination."""
 COMMAND_PARTS = (
     *("a", "é", "2", "10", "-x=", "#", "*", "$$A", "{}", "\u00a0", " ", " ", " ", " ", "\t", "\n"),
     *("''", '""', "'a  b'", r"'\n'", "'\"'", '"a;b"', r'"\"\t\q"', '"`"', '"(\'"', '"3"'),
@@ -133,6 +135,14 @@ async def test_what_compose_reformats_is_converted_too(tmp_path: Path) -> None:
     _write(tmp_path, [[line] for line in REFORMATTED])
     _reference(tmp_path)
     await _create_objects(tmp_path)
+
+
+async def test_what_would_be_unsafe_is_refused_in_one_message(tmp_path: Path) -> None:
+    _compare(tmp_path, [[line] for line in UNSAFE])
+    with pytest.raises(ApiError) as error:
+        await _create_objects(tmp_path)
+    for index, line in enumerate(UNSAFE):
+        assert f"services.s{index}.{line.partition(':')[0]}" in error.value.message
 
 
 async def test_what_cannot_run_is_refused_with_its_place_in_the_file(tmp_path: Path) -> None:

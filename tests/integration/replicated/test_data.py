@@ -205,7 +205,8 @@ def test_the_replicas_of_a_compose_service_share_a_volume(lab: Cluster, tmp_path
         "volumes": ["programs:/bin"],  # The service starts only if the image has filled it.
         "deploy": {"replicas": 3},
     }
-    project = {"name": "wiki", "services": {"web": service}, "volumes": {"programs": {}}}
+    volumes = {"programs": {"x-holdfast": {"shared": True}}}
+    project = {"name": "wiki", "services": {"web": service}, "volumes": volumes}
     file.write_text(json.dumps(project))
     for _ in range(2):
         site.run(f"compose -f {file} up --wait")

@@ -34,12 +34,12 @@ TRANSLATED = re.compile(
     rf"|headers\.({'|'.join((*_SWITCHED_HEADERS, *_VALUED_HEADERS, *_HSTS_FLAGS))}"
     r"|stsseconds|forcestsheader|customresponseheaders\..+)"
 )
-"""The options of a middleware that `annotations` honors."""
+"""The options of a middleware that `with_middleware` honors."""
 _SNIPPET = "configuration-snippet"
 _RATE_MAX, _BURST_MULTIPLIER_MAX = 1_000_000, 1000
 
 
-def annotations(earlier: Settings, middleware: Settings) -> dict[str, str]:
+def with_middleware(earlier: Settings, middleware: Settings) -> dict[str, str]:
     """Return ingress-nginx's annotations, without their prefix, with one more middleware."""
     added = _rate_limit(proxy.below(middleware, "ratelimit"))
     if size := _number(middleware, "buffering.maxrequestbodybytes"):

@@ -60,7 +60,7 @@ class RequestHandling(NamedTuple):
     """The lines of an htpasswd file, if clients must log in."""
     source_ranges: tuple[str, ...] = ()
     annotations: tuple[tuple[str, str], ...] = ()
-    """The result of `hardening.annotations`."""
+    """The result of `hardening.with_middleware`."""
 
     @property
     def protection(self) -> tuple[str, ...]:
@@ -74,7 +74,7 @@ def translate_middlewares(
     """Return the effect of the middlewares with these names. Raises ValueError."""
     handling = RequestHandling()
     for name, options in dict(_expand(references, defined)).items():
-        annotations = hardening.annotations(dict(handling.annotations), options)
+        annotations = hardening.with_middleware(dict(handling.annotations), options)
         handling = handling._replace(annotations=tuple(sorted(annotations.items())))
         for option, value in options.items():
             if hardening.TRANSLATED.fullmatch(option):

@@ -31,7 +31,7 @@ services:
       platforms: [wasi/wasm]
       args: [FRAMES=64]
     platform: wasi/wasm
-    runtime: io.containerd.example.v1
+    runtime: crun
     deploy:
       resources:
         limits: {memory: 0.75G}

@@ -4,7 +4,7 @@ services:
     image: x
     x-foo: 1
     command: ""
-    entrypoint: []
+    entrypoint: a
     build: {context: ., args: {A: 1, B: null}, extra_hosts: ["a:1.1.1.1"], shm_size: 1m, ssh: [default], secrets: [s], no_cache: false}
     environment: {A: true, B: 1.50, C: null, D: 010, E: yes, F: "a$$b", G: 1e3, I: 0x10, J: 1_000}
     ports: ["80", "8000-8001:80-81", "9000-9002:90", "127.0.0.1::5", "[::1]:6:6/udp", {target: 1, published: 2}, 22:22]
