@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from functools import partial
 
 import grpc
 from prometheus_client.metrics_core import Metric
@@ -28,6 +29,7 @@ from holdfast.control.features.gateway.distributor import RoutingDistributor
 from holdfast.control.features.gateway.service import GatewaysService
 from holdfast.control.features.gateway.traffic.monitor import TrafficMonitor
 from holdfast.control.features.gateway.traffic.service import TrafficServices
+from holdfast.control.features.gateway.unprotected_ingresses import keep_serving
 from holdfast.control.features.tracing.setup import create_exporter
 from holdfast.control.features.usage.setup import create_ledger
 from holdfast.control.monitoring.families import gauge
@@ -57,6 +59,7 @@ def register(manager: ControlManager) -> None:
         return runner.peers if runner else None
 
     add(manager, routing, traffic, peers)
+    manager.hooks.bootstrap.append(partial(keep_serving, manager.registry, cache))
     challenges = ChallengesService(cache, routing, peers)
     manager.hooks.services.append(lambda rpc: [challenges.handler(*rpc)])
 

@@ -2,7 +2,8 @@
 
 An annotation is supported if a function here reads it, and any other of ingress-nginx's is
 reported. An invalid value is reported and ignored, unless the annotation protects something: the
-Ingress then fails closed. An HTTPRoute takes a few of the same annotations.
+Ingress then fails closed, as it does for the annotations that `protections` recognizes. An
+HTTPRoute takes a few of the same annotations.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -15,7 +16,7 @@ from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from holdfast.api import names
 from holdfast.api.features.gateway import gateway
-from holdfast.api.features.gateway.ingress import directives, values
+from holdfast.api.features.gateway.ingress import directives, protections, values
 from holdfast.api.features.gateway.ingress.problems import IngressProblem, IngressReason
 from holdfast.api.rpc.v1 import gateways_pb2 as routing
 
@@ -175,6 +176,9 @@ def parse_options(ingress: Ingress) -> IngressOptions:
     """Return what the annotations of an Ingress ask for, and what is wrong with them."""
     options = IngressOptions()
     unread = _relevant(ingress.metadata.annotations)
+    for name in protections.unenforceable(ingress.metadata.annotations):
+        unread.pop(name, None)
+        options.problems.append(_protection_problem(name, ingress.metadata.annotations))
     if not unread:
         return options
     reader = _Reader(unread, options.problems)
@@ -192,6 +196,14 @@ def parse_options(ingress: Ingress) -> IngressOptions:
         reader.reject(gateway.MAINTENANCE_ANNOTATION, f"cannot be combined with {other}")
         options.rule.ClearField("maintenance")
     return options
+
+
+def _protection_problem(name: str, annotations: Mapping[str, str]) -> IngressProblem:
+    start = f"The annotation {name} may restrict access in a way that the gateway cannot enforce"
+    if name in protections.listed(annotations, protections.UNPROTECTED_ANNOTATION):
+        return IngressProblem(IngressReason.UNSUPPORTED_ANNOTATION, f"{start}, and is ignored")
+    step = f"replace it, or name it in the annotation {protections.IGNORE_ANNOTATION}"
+    return IngressProblem(IngressReason.FAILED_CLOSED, f"{start}, {FAILS_CLOSED}: {step}")
 
 
 def parse_route_options(annotations: Mapping[str, str]) -> IngressOptions:

@@ -9,7 +9,7 @@ import contextlib
 from typing import TYPE_CHECKING
 
 from holdfast.api.features.gateway import gateway
-from holdfast.api.features.gateway.ingress import claims
+from holdfast.api.features.gateway.ingress import claims, protections
 from holdfast.api.features.gateway.ingress.annotations import SHARE_ANNOTATION, parse_options
 from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, INGRESSES, class_name
 from holdfast.api.features.gateway.ingress.problems import IngressProblem, IngressReason
@@ -89,6 +89,7 @@ def diagnose(context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheE
         context, entrance, frontends.PORTS, diagnosis, needs_address=not context.is_brief
     )
     check_certificates(context, entry, diagnosis)
+    check_protections(entry, diagnosis)
     entrances.check_issuance(context, entry, diagnosis)
     maintenance.check(context, entry, diagnosis)
     diagnosis.progress = entrances.progress_of(context, entry, entrance)
@@ -100,6 +101,35 @@ def diagnose(context: DiagnosisContext, entry: CacheEntry, pods: Sequence[CacheE
     outdated = () if diagnosis.problems else (frontends.NO_ADDRESS, frontends.NOT_SERVED)
     generic.add_warnings(context, entry, diagnosis, explained=[*IngressReason, *outdated])
     return diagnosis
+
+
+def check_protections(entry: CacheEntry[Ingress], diagnosis: Diagnosis) -> None:
+    """Report an Ingress that an upgrade has left unprotected, and say how to waive a protection."""
+    annotations, (_, namespace, name) = entry.message.metadata.annotations, entry.key
+    if not (names := protections.unenforceable(annotations)):
+        return
+    target = (f"ingress/{name}", "-n", namespace)
+    ignored = ",".join(
+        sorted({*protections.listed(annotations, protections.IGNORE_ANNOTATION), *names})
+    )
+    waiver = shell_line(
+        "holdfast", "annotate", "--overwrite", *target, f"{protections.IGNORE_ANNOTATION}={ignored}"
+    )
+    if unprotected := protections.listed(annotations, protections.UNPROTECTED_ANNOTATION) & {
+        *names
+    }:
+        close = shell_line(
+            "holdfast", "annotate", *target, f"{protections.UNPROTECTED_ANNOTATION}-"
+        )
+        diagnosis.report(
+            "ServedUnprotected",
+            f"it is served without the protection of {format_names(sorted(unprotected))}, "
+            "as it was before the upgrade",
+            steps=[RecoveryStep("answer 503 until you have replaced the annotation", (close,))],
+            blocks=False,
+            topic="access",
+        )
+    diagnosis.suggest("if everybody may reach the site, have the gateway ignore that", waiver)
 
 
 def check_certificates(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:

@@ -28,6 +28,8 @@ SERVICE_KEY = ("services", SETTINGS_NAMESPACE, INGRESS_SERVICE)
 NAME = f"{SETTINGS_NAMESPACE}/{INGRESS_SERVICE}"
 NO_ADDRESS, NOT_SERVED = "NoAddress", "NotServed"
 """The reasons of the Events that say why clients cannot reach an Ingress."""
+FAILS_CLOSED_MARK = "holdfast.dev/gateway-fails-closed"
+"""The annotation of that Service which `unprotected_ingresses` explains."""
 _KIND = "Ingress"
 
 
@@ -45,7 +47,11 @@ def reconcile_frontends(view: ClusterView, *, is_needed: bool) -> Decision:
     """Create or delete the Service, and put a frontend on each of its node ports."""
     ports = PORTS if is_needed else ()
     request = ExposureRequest(
-        namespace=SETTINGS_NAMESPACE, name=INGRESS_SERVICE, kind=_KIND, ports=ports
+        namespace=SETTINGS_NAMESPACE,
+        name=INGRESS_SERVICE,
+        kind=_KIND,
+        ports=ports,
+        annotations={FAILS_CLOSED_MARK: "true"},
     )
     exposure = expose(view, request)
     items = []
