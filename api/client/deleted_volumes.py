@@ -18,6 +18,13 @@ async def list_all(client: Client, namespace: str = "", name: str = "") -> list[
     return list(reply.volumes)
 
 
+async def preview(client: Client, namespace: str) -> list[wire.ClaimDeletionPreview]:
+    """Return what deleting each claim with a volume would do to its data."""
+    request = wire.PreviewDeletionRequest(namespace=namespace)
+    reply = await client.unary(f"/{SERVICE}/Preview", request, wire.PreviewDeletionReply.FromString)
+    return list(reply.claims)
+
+
 async def adopt(client: Client, volume: wire.DeletedVolume, namespace: str, claim: str) -> str:
     """Give a volume to an existing claim, and return the name of its new PersistentVolume."""
     request = wire.AdoptVolumeRequest(

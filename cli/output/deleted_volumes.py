@@ -17,20 +17,23 @@ SHOWN_MAX = 10
 
 
 async def volumes_of(client: Client, targets: Iterable[DeleteTarget]) -> dict[str, str]:
-    """Return the namespace of each volume whose claim goes with these objects. Raises ApiError."""
+    """Return the namespace of each volume that stays when these objects go. Raises ApiError."""
     names: dict[str, set[str]] = {}
     for target in targets:
         if target.kind.resource == claims.CLAIMS:
             names.setdefault(target.namespace, set()).add(target.name)
         elif target.kind.resource == "namespaces":
             names.setdefault(target.name, set()).add("")
+    if not names:
+        return {}
+    from holdfast.api.client import deleted_volumes
+
     found = {}
     for namespace, wanted in names.items():
-        with tolerating(Reason.FORBIDDEN, Reason.BAD_REQUEST):  # The deletion reports a bad name.
-            for claim in (await client.list(claims.CLAIMS, namespace)).objects:
-                is_kept = claim.spec.volumeName and not deleted.is_temporary(claim)
-                if is_kept and wanted & {"", claim.metadata.name}:
-                    found[claim.spec.volumeName] = namespace
+        with tolerating(Reason.FORBIDDEN, Reason.BAD_REQUEST, Reason.METHOD_NOT_ALLOWED):
+            for claim in await deleted_volumes.preview(client, namespace):
+                if claim.outcome == deleted.ReclaimOutcome.KEPT and wanted & {"", claim.name}:
+                    found[claim.volume_name] = namespace
     return found
 
 

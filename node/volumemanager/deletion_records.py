@@ -19,7 +19,8 @@ from holdfast.api.objects.storage.deleted import DeletionRecord
 from holdfast.node.volumemanager import pvc
 from holdfast.node.volumes import mountpoints
 
-_RECORDS = ".deleted"
+DIRECTORY = ".deleted"
+"""Where the records are, beside the volumes."""
 _ERASING_PREFIX = ".erasing-"
 
 _lock = threading.Lock()
@@ -29,7 +30,7 @@ _lock = threading.Lock()
 def read(data: Path) -> list[DeletionRecord]:
     """Return the records, oldest first. `data` is the agent's directory."""
     records: list[DeletionRecord] = []
-    for path in (pvc.volumes_dir(data) / _RECORDS).glob("pvc-*"):
+    for path in (pvc.volumes_dir(data) / DIRECTORY).glob("pvc-*"):
         records += _read(path)
     return deleted.oldest_first(records)
 
@@ -84,7 +85,7 @@ def finish_erasures(data: Path) -> None:
 def used_bytes(data: Path) -> int:
     """Return the space that deleted volumes take, and would give up. It is cheap to repeat."""
     try:
-        return _used_bytes(data, (pvc.volumes_dir(data) / _RECORDS).stat().st_mtime_ns)
+        return _used_bytes(data, (pvc.volumes_dir(data) / DIRECTORY).stat().st_mtime_ns)
     except FileNotFoundError:
         return 0
 
@@ -95,7 +96,7 @@ def _used_bytes(data: Path, _changed_ns: int) -> int:
 
 
 def _path(data: Path, directory: str) -> Path:
-    return pvc.volumes_dir(data) / _RECORDS / Path(directory).name
+    return pvc.volumes_dir(data) / DIRECTORY / Path(directory).name
 
 
 def _read(path: Path) -> list[DeletionRecord]:

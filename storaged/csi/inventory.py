@@ -65,10 +65,10 @@ class InventoryTaker:
                 volume_id=user.partition(".")[0], secrets={keys.USER_FIELD: user}
             )
             await self._controller.unpublish_volume(detach)
-        adopted = deleted.decode(request.adopted)
-        records = await deletion_records.read_all(self._admin)
-        for record in set(records).intersection(adopted):
+        records = set(await deletion_records.read_all(self._admin))
+        for record in records.intersection(deleted.decode(request.adopted)):
             await deletion_records.remove(self._admin, record.handle)
+            records.remove(record)
         found = {
             handle: backend
             for backend in self._backends
@@ -78,7 +78,6 @@ class InventoryTaker:
         }
         missing = (h for h in request.handles if h not in found and not adoption.is_snapshot(h))
         users = set(await self._controller.list_users()).difference(request.users)
-        records = [each for each in records if each.handle in found and each not in adopted]
         answer = PoolInventory(
             id=request.id,
             complete=True,

@@ -53,6 +53,16 @@ class DeletionState(StrEnum):
     ERASING = "Erasing"
 
 
+class ReclaimOutcome(StrEnum):
+    """What becomes of a volume's data when its claim is deleted."""
+
+    KEPT = "Kept"
+    """It becomes a deleted volume."""
+    RETAINED = "Retained"
+    """Its PersistentVolume stays."""
+    ERASED = "Erased"
+
+
 class DeletionRecord(NamedTuple):
     """What is needed to take a deleted volume back."""
 
@@ -117,6 +127,14 @@ def is_kept(volume: core.PersistentVolume) -> bool:
     )
     is_temporary = is_helper or volume.metadata.annotations.get(ERASE) == "true"
     return bool(handle_of(volume)) and not (is_temporary or is_discarded(volume))
+
+
+def outcome_of(volume: core.PersistentVolume) -> ReclaimOutcome:
+    """Return what deleting the volume's claim would do."""
+    deletes = volume.spec.persistentVolumeReclaimPolicy == "Delete"
+    if not (deletes and claims.is_provisioned(volume)) or claims.may_share_data(volume):
+        return ReclaimOutcome.RETAINED
+    return ReclaimOutcome.KEPT if is_kept(volume) else ReclaimOutcome.ERASED
 
 
 def is_discarded(volume: core.PersistentVolume) -> bool:

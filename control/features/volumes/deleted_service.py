@@ -49,6 +49,7 @@ class DeletedVolumeService:
             )
             for name, request, call in (
                 ("List", wire.ListDeletedVolumesRequest, self.list_volumes),
+                ("Preview", wire.PreviewDeletionRequest, self.preview),
                 ("Adopt", wire.AdoptVolumeRequest, self.adopt),
                 ("Discard", wire.DiscardVolumeRequest, self.discard),
             )
@@ -62,6 +63,23 @@ class DeletedVolumeService:
         found = await self._search(self._permits(caller), request.namespace, request.name)
         found.sort(key=lambda each: (-each.record.deleted_at, each.record.name))
         return wire.ListDeletedVolumesReply(volumes=map(self._describe, found[:LISTED_MAX]))
+
+    async def preview(
+        self, request: wire.PreviewDeletionRequest, caller: Identity
+    ) -> wire.PreviewDeletionReply:
+        """Say what deleting each claim of a namespace would do to its data."""
+        view, reply = self._view, wire.PreviewDeletionReply()
+        if not request.namespace:
+            raise ApiError(Reason.BAD_REQUEST, "namespace is required")
+        authorize(caller, "list", claims.CLAIMS, namespace=request.namespace, view=view)
+        for index, claim in enumerate([*view.list(claims.CLAIMS, request.namespace)], 1):
+            if index % _SLICE_ITEMS == 0:
+                await asyncio.sleep(0)
+            volume = view.get(claims.VOLUMES, "", claim.message.spec.volumeName)
+            if volume is not None and claims.refers_to(volume.message, claim.message):
+                outcome = deleted.outcome_of(volume.message)
+                reply.claims.add(name=claim.key.name, volume_name=volume.key.name, outcome=outcome)
+        return reply
 
     async def adopt(
         self, request: wire.AdoptVolumeRequest, caller: Identity

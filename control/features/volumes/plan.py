@@ -17,18 +17,17 @@ from holdfast.control.planning.diagnosis.context import DiagnosisContext, format
 from holdfast.control.planning.simulation.hooks import PlanHooks, SimulatedChange
 
 if TYPE_CHECKING:
-    from holdfast.api.core.v1.core_pb2 import PersistentVolume
     from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMove
     from holdfast.control.cache import CacheEntry
 
 _CLAIM_OWNERS = (claims.CLAIMS, "namespaces", "statefulsets.apps")
 """The resources whose writes can delete claims."""
-_KEPT = (
-    f"would stay for {deleted.KEEP_DAYS} days, unless the disk fills, and `holdfast volume adopt` "
-    "would take it back"
-)
-_ERASED = "would be erased for good"
-_RETAINED = "would stay until an administrator deletes it"
+_OUTCOMES = {
+    deleted.ReclaimOutcome.KEPT: f"would stay for {deleted.KEEP_DAYS} days, unless the disk fills, "
+    "and `holdfast volume adopt` could take it back",
+    deleted.ReclaimOutcome.RETAINED: "would stay until an administrator deletes it",
+    deleted.ReclaimOutcome.ERASED: "would be erased for good",
+}
 
 
 def plan_remarks(
@@ -79,9 +78,9 @@ async def compare_claims(change: SimulatedChange) -> AsyncIterator[None]:
     for claim, volume in before:
         if _is_going(change.context, claim):
             name = f"persistentvolumeclaim/{claim.key.name}"
-            names.setdefault(_fate(volume.message), []).append(name)
+            names.setdefault(_OUTCOMES[deleted.outcome_of(volume.message)], []).append(name)
     change.reply.remarks.extend(
-        f"the data of {format_names(each)} {fate}" for fate, each in sorted(names.items())
+        f"the data of {format_names(each)} {outcome}" for outcome, each in sorted(names.items())
     )
 
 
@@ -89,13 +88,6 @@ def _is_going(context: DiagnosisContext, claim: CacheEntry) -> bool:
     current = context.cluster.get(*claim.key)
     namespace = context.cluster.get("namespaces", "", claim.key.namespace)
     return current is None or current.is_deleting or bool(namespace and namespace.is_deleting)
-
-
-def _fate(volume: PersistentVolume) -> str:
-    deletes = volume.spec.persistentVolumeReclaimPolicy == "Delete"
-    if not (deletes and claims.is_provisioned(volume)) or claims.may_share_data(volume):
-        return _RETAINED
-    return _KEPT if deleted.is_kept(volume) else _ERASED
 
 
 def register(hooks: PlanHooks) -> None:

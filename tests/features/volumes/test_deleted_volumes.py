@@ -211,7 +211,15 @@ async def test_a_volume_waits_for_an_agent_that_would_erase_it(team):
 async def test_a_claim_can_ask_to_be_erased(team):
     name, wish = await team.provision(), {deleted.ERASE: "true"}
     await team.world.change(claims.CLAIMS, "data", lambda c: c.metadata.annotations.update(wish))
-    await team.world.settle(agents=False)
+    await team.provision("other")
+    request = wire.PreviewDeletionRequest(namespace="default")
+    preview = await team.service.preview(request, VIEWER)
+    assert {each.name: each.outcome for each in preview.claims} == {
+        "data": "Erased",
+        "other": "Kept",
+    }
+    with pytest.raises(ApiError, match="cannot list"):
+        await team.service.preview(request, STRANGER)
     await team.world.delete(claims.CLAIMS, "data")
     await team.finalize(name)
     assert await team.states(ADMIN) == {}

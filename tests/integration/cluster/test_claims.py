@@ -1,6 +1,6 @@
 """Test that a PersistentVolumeClaim's data survives pod deletion, drain and restart.
 
-The data is removed with the claim.
+The data outlives the claim until it is discarded.
 
 `lab` is the test cluster, and `lab.holdfast(...)` runs the CLI against it.
 """
@@ -98,5 +98,7 @@ def _check_claim_expansion_and_deletion(cluster: Cluster) -> None:
     cluster.holdfast("delete", "pvc", "database", "--wait=false")
     assert "Terminating" in cluster.holdfast("get", "pvc", "database"), "a pod still uses the claim"
     cluster.holdfast("delete", "deployment", "database")
-    until(lambda: not volume_directories(cluster), "the data is removed")
     until(lambda: not json.loads(cluster.holdfast("get", "pv", "-o", "json"))["items"], "no volume")
+    assert volume_directories(cluster)
+    cluster.holdfast("volume", "discard", "--all", "--yes")
+    assert not volume_directories(cluster)

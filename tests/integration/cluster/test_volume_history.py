@@ -70,7 +70,7 @@ def test_a_forgotten_volume_is_adopted_and_a_replaced_one_is_reported() -> None:
         assert "VolumeForgotten" not in problems(lab)
 
         adopted = command.split()[3]
-        assert "no forgotten or released" in lab.refused("volume", "discard", adopted, "--yes")
+        assert "forgotten or released" in lab.refused("volume", "discard", adopted, "--yes")
         assert "--yes" in lab.refused("volume", "discard", empty)
         lab.holdfast("volume", "discard", empty, "--yes")
         (directory,) = lab.data_dir.glob("nodes/*/volumes/pvc-*")

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import sys
+from functools import partial
 from pathlib import Path
 
 from holdfast.api import codec
 from holdfast.api.crd import definitions
 from holdfast.api.features.volumes import snapshots
-from holdfast.api.objects.storage import claims
+from holdfast.api.objects.storage import claims, deleted
 from holdfast.node.volumemanager import ledger
 from tests.integration.drivers.scenarios import (
     claim,
@@ -77,7 +79,15 @@ async def builtin(world: ScenarioCluster) -> None:
         assert first - last in (0, 1), text
     await end(world, "counter")
     await delete(world, "counter")
+
+    async def is_temporary(name: str) -> bool:
+        volume_name = (await world.client.get(claims.CLAIMS, name, "default")).spec.volumeName
+        return not deleted.is_kept(await world.client.get(claims.VOLUMES, volume_name))
+
+    erase = json.dumps({"metadata": {"annotations": {deleted.ERASE: "true"}}}).encode()
     for name in ("counter", "restored", "cloned"):
+        await world.client.patch(claims.CLAIMS, name, "default", "merge", erase)
+        await until(partial(is_temporary, name), "the volume to be marked")
         await world.client.delete(claims.CLAIMS, name, "default")
 
     async def is_empty() -> bool:

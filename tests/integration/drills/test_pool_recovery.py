@@ -106,6 +106,7 @@ def test_an_older_backup_file_is_restored(pool: Drill) -> None:
     apply(cluster, block.replace("files", "deleted"))
     cluster.holdfast("backup", "save", FILE)
     cluster.holdfast("delete", "pvc/deleted")
+    cluster.holdfast("volume", "discard", "--all", "--yes", "--timeout=5m")
     stop_database(cluster)
     cluster.holdfast("scale", "statefulset/db", "--replicas=1")
     apply(cluster, block.replace("files", "unwanted"), SNAPSHOT % "one", SNAPSHOT % "two")

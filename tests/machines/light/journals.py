@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.node.volumemanager import ledger
+from holdfast.node.volumemanager.deletion_records import DIRECTORY
 from tests.machines.light.clusters import Cluster
 from tests.waiting import until
 
@@ -75,9 +76,9 @@ def ready_pod(lab: Cluster) -> Any:
 
 
 def volume_directories(lab: Cluster) -> list[Path]:
-    """Return all that the nodes have in their directories of volumes, except the ledger."""
+    """Return all that the nodes have in their directories of volumes, except the agent's records."""
     paths = lab.data_dir.glob("nodes/*/volumes/*")
-    return sorted(path for path in paths if ledger.FILE not in path.name)
+    return sorted(path for path in paths if ledger.FILE not in path.name and path.name != DIRECTORY)
 
 
 def starts_and_stops(directory: Path) -> list[tuple[str, float]]:
