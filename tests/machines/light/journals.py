@@ -76,7 +76,7 @@ def ready_pod(lab: Cluster) -> Any:
 
 
 def volume_directories(lab: Cluster) -> list[Path]:
-    """Return all that the nodes have in their directories of volumes, except the agent's records."""
+    """Return all that the nodes have in their directories of volumes, except their records."""
     paths = lab.data_dir.glob("nodes/*/volumes/*")
     return sorted(path for path in paths if ledger.FILE not in path.name and path.name != DIRECTORY)
 
