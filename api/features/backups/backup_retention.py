@@ -5,7 +5,8 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+import math
+from collections.abc import Callable, Container, Sequence
 from itertools import pairwise
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -36,31 +37,22 @@ def apply(
 ) -> BackupExpiry:
     """Apply a retention to a schedule's backups, given with the oldest first.
 
-    Failed and damaged backups do not count, so they never displace a good one. Whatever the limits,
-    the newest good backup stays, as does the newest with the data of a claim that it had to skip.
-    A backup that may share the data of a damaged one displaces no other. The time from one good
-    backup to the next, or to now, adds to no age if it `is_outage`, so that neither a cluster that
-    was off nor a wrong clock expires them all at once.
+    Only good backups displace a good one, so as many incomplete or inconsistent ones as `count` can
+    stay beside them. Whatever the limits, the newest good backup stays, as does the newest that is
+    good for a namespace or a claim that a later one has a defect in. A backup that may share the
+    data of a damaged one displaces no other. The time from one backup to the next, or to now, adds
+    to no age if it `is_outage`, so that neither a cluster that was off nor a wrong clock expires
+    them all at once.
     """
-    good = [backup for backup in history if backups.is_usable(backup)]
+    usable = [backup for backup in history if backups.is_usable(backup)]
+    good = [backup for backup in usable if backups.is_good(backup)]
     trusted = {backup.metadata.name for backup in backup_damage.trusted(history)}
-    counted = [position for position, item in enumerate(good) if item.metadata.name in trusted]
-    # Any of the backups after the newest trusted one may be the newest that is readable.
-    needed = _last_copies(good) | {item.metadata.name for item in good[max(counted, default=0) :]}
-    surplus = counted[-retention.count] if 0 < retention.count <= len(counted) else 0
-    outages = [gap for gap in pairwise((*map(backups.taken_at, good), now)) if is_outage(*gap)]
-    expired, kept, times = [], [], []
-    for position, backup in enumerate(good):
-        is_needed = backup.metadata.name in needed
-        has_age_limit = retention.HasField("maxAgeSeconds") and not is_needed
-        taken_at = backups.taken_at(backup)
-        paused_s = sum(end - start for start, end in outages if start >= taken_at)
-        expires_at = taken_at + paused_s + retention.maxAgeSeconds
-        if (position < surplus and not is_needed) or (has_age_limit and expires_at <= now):
-            expired.append(backup)
-        else:
-            kept.append(backup)
-            times += [expires_at] if has_age_limit else []
+    ends = _ends(retention, usable, trusted, now, is_outage)
+    ends |= _ends(retention, good, trusted, now, is_outage)
+    ends |= dict.fromkeys(_last_copies(usable), math.inf)
+    expired = [backup for backup in usable if ends[backup.metadata.name] <= now]
+    kept = [backup for backup in usable if ends[backup.metadata.name] > now]
+    times = [end for end in ends.values() if now < end < math.inf]
     oldest_kept = backups.taken_at(kept[0]) if kept else 0
     present = [backup for backup in history if not backups.is_deleted(backup)]
     failed = [backup for backup in present if backup.status.phase == BackupPhase.FAILED]
@@ -77,19 +69,50 @@ def apply(
     return BackupExpiry(expired, min(times, default=None))
 
 
-def _last_copies(good: Sequence[Backup]) -> set[str]:
-    """Return the names of the backups that must not expire."""
-    if not good:
+def _ends(
+    retention: BackupRetention,
+    series: Sequence[Backup],
+    trusted: Container[str],
+    now: float,
+    is_outage: Callable[[float, float], bool],
+) -> dict[str, float]:
+    """Return when each backup of a series expires, by name, if only that series counts."""
+    counted = [position for position, item in enumerate(series) if item.metadata.name in trusted]
+    surplus = counted[-retention.count] if 0 < retention.count <= len(counted) else 0
+    outages = [gap for gap in pairwise((*map(backups.taken_at, series), now)) if is_outage(*gap)]
+    ends = {}
+    for position, backup in enumerate(series):
+        taken_at, end = backups.taken_at(backup), math.inf
+        if position < surplus:
+            end = -math.inf
+        # Any of the backups after the newest trusted one may be the newest that is readable.
+        elif position < max(counted, default=0) and retention.HasField("maxAgeSeconds"):
+            paused_s = sum(last - first for first, last in outages if first >= taken_at)
+            end = taken_at + paused_s + retention.maxAgeSeconds
+        ends[backup.metadata.name] = end
+    return ends
+
+
+def _last_copies(usable: Sequence[Backup]) -> set[str]:
+    """Return the names of the last backups that are better than the newest in some part."""
+    if not usable:
         return set()
-    names = {good[-1].metadata.name}
-    missing = {(skipped.namespace, skipped.claim) for skipped in backups.unprotected(good[-1])}
-    for backup in reversed(good):
-        if not missing:
+    newest, names = usable[-1], set()
+    torn = (volume for volume in newest.status.volumes if not backups.is_consistent(volume))
+    missing = {(skipped.namespace, skipped.claim) for skipped in backups.unprotected(newest)}
+    unreliable = missing | {(volume.namespace, volume.claim) for volume in torn}
+    defective = backups.defective_namespaces(newest)
+    for backup in reversed(usable):
+        if not (unreliable or defective):
             break
-        saved = {(volume.namespace, volume.claim) for volume in backup.status.volumes}
-        if saved & missing:
+        volumes = backup.status.volumes
+        saved = {(volume.namespace, volume.claim) for volume in volumes}
+        consistent = {(v.namespace, v.claim) for v in volumes if backups.is_consistent(v)}
+        whole = set(backup.status.namespaces) - backups.defective_namespaces(backup)
+        if saved & missing or consistent & unreliable or whole & defective:
             names.add(backup.metadata.name)
-            missing -= saved
+            missing, unreliable = missing - saved, unreliable - consistent
+            defective -= whole
     return names
 
 

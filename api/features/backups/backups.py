@@ -5,11 +5,12 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Container, Sequence
+from collections.abc import Container, Iterator, Sequence
 from enum import StrEnum
 from typing import TYPE_CHECKING
 
 from holdfast.api import phrases, times
+from holdfast.api.features.backups import host_paths
 from holdfast.api.identity import Identity
 from holdfast.api.objects import conditions
 from holdfast.api.phrases import size_text as size_text
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
         Backup,
         BackupDirectAccess,
         BackupHook,
+        BackupOmission,
         BackupRepository,
         BackupSchedule,
         BackupSkippedClaim,
@@ -51,17 +53,17 @@ RELEASE_LABEL = "holdfast.dev/backup-before-release"
 TEAM_KEPT_MAX = 10
 """How many completed backups of a group without a schedule stay when a team begins another."""
 CONSISTENT_PAUSE_S = 30
-"""The longest pause of pods in the backups that Holdfast takes for an application."""
+"""The longest pause of pods in a backup that sets no limit."""
 SAVED_ANNOTATION = "holdfast.dev/last-backup"
 OLD_S = 7 * 86400.0
 """The age from which a cluster's newest backup is too old, if no schedule says otherwise."""
 CLAIM_ANNOTATION = "holdfast.dev/backup"
 """With the value "false", backups leave out the claim's data.
 
-On the namespace kube-system, it declares that the cluster needs no backups.
+On a namespace, it declares that its data needs no backups, and on kube-system that none does.
 """
 FIRST_S = 86400.0
-"""The age by which a cluster should have its first backup."""
+"""The age by which a cluster or a claim should have its first backup."""
 RELAY_FEATURE = "BackupRelay"
 """The `status.declaredFeatures` entry of nodes that reach repositories through the leader."""
 
@@ -69,6 +71,8 @@ READY, HEALTHY, VERIFIED = "Ready", "Healthy", "Verified"
 """The condition types of a repository, a schedule and a backup."""
 RECONCILING, COMPLETE, FAILED, STALLED = "Reconciling", "Complete", "Failed", "Stalled"
 """The condition types for a backup's progress, which are those of an Operation."""
+INCOMPLETE, INCONSISTENT = "Incomplete", "Inconsistent"
+"""What a completed backup is called if it lacks data, or has a volume that is not of one moment."""
 RETRYING = "Retrying"
 """The reason of the condition Reconciling while a backup repeats a step that failed."""
 DELETED, IN_USE, DELETION_FAILED = "Deleted", "InUse", "DeletionFailed"
@@ -152,26 +156,54 @@ def is_good(backup: Backup, namespace: str = "") -> bool:
 
 def defects(backup: Backup, namespace: str = "") -> list[str]:
     """Return what is missing or inconsistent in a backup, or in one of its namespaces."""
-    status = backup.status
-    found = [
-        *(
-            (volume.namespace, f"claim {volume.namespace}/{volume.claim}: {volume.warning}")
-            for volume in status.volumes
-            if volume.warning
-        ),
-        *(
-            (item.namespace, f"claim {item.namespace}/{item.claim} was skipped: {item.message}")
-            for item in unprotected(backup)
-        ),
-    ]
-    return [text for where, text in found if namespace in ("", where)]
+    return [text for where, text in _defects(backup) if not namespace or where in ("", namespace)]
+
+
+def defective_namespaces(backup: Backup) -> set[str]:
+    """Return the namespaces that have defects in a backup. The name "" stands for all."""
+    return {where for where, _ in _defects(backup)}
+
+
+def _defects(backup: Backup) -> Iterator[tuple[str, str]]:
+    for volume in backup.status.volumes:
+        if not is_consistent(volume):
+            yield volume.namespace, f"claim {volume.namespace}/{volume.claim}: {volume.warning}"
+    for item in unprotected(backup):
+        yield item.namespace, f"claim {item.namespace}/{item.claim} was skipped: {item.message}"
+    for omission in unsaved_paths(backup):
+        yield omission.namespace, f"{_omission_text(omission)} is not saved"
+
+
+def is_consistent(volume: BackupVolumeStatus) -> bool:
+    """Return whether a saved volume is of one moment, or a hook has prepared it."""
+    return volume.pointInTime or bool(volume.hook) or not volume.warning
+
+
+def grade(backup: Backup) -> str:
+    """Return the phase, or for a completed backup with defects, `INCONSISTENT` or `INCOMPLETE`."""
+    if backup.status.phase != BackupPhase.COMPLETED or not defects(backup):
+        return backup.status.phase
+    return INCOMPLETE if all(map(is_consistent, backup.status.volumes)) else INCONSISTENT
+
+
+def defect_text(backup: Backup) -> str:
+    """Return a sentence that names a backup and its first defect, or "" if it has none."""
+    if not (found := defects(backup)):
+        return ""
+    more = f" (and {len(found) - 1} more)" if len(found) > 1 else ""
+    return f'backup "{backup.metadata.name}" is {grade(backup).lower()}: {found[0]}{more}'
 
 
 def shown_phase(backup: Backup) -> str:
-    """Return the phase for a table, which can also be Deleting or Damaged."""
+    """Return the `grade` for a table, which can also be Deleting or Damaged."""
     if is_deleted(backup):
         return "Deleting"
-    return "Damaged" if damage(backup) else backup.status.phase
+    return "Damaged" if damage(backup) else grade(backup)
+
+
+def pause_limit_s(spec: BackupSpec) -> int:
+    """Return how long a backup may pause pods."""
+    return spec.maxPauseSeconds if spec.HasField("maxPauseSeconds") else CONSISTENT_PAUSE_S
 
 
 def unreadable_reason(backup: Backup) -> str:
@@ -199,9 +231,9 @@ def saved_at(kube_system: Namespace) -> float | None:
         return None
 
 
-def are_waived(kube_system: Namespace) -> bool:
-    """Return whether an administrator has declared that the cluster needs no backups."""
-    return kube_system.metadata.annotations.get(CLAIM_ANNOTATION) == "false"
+def are_waived(namespace: Namespace) -> bool:
+    """Return whether a namespace is declared to need no backups, or by kube-system the cluster."""
+    return namespace.metadata.annotations.get(CLAIM_ANNOTATION) == "false"
 
 
 def age_order(backup: Backup) -> tuple[int, str]:
@@ -304,15 +336,21 @@ def unprotected(backup: Backup) -> list[BackupSkippedClaim]:
     return [skipped for skipped in backup.status.skipped if skipped.reason not in _HARMLESS]
 
 
+def unsaved_paths(backup: Backup) -> list[BackupOmission]:
+    """Return the omissions that may hold data which their owners expect in the backup."""
+    return list(filter(host_paths.is_unsaved, backup.status.omitted))
+
+
 def omissions(backup: Backup) -> list[str]:
     """Return the data that a backup leaves out because it is not in a claim."""
     status = backup.status
-    texts = [
-        f"{item.data} of {item.kind} {'/'.join(filter(None, (item.namespace, item.name)))}"
-        for item in status.omitted
-    ]
+    texts = list(map(_omission_text, status.omitted))
     unlisted = status.omittedCount - len(texts)
     return [*texts, f"{unlisted} more volumes"] if unlisted > 0 else texts
+
+
+def _omission_text(item: BackupOmission) -> str:
+    return f"{item.data} of {item.kind} {'/'.join(filter(None, (item.namespace, item.name)))}"
 
 
 def left_out(backup: Backup) -> list[tuple[str, str]]:
@@ -322,8 +360,13 @@ def left_out(backup: Backup) -> list[tuple[str, str]]:
 
 
 def warnings(backup: Backup) -> list[str]:
-    """Return what a user should know about a backup although it did not fail."""
-    return [*defects(backup), *backup.status.warnings]
+    """Return what a user should know about a backup although it did not fail, its defects first."""
+    inexact = (volume for volume in backup.status.volumes if volume.pointInTime and volume.warning)
+    return [
+        *defects(backup),
+        *backup.status.warnings,
+        *(f"claim {volume.namespace}/{volume.claim}: {volume.warning}" for volume in inexact),
+    ]
 
 
 def shortcoming(backup: Backup, claims: Container[str]) -> str:
@@ -335,7 +378,7 @@ def shortcoming(backup: Backup, claims: Container[str]) -> str:
         *(
             f"{v.claim}: {v.warning}"
             for v in backup.status.volumes
-            if v.warning and v.claim in claims
+            if not is_consistent(v) and v.claim in claims
         ),
         *(f"{item.claim}: {item.message}" for item in unprotected(backup) if item.claim in claims),
     )

@@ -31,7 +31,7 @@ def describe_backup(obj: Backup, related: RelatedObjects, now: float) -> Fields:
         ("Namespaces", backups.scope_text(spec)),
         ("Schedule", spec.schedule),
         ("Creator", status.creator.username),
-        ("Phase", status.phase),
+        ("Phase", backups.grade(obj)),
         ("Message", status.message),
         *parts.run_times(status),
         ("Verified", verified.message if verified else "never"),
@@ -53,7 +53,7 @@ def _volume_row(volume: BackupVolumeStatus) -> list[str]:
         volume.snapshot[:8] or "<none>",
         backups.size_text(volume.bytes),
         backups.size_text(volume.addedBytes),
-        parts.format_bool(volume.pointInTime),
+        f"by hook {volume.hook}" if volume.hook else parts.format_bool(volume.pointInTime),
         f"{volume.pausedMilliseconds / 1000:g}s",
     ]
 

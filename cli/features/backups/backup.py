@@ -18,10 +18,10 @@ from typing import TYPE_CHECKING, Any, NoReturn
 import click
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.backups import backups
+from holdfast.api.features.backups import backups, remedies
 from holdfast.api.phrases import format_count, size_text
 from holdfast.cli import completers, programs, session
-from holdfast.cli.features.backups import repositories, specs
+from holdfast.cli.features.backups import repositories, resume, specs
 from holdfast.cli.output import printer
 from holdfast.cli.progress import StatusLine
 from holdfast.cli.session import ClusterTarget
@@ -52,6 +52,9 @@ def command() -> None:
     """
 
 
+command.add_command(resume.command)
+
+
 @command.command("save")
 @FILE
 @KEY
@@ -72,6 +75,7 @@ async def save(client: Client, _target: ClusterTarget, file: Path, key: Path | N
         )
     click.echo(f"saved {result.objects} objects at revision {result.header.revision} to {file}")
     click.echo(f"{size_text(result.bytes)}, SHA-256 {result.sha256}")
+    click.echo("The file has no volume data. `holdfast backup create` saves that too.", err=True)
 
 
 @command.command("inspect")
@@ -184,7 +188,9 @@ def create(
 ) -> None:
     """Back up objects and the data of their volumes to a repository.
 
-    The backup continues if you interrupt the command.
+    Pods whose files change are paused briefly, so that each volume is of one moment. A backup that
+    is inconsistent or incomplete is kept, but the command exits with 1. The backup continues if you
+    interrupt the command.
     """
     from holdfast.api.backups.v1.backups_pb2 import Backup
     from holdfast.cli.features.backups import following
@@ -234,10 +240,17 @@ def _print_result(backup: Backup) -> None:
     )
     for text in backups.omissions(backup):
         click.echo(f"not saved: {text}")
-    for text in backups.warnings(backup):
+    for text in backups.warnings(backup)[1 if backups.defects(backup) else 0 :]:
         session.warn(text)
     if damage := backups.damage(backup):
         raise ApiError(Reason.NOT_READY, f'backup "{backup.metadata.name}" is damaged: {damage}')
+    _require_no_defects(backup)
+
+
+def _require_no_defects(backup: Backup) -> None:
+    if text := backups.defect_text(backup):
+        kept = "It can be restored by its name, but does not count as good. For the next backup:"
+        raise ApiError(Reason.NOT_READY, f"{text}\n{kept}{remedies.as_lines(backup)}")
 
 
 @command.command("schedule")
@@ -381,13 +394,16 @@ async def delete(
 async def verify(client: Client, _target: ClusterTarget, name: str) -> None:
     """Read all data of a backup from its repository, and check it against its hashes.
 
-    The leader does the reading, and records the result in the backup's status.
+    The leader does the reading, and records the result in the backup's status. The command also
+    exits with 1 for a backup that can be read, but is inconsistent or incomplete.
     """
     from holdfast.api.features.backups import client as service
 
     async with StatusLine(f"reading backup {name}") as line:
         async for reply in service.verify(client, name):
             line.echo(f"read {reply.part}")
+    for backup in await service.list_backups(client, name):
+        _require_no_defects(backup)
     click.echo(f"backup.holdfast.dev/{name} is intact")
 
 

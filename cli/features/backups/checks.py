@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import kinds
+from holdfast.api import kinds, phrases
 from holdfast.api.client import Client
 from holdfast.api.errors import Reason, tolerating
-from holdfast.api.features.backups import backups, restores, standbys
+from holdfast.api.features.backups import backups, coverage, restores, standbys
 from holdfast.api.kinds.cells import duration
 from holdfast.api.objects import conditions, load_balancer_pool
 from holdfast.api.objects.storage import claims
@@ -19,6 +20,7 @@ from holdfast.cli.checks.results import CheckResult, HealthCheck, failure, ok, p
 from holdfast.cli.features.backups import last_backup
 
 if TYPE_CHECKING:
+    from holdfast.api.backups.v1.backups_pb2 import BackupSchedule
     from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.cli.checks.table import CheckRegistry
 
@@ -50,6 +52,8 @@ class BackupFact:
     """Each failing repository or schedule, as TYPE/NAME, and what is wrong with it."""
     age_matters: bool = True
     """False if backups are waived, or if an active schedule determines when one is due."""
+    unsaved: tuple[str, ...] = ()
+    """The namespaces with data that is in no good backup, or only in an old one."""
 
 
 async def collect_backup(scope: CheckScope) -> BackupFact | None:
@@ -61,13 +65,36 @@ async def collect_backup(scope: CheckScope) -> BackupFact | None:
         namespace = await client.get("namespaces", load_balancer_pool.NAMESPACE, stale=True)
         backup_time, problems = await survey(client, namespace)
         age_matters = not backups.are_waived(namespace)
+        unsaved: tuple[str, ...] = ()
         with tolerating(Reason.NOT_FOUND, Reason.NOT_BUILT, Reason.FORBIDDEN):
             schedules = (await client.list(backups.SCHEDULES, stale=True)).objects
             age_matters &= all(item.spec.suspend or backups.team_of(item) for item in schedules)
+            if not backups.are_waived(namespace):
+                unsaved = await _unsaved_namespaces(client, namespace.metadata.uid, schedules)
     now = time.time()
     created_at = namespace.metadata.creationTimestamp.seconds
     age_s = None if backup_time is None else now - backup_time
-    return BackupFact(age_s, now - created_at, problems, age_matters)
+    return BackupFact(age_s, now - created_at, problems, age_matters, unsaved)
+
+
+async def _unsaved_namespaces(
+    client: Client, cluster: str, schedules: Sequence[BackupSchedule]
+) -> tuple[str, ...]:
+    """Return `BackupFact.unsaved`. Raises ApiError."""
+    resources = ("namespaces", claims.CLAIMS, backups.BACKUPS, *coverage.WORKLOADS)
+    listed = {name: (await client.list(name, stale=True)).objects for name in resources}
+    found = coverage.survey(
+        listed["namespaces"],
+        listed[claims.CLAIMS],
+        {resource: listed[resource] for resource in coverage.WORKLOADS},
+        (item for item in listed[backups.BACKUPS] if item.status.cluster == cluster),
+    )
+    return tuple(
+        data.namespace
+        for data in found
+        if not data.saved_at
+        or (time.time() > data.due_at and not coverage.is_scheduled(data.namespace, schedules))
+    )
 
 
 async def survey(
@@ -105,12 +132,16 @@ async def survey(
 
 
 def check_backup(fact: BackupFact) -> list[CheckResult]:
-    """Check that a recent backup exists, and that the scheduled ones work."""
+    """Check that the data and the objects have a recent backup, and that schedules work."""
     if fact.problems:
         failing = (
             warning(f"{name}: {text}", f"`holdfast why {name}`") for name, text in fact.problems
         )
         return problems_or("", failing)
+    if fact.unsaved:
+        names = phrases.join_first(fact.unsaved, NAMED_MAX)
+        fix = "`holdfast backup create` and `schedule`; a file of `backup save` has no volume data"
+        return [warning(f"the data in {names} is in no recent good backup", fix)]
     fix = "`holdfast backup schedule`, or `holdfast backup save FILE` daily to another machine"
     if fact.age_s is None:
         if fact.cluster_age_s < DAY_S:

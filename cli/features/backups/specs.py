@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import re
 import shlex
 from typing import TYPE_CHECKING, Any
 
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
 
 _HOOK_FLAGS = ("before", "after", "selector", "container")
 _FLAGS = ("repository", "namespaces", "exclude_claim", "max_pause", *_HOOK_FLAGS)
+_QUOTED = re.compile(r"""\\.|'[^']*'|"(?:\\.|[^"\\])*\"""", re.DOTALL)
 
 
 def seconds(_context: click.Context, _parameter: click.Parameter, text: str | None) -> int | None:
@@ -53,7 +55,7 @@ def flags(function: Callable[..., None]) -> Callable[..., None]:
             "--max-pause",
             type=parse_whole_seconds,
             metavar="TEXT",
-            help="Pause pods for at most this long, so that files that change are of one moment.",
+            help="The longest pause of pods whose files change. Defaults to 30s; 0 never pauses.",
         ),
         click.option(
             "--exclude-claim",
@@ -82,7 +84,7 @@ def _build(values: dict[str, Any], namespace_flag: str | None) -> BackupSpec:
     spec = BackupSpec(
         repository=values["repository"],
         excludedClaims=values["exclude_claim"],
-        maxPauseSeconds=values["max_pause"] or None,
+        maxPauseSeconds=values["max_pause"],
     )
     if values["namespaces"] is not None and namespace_flag:
         raise click.UsageError("use either -n or --namespaces")
@@ -97,11 +99,22 @@ def _build(values: dict[str, Any], namespace_flag: str | None) -> BackupSpec:
     hook = spec.hooks.add(name="hook", container=values["container"])
     select_by_labels(hook.selector, values["selector"])
     for stage in ("before", "after"):
-        try:
-            getattr(hook, stage).extend(shlex.split(values[stage] or ""))
-        except ValueError as error:
-            raise click.UsageError(f"--{stage}: {str(error).lower()}") from None
+        getattr(hook, stage).extend(split_command(f"--{stage}", values[stage] or ""))
     return spec
+
+
+def split_command(flag: str, text: str) -> list[str]:
+    """Return the arguments of a hook's command. Raises click.UsageError if it needs a shell."""
+    try:
+        arguments = shlex.split(text)
+    except ValueError as error:
+        raise click.UsageError(f"{flag}: {str(error).lower()}") from None
+    if operator := re.search(r"[;&|<>\n]+", _QUOTED.sub("", text).strip()):
+        raise click.UsageError(
+            f"{flag} runs without a shell, so {operator[0]!r} would not work:"
+            f" give it the command {shlex.join(('sh', '-ec', text))}"
+        )
+    return arguments
 
 
 async def choose_repository(client: Client, spec: BackupSpec) -> None:

@@ -154,7 +154,7 @@ def parents(view: ClusterView, backup: Backup, namespace: str) -> dict[str, str]
         if other.status.cluster == backup.status.cluster and namespace in other.status.namespaces
     ]
     return {
-        volume.claim: volume.snapshot
+        volume.claim: volume.baseSnapshot or volume.snapshot
         for other in sorted(earlier, key=backups.age_order)[-PARENTS_SEARCHED_MAX:]
         for volume in other.status.volumes
         if volume.namespace == namespace

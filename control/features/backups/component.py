@@ -34,6 +34,8 @@ class BackupInventory(NamedTuple):
     newest: Sequence[Backup] = ()
     """The newest good backup of each schedule that has one."""
     standbys: Sequence[Standby] = ()
+    completed: Sequence[Backup] = ()
+    """The newest usable backup of each schedule that has one, which need not be good."""
 
 
 @dataclass
@@ -96,11 +98,15 @@ class BackupComponent:
         cache = self.cache
         schedules = [entry.message for entry in cache.list(backups.SCHEDULES)]
         newest = (cache.get(backups.BACKUPS, "", s.status.lastSuccessfulBackup) for s in schedules)
+        cluster = backups.cluster_uid(cache)
+        histories = (backups.schedule_history(cache, item, cluster) for item in schedules)
+        completed = (next(filter(backups.is_usable, reversed(item)), None) for item in histories)
         self.inventory = BackupInventory(
             [entry.message for entry in cache.list(backups.REPOSITORIES)],
             schedules,
             [entry.message for entry in newest if entry is not None],
             [entry.message for entry in cache.list(standbys.RESOURCE)],
+            [backup for backup in completed if backup is not None],
         )
 
 

@@ -55,9 +55,9 @@ def families(inventory: BackupInventory) -> Iterator[Metric]:
     )
     yield gauge(
         "holdfast_backup_last_success_skipped_claims",
-        "Claims whose data the newest good backup lacks, although they are not excluded.",
+        "Claims whose data the newest completed backup lacks, although they are not excluded.",
         label,
-        {key: len(backups.unprotected(backup)) for key, backup in newest.items()},
+        {(item.spec.schedule,): len(backups.unprotected(item)) for item in inventory.completed},
     )
 
 

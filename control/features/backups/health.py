@@ -8,15 +8,21 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from holdfast.api import times
-from holdfast.api.features.backups import backups, restores, standbys
+from holdfast.api.features.backups import backups, remedies, restores, standbys
 from holdfast.api.features.backups.backups import BackupPhase
 from holdfast.api.features.backups.standbys import StandbyReason
 from holdfast.api.features.operations import operations
 from holdfast.api.objects import conditions
 from holdfast.api.objects.storage import claims
 from holdfast.api.recovery_steps import RecoveryStep, shell_line
-from holdfast.control.features.backups import hooks, lost_objects, schedule_health, team_health
+from holdfast.control.features.backups import (
+    coverage_health,
+    hooks,
+    lost_objects,
+    recovery_health,
+    schedule_health,
+    team_health,
+)
 from holdfast.control.planning.diagnosis import nodes, storage
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_count, format_names
 from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState
@@ -39,7 +45,7 @@ WARNINGS_MAX = 5
 TRANSFER_S = 6 * 3600.0
 """How long restoring a claim or deleting a backup's data may take without an alert."""
 FAILED_S = 86400.0
-"""How long a failed backup without a schedule is listed, unless a later one succeeds."""
+"""How long a bad backup without a schedule is listed, unless a later one succeeds."""
 _REPOSITORY_HINTS = {
     "ResticNotInstalled": "install it on all control nodes and nodes",
     "WrongPassword": 'put the right password into the key "password" of the Secret {secret}',
@@ -59,10 +65,11 @@ def register(rules: HealthRules) -> None:
     rules.add(standbys.RESOURCE, diagnose_standby)
     rules.extend([operations.RESOURCE], _mute_hook)
     rules.extend(["namespaces"], team_health.add_schedule)
-    rules.cluster_rules.append(_diagnose_age)
+    rules.cluster_rules.append(coverage_health.diagnose)
     rules.deletion_limits_s[backups.BACKUPS] = TRANSFER_S
     rules.populators.append((_add_restore, restores.CONDITION))
     lost_objects.register(rules)
+    recovery_health.register(rules)
 
 
 def diagnose_repository(
@@ -109,7 +116,6 @@ def diagnose_schedule(
 
     if schedule.spec.suspend:
         diagnosis.summary = f"it is suspended, and {diagnosis.summary}"
-        schedule_health.check_suspended(context, schedule, diagnosis)
     else:
         if context.has_lasted(schedule.metadata.creationTimestamp.seconds):
             reasons = "RepositoryMissing", "RepositoryReadOnly"  # Its next backup cannot succeed.
@@ -168,6 +174,17 @@ def diagnose_backup(
             blocks=False,
             is_muted=_is_superseded(context, backup),
         )
+    elif defects := backups.defects(backup):
+        diagnosis.report(
+            "BackupIncomplete",
+            f"it is {backups.grade(backup).lower()}: {defects[0]}",
+            *next(remedies.remedies(backup)),
+            state=ProblemState.FAILED,
+            since=status.completionTime.seconds,
+            label=backups.grade(backup),
+            is_muted=context.now >= status.completionTime.seconds + FAILED_S
+            or _is_superseded(context, backup),
+        )
     _add_warnings(diagnosis, backup, "")
     repository = context.get(backups.REPOSITORIES, "", backup.spec.repository)
     if repository is not None and diagnosis.problems:
@@ -183,7 +200,7 @@ def _repetition_steps(context: DiagnosisContext, backup: Backup) -> list[Recover
         return []
     words = ["holdfast", "backup", "create", name, f"--repository={spec.repository}"]
     words += [f"--namespaces={','.join(spec.namespaces)}"] if spec.namespaces else []
-    words += [f"--max-pause={spec.maxPauseSeconds}s"] if spec.maxPauseSeconds else []
+    words += [f"--max-pause={spec.maxPauseSeconds}s"] if spec.HasField("maxPauseSeconds") else []
     words += [f"--exclude-claim={claim}" for claim in spec.excludedClaims]
     return [RecoveryStep("take the backup again", (shell_line(*words),))]
 
@@ -197,56 +214,9 @@ def _is_superseded(context: DiagnosisContext, backup: Backup) -> bool:
     return any(
         backups.taken_at(good) >= backups.taken_at(backup)
         and (not good.spec.namespaces or (wanted and wanted <= set(good.spec.namespaces)))
-        for good in context.once(_good_backups)
+        and all(backups.is_good(good, name) for name in wanted or [""])
+        for good in context.once(coverage_health.own_backups)
     )
-
-
-def _good_backups(context: DiagnosisContext) -> list[Backup]:
-    cluster = backups.cluster_uid(context.cluster)
-    stored = (entry.message for entry in context.cluster.list(backups.BACKUPS))
-    return [item for item in stored if item.status.cluster == cluster and backups.is_usable(item)]
-
-
-def _diagnose_age(context: DiagnosisContext) -> dict[str, Diagnosis]:
-    """Report a cluster without a recent backup. A schedule reports its own delays."""
-    entry, diagnosis = context.get("namespaces", "", "kube-system"), Diagnosis()
-    if (
-        not entry
-        or backups.are_waived(entry.message)
-        or schedule_health.has_active_schedule(context)
-    ):
-        return {}
-    saved_at = backups.saved_at(entry.message)
-    good = (item for item in context.once(_good_backups) if not backups.team_of(item))
-    if newest_at := max([saved_at or 0, *map(backups.taken_at, good)]):
-        due_at = newest_at + backups.OLD_S
-        cause = f"the newest backup was taken {context.ago(newest_at)}"
-    else:
-        created_at = entry.message.metadata.creationTimestamp.seconds
-        due_at = created_at + backups.FIRST_S
-        cause = f"there is no backup, and the cluster was created {context.ago(created_at)}"
-    if context.now > due_at:
-        diagnosis.report(
-            "NoRecentBackup",
-            cause,
-            "set up `holdfast backup schedule`, or declare that the cluster needs no backups",
-            f"holdfast annotate namespace kube-system {backups.CLAIM_ANNOTATION}=false",
-            steps=[_backup_step(context)],
-            since=due_at,
-            label="Overdue",
-            is_quiet=saved_at is None,  # Only a routine that has stopped is worth an alert.
-        )
-    return {"backups": diagnosis}
-
-
-def _backup_step(context: DiagnosisContext) -> RecoveryStep:
-    for entry in context.list(backups.REPOSITORIES):
-        if not entry.message.spec.readOnly and not backups.failed_condition(entry.message):
-            command = shell_line("holdfast", "backup", "create", f"--repository={entry.key.name}")
-            return RecoveryStep("take a backup now", (command,))
-    text = "save the objects, without the volumes' data, to a file that you keep elsewhere"
-    day = times.time_text(int(context.now)).partition("T")[0]
-    return RecoveryStep(text, (f"holdfast backup save cluster-{day}.backup",))
 
 
 def _mute_hook(_context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
@@ -257,12 +227,10 @@ def _mute_hook(_context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnos
 
 def _add_warnings(diagnosis: Diagnosis, backup: Backup, prefix: str) -> None:
     for text in backups.warnings(backup)[:WARNINGS_MAX]:
-        diagnosis.note("BackupWarning", prefix + text)
-    if any(volume.warning for volume in backup.status.volumes):
-        diagnosis.suggest("set or raise maxPauseSeconds, or add a hook that stops the writes")
-    if backups.unprotected(backup):
-        annotation = f'{backups.CLAIM_ANNOTATION}: "false"'
-        diagnosis.suggest(f"if you do not need a skipped claim, annotate it with {annotation}")
+        if not any(text in cause for cause in diagnosis.causes):
+            diagnosis.note("BackupWarning", prefix + text)
+    for remedy in remedies.remedies(backup):
+        diagnosis.suggest(*remedy)
 
 
 def diagnose_configuration(

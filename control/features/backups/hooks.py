@@ -13,10 +13,13 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from holdfast.api.features.backups import backups
+from holdfast.api.features.backups.backups import BackupHookState
 from holdfast.api.features.operations import operations
 from holdfast.api.features.operations.operations import PodResult
 from holdfast.api.features.operations.rules import CONTINUE
+from holdfast.api.kinds.indexes import CLAIM
 from holdfast.api.objects import conditions
+from holdfast.api.objects.storage import writable
 from holdfast.api.operations.v1.operations_pb2 import Operation
 
 if TYPE_CHECKING:
@@ -62,6 +65,27 @@ def target_pods(view: ClusterView, backup: Backup, hook: BackupHook) -> list[str
     operation.spec.selector.CopyFrom(hook.selector)
     pods = operations.selected_pods(view, operation)
     return [pod.metadata.name for pod in pods if pod.status.phase != "Pending"]
+
+
+def covering(view: ClusterView, backup: Backup, namespace: str, claim: str) -> str:
+    """Return the name of a hook that has prepared a claim for the backup, or "".
+
+    Before commands must have succeeded in all running pods that can write to the claim.
+    """
+    records = {record.name: record for record in backup.status.hooks}
+    prepared = {
+        pod: hook.name
+        for hook in backup.spec.hooks
+        if hook.before and backups.hook_namespace(backup.spec, hook) == namespace
+        if (record := records.get(hook.name)) and record.state == BackupHookState.PREPARED
+        for pod in record.pods
+    }
+    writers = [
+        entry.key.name
+        for entry in view.by_index("pods", CLAIM, f"{namespace}/{claim}")
+        if entry.message.status.phase == "Running" and claim in writable.claims_of(entry.message)
+    ]
+    return prepared[min(writers)] if writers and prepared.keys() >= set(writers) else ""
 
 
 def failure(operation: Operation, hook: BackupHook, stage: str) -> str:

@@ -27,7 +27,7 @@ from holdfast.control.controllers.reconcile import (
     WriteAction,
     own_key,
 )
-from holdfast.control.features.backups import team_rules
+from holdfast.control.features.backups import ownership, team_rules
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
@@ -104,7 +104,7 @@ class BackupScheduleController:
                 since = last_at = int(due_at)
                 self._rejections.pop(key.name, None)
             elif not withdrawal and all(map(backups.is_finished, history)):
-                actions.append(self._creation(schedule, name))
+                actions.append(self._creation(view, schedule, name))
         next_at = None if schedule.spec.suspend else plan.after(since, zone)
         expiry_actions, expiry_at = _expire(view, schedule, history, now)
         rejection = self._rejections.get(key.name, "")
@@ -123,12 +123,13 @@ class BackupScheduleController:
         later = (time for time in (next_at, expiry_at, overdue_at) if time and time > now)
         return Decision(actions, None if schedule.spec.suspend else min(later, default=None))
 
-    def _creation(self, schedule: BackupSchedule, name: str) -> WriteAction:
+    def _creation(self, view: ClusterView, schedule: BackupSchedule, name: str) -> WriteAction:
         backup = Backup(spec=schedule.spec.template)
         backup.metadata.name, backup.spec.schedule = name, schedule.metadata.name
         if team := backups.team_of(schedule):
             backup.metadata.labels.update({backups.TEAM_LABEL: team})
-        creator = backups.creator(schedule.status.creator)
+        if (creator := ownership.author(view, schedule)) is None:
+            backup.spec.ClearField("hooks")
         return WriteAction(
             Intent(IntentVerb.CREATE, backups.BACKUPS, "", name, backup, caller=creator),
             event(schedule, "SuccessfulCreate", "Created backup {name}"),
@@ -195,7 +196,7 @@ def _expire(
 def _overdue_at(schedule: BackupSchedule, history: Sequence[Backup]) -> float:
     """Return when two scheduled times will have passed without a good backup."""
     plan, zone = cron.parse(schedule.spec.schedule), cron.zone(schedule.spec.timeZone)
-    ends = [backup.status.completionTime.seconds for backup in history if backups.is_usable(backup)]
+    ends = [backup.status.completionTime.seconds for backup in history if backups.is_good(backup)]
     first = plan.after(max((schedule.metadata.creationTimestamp.seconds, *ends)), zone)
     assert first is not None, "validation rejects a schedule that never fires"
     return max(first + OVERDUE_S_MIN, plan.after(first, zone) or 0)
@@ -209,7 +210,7 @@ def _report(
     Only a newer good backup ends a failure, and not the deletion of a Backup or a change of leader.
     """
     status = schedule.status
-    good = next(filter(backups.is_usable, reversed(history)), None)
+    good = next(filter(backups.is_good, reversed(history)), None)
     known = status.lastSuccessfulTime.seconds, status.lastSuccessfulBackup
     has_succeeded = good is not None and backups.age_order(good) > known
     _set_time(status, "lastSuccessfulTime", good and backups.taken_at(good))
@@ -227,6 +228,8 @@ def _report(
     elif last is not None and backups.damage(last):
         text = f'backup "{last.metadata.name}" is damaged: {backups.damage(last)}'
         health = "False", "BackupDamaged", text
+    elif last is not None and (text := backups.defect_text(last)):
+        health = "False", "BackupIncomplete", text
     elif is_late:
         since = backups.taken_at(good) if good else schedule.metadata.creationTimestamp.seconds
         health = "False", "Overdue", f"there is no good backup since {times.time_text(since)}"

@@ -68,6 +68,7 @@ def decode(data: bytes) -> Backup | None:
     status = backup.status
     snapshots = [status.objectsSnapshot, *(volume.snapshot for volume in status.volumes)]
     snapshots += [status.clusterSnapshot] if status.clusterSnapshot else []
+    snapshots += filter(None, (volume.baseSnapshot for volume in status.volumes))
     snapshots += status.imageSnapshots.values()
     is_valid = (
         status.phase == BackupPhase.COMPLETED

@@ -73,10 +73,9 @@ class BackupProgress:
         if not self.has_failed:
             status.ClearField("message")
         conditions.set_condition(status.conditions, backups.RECONCILING, "False", now, status.phase)
+        reason, message = backups.grade(final), status.message or backups.defect_text(final)
         for name in (backups.FAILED, backups.STALLED) if self.has_failed else (backups.COMPLETE,):
-            conditions.set_condition(
-                status.conditions, name, "True", now, status.phase, status.message
-            )
+            conditions.set_condition(status.conditions, name, "True", now, reason, message)
         return final
 
     async def store(self) -> None:

@@ -41,6 +41,7 @@ from holdfast.control.features.backups import (
     catalog,
     claim_plan,
     cluster_file,
+    hooks,
     idle_claims,
     image_archives,
     manifest,
@@ -120,9 +121,7 @@ class BackupRun:
             self._term.queue.running.pop(backup.metadata.uid, None)
             self._term.queue.waiting.pop(backup.metadata.uid, None)
             self._term.notify()
-        has_failed = backup.status.phase == BackupPhase.FAILED
-        text = backups.summary(backup)
-        reason = "BackupFailed" if has_failed else "BackupCompleted"
+        text, reason = backups.summary(backup), f"Backup{backups.grade(backup)}"
         self._term.recorder.record(
             event(backup, reason, text or "The backup is complete", warning=bool(text))
         )
@@ -407,7 +406,7 @@ class BackupRun:
         task = VolumeTask(id=group.task_id(backup.status.id))
         task.backup.repository.CopyFrom(access.volumes_access(self._term.cache, backup, namespace))
         task.backup.tags.extend(manifest.tags(backup))
-        task.backup.max_pause_s = backup.spec.maxPauseSeconds
+        task.backup.max_pause_s = backups.pause_limit_s(backup.spec)
         for location in group.locations:
             task.backup.volumes.add(location=location, parent=parents.get(location.claim, ""))
         done_bytes: int | None = None
@@ -432,6 +431,8 @@ class BackupRun:
         unsaved = self._unsaved(namespace)
         for name, result in zip(names, results, strict=True):
             _record_result(unsaved[name], group.node, result)
+            if not result.point_in_time:
+                unsaved[name].hook = hooks.covering(self._term.cache, backup, namespace, name)
             unsaved[name].durationMilliseconds = int((self._term.clock() - started_at) * 1000)
         progress.advanced_at = self._term.clock()
 
@@ -456,6 +457,8 @@ class BackupRun:
 def _record_result(volume: BackupVolumeStatus, node: str, result: VolumeBackupResult) -> None:
     volume.node, volume.snapshot, volume.pointInTime = node, result.snapshot, result.point_in_time
     volume.files, volume.bytes, volume.addedBytes = result.files, result.bytes, result.added_bytes
+    if manifest.is_snapshot_id(result.base_snapshot):
+        volume.baseSnapshot = result.base_snapshot
     if result.paused_ms:
         volume.pausedMilliseconds = result.paused_ms
     if result.warning:
@@ -463,8 +466,9 @@ def _record_result(volume: BackupVolumeStatus, node: str, result: VolumeBackupRe
 
 
 async def _list_omissions(selected: _Selection, status: BackupStatus) -> None:
-    slices, omitted = Slices(), omissions.OmissionList(status)
     by_resource = {kind.resource: (kind, entries) for kind, entries in selected}
+    namespaces = (entry.message for entry in by_resource["namespaces"][1])
+    slices, omitted = Slices(), omissions.OmissionList(status, namespaces)
     for kind, entries in filter(None, map(by_resource.get, omissions.RESOURCES)):
         for entry in entries:
             await slices.pause()

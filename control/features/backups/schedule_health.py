@@ -12,12 +12,10 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from holdfast.api import cron
-from holdfast.api.features.backups import backups
+from holdfast.api.features.backups import backups, remedies
 from holdfast.api.features.backups.backups import BackupPhase
-from holdfast.api.features.backups.restore.objects import RESTORED_FROM
 from holdfast.api.recovery_steps import RecoveryStep, shell_line
 from holdfast.control.features.backups import team_rules
-from holdfast.control.features.backups.admission import permission_problem
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.diagnosis.result import Diagnosis
@@ -28,10 +26,6 @@ if TYPE_CHECKING:
 
 START_S = 45.0
 """How long a backup that is due may take to start."""
-RESUME_S = 86400.0
-"""How long a restored schedule may stay suspended without an alert."""
-PAUSE_S = 30
-"""The longest pause of pods that is proposed for files that change."""
 
 
 def has_active_schedule(context: DiagnosisContext) -> bool:
@@ -56,55 +50,26 @@ def check_active(context: DiagnosisContext, schedule: BackupSchedule, diagnosis:
         cause = f"it has stopped, because {withdrawal}"
         diagnosis.report("ScheduleStopped", cause, hint, command, blocks=False, is_quiet=True)
         return
-    if failure := backups.failed_condition(schedule):
+    failure = backups.failed_condition(schedule)
+    newest = next(filter(backups.is_finished, reversed(history)), None)
+    if failure and failure.reason == "BackupIncomplete" and newest and backups.defects(newest):
+        _report_defects(schedule, history, newest, diagnosis)
+        return
+    if failure:
         reason, cause, since = failure.reason, failure.message, failure.lastTransitionTime.seconds
         origins += workloads.guards_in(cause, "")
     elif since := missed_at(schedule, history, context.now):
         reason = "BackupMissed"
         cause = f"the backup that was due {context.ago(since)} has not started"
     else:
-        _check_contents(context, schedule, history, diagnosis)
+        _check_contents(context, schedule, diagnosis)
         return
-    creator, steps = backups.creator(schedule.status.creator), []
-    if permission_problem(creator, schedule.spec.template.namespaces, view):
-        # Its backups run as the user who last changed its spec.
-        changes = tuple(_patch("backupschedule", name, suspend=value) for value in (True, False))
-        steps.append(RecoveryStep(f"have it run as you instead of as {creator.name}", changes))
-    elif reason != "FailedCreate" and not _is_tried(history) and not diagnosis.lasting():
+    steps = []
+    if reason != "FailedCreate" and not _is_tried(history) and not diagnosis.lasting():
         steps.append(RecoveryStep("take a backup now", (_create(name),)))
     hint = "" if steps else "once the cause is fixed, take a backup at once"
     diagnosis.report(
         reason, cause, hint, _create(name), steps=steps, since=since, origins=origins, blocks=False
-    )
-
-
-def check_suspended(
-    context: DiagnosisContext, schedule: BackupSchedule, diagnosis: Diagnosis
-) -> None:
-    """Report a schedule that a restore has suspended, while the cluster has no other one."""
-    meta, get = schedule.metadata, context.cluster.get
-    origin = meta.annotations.get(RESTORED_FROM)
-    if not origin or meta.generation > 1 or has_active_schedule(context):
-        return
-    repository, steps = get(backups.REPOSITORIES, "", schedule.spec.template.repository), []
-    if repository is None and (backup := get(backups.BACKUPS, "", origin)):
-        repository = get(backups.REPOSITORIES, "", backup.message.spec.repository)
-    if repository is not None:
-        name = repository.key.name
-        resume = _patch("backupschedule", meta.name, suspend=False, template={"repository": name})
-        unlock = [writable_command(name)] if repository.message.spec.readOnly else []
-        text = f'resume it with the repository "{name}", and take a backup'
-        steps.append(RecoveryStep(text, (*unlock, resume, _create(meta.name))))
-    diagnosis.report(
-        "ScheduleNotResumed",
-        "it has been suspended since its restore, so this cluster takes no backups",
-        "if this cluster does not need the schedule, delete it",
-        shell_line("holdfast", "delete", f"backupschedule/{meta.name}"),
-        steps=steps,
-        since=meta.creationTimestamp.seconds,
-        label="Suspended",
-        blocks=False,
-        is_quiet=context.now < meta.creationTimestamp.seconds + RESUME_S,
     )
 
 
@@ -134,32 +99,47 @@ def _is_tried(history: Sequence[Backup]) -> bool:
     )
 
 
-def _check_contents(
-    context: DiagnosisContext,
-    schedule: BackupSchedule,
-    history: Sequence[Backup],
-    diagnosis: Diagnosis,
+def _report_defects(
+    schedule: BackupSchedule, history: Sequence[Backup], newest: Backup, diagnosis: Diagnosis
 ) -> None:
-    """Report the warnings of the newest good backup. Only a skipped claim raises an alert."""
-    newest = context.get(backups.BACKUPS, "", schedule.status.lastSuccessfulBackup)
-    if newest is None or not backups.warnings(backup := newest.message):
-        return
     name, steps = schedule.metadata.name, []
-    has_changed = any(volume.warning for volume in backup.status.volumes)
-    if has_changed and not schedule.spec.template.maxPauseSeconds and not _is_tried(history):
-        pause = _patch("backupschedule", name, template={"maxPauseSeconds": PAUSE_S})
-        text = f"let its backups pause the pods for up to {PAUSE_S} s, and take one"
+    is_torn = backups.grade(newest) == backups.INCONSISTENT
+    is_short = backups.pause_limit_s(schedule.spec.template) < backups.CONSISTENT_PAUSE_S
+    if is_torn and is_short and not _is_tried(history):
+        pause = _patch("backupschedule", name, template={"maxPauseSeconds": None})
+        text = f"let its backups pause pods for up to {backups.CONSISTENT_PAUSE_S} s, and take one"
         steps.append(RecoveryStep(text, (pause, _create(name))))
+    first, *others = remedies.remedies(newest)
     diagnosis.report(
         "BackupIncomplete",
-        f"in its newest backup, {backups.summary(backup)}",
+        backups.defect_text(newest),
+        *first,
         steps=steps,
-        since=backup.status.completionTime.seconds,
-        label="Incomplete",
+        since=newest.status.completionTime.seconds,
+        label=backups.grade(newest),
         blocks=False,
-        is_quiet=not backups.unprotected(backup),
         topic="contents",
     )
+    for remedy in others:
+        diagnosis.suggest(*remedy)
+    diagnosis.suggest("once the cause is fixed, take a backup at once", _create(name))
+
+
+def _check_contents(
+    context: DiagnosisContext, schedule: BackupSchedule, diagnosis: Diagnosis
+) -> None:
+    """List the warnings of the newest good backup, without an alert."""
+    newest = context.get(backups.BACKUPS, "", schedule.status.lastSuccessfulBackup)
+    if newest is not None and backups.warnings(backup := newest.message):
+        diagnosis.report(
+            "BackupIncomplete",
+            f"in its newest backup, {backups.summary(backup)}",
+            since=backup.status.completionTime.seconds,
+            label="Incomplete",
+            blocks=False,
+            is_quiet=True,
+            topic="contents",
+        )
 
 
 def _create(schedule: str) -> str:

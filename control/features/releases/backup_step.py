@@ -7,14 +7,12 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from holdfast.api.backups.v1.backups_pb2 import Backup, BackupSpec
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.backups import backups
-from holdfast.api.features.releases import objects
-from holdfast.api.features.releases.records import ObjectName, StoredRelease, resource_of
+from holdfast.api.features.backups import backups, remedies
+from holdfast.api.features.releases.records import StoredRelease
 from holdfast.control.features.backups import team_rules
 
 if TYPE_CHECKING:
@@ -28,7 +26,7 @@ def backup_for(view: ClusterView, release: StoredRelease, now: float) -> Backup 
     """Return the Backup to create, or None while the team has another. Raises ApiError."""
     meta = release.secret.metadata
     assert release.author is not None
-    spec = BackupSpec(namespaces=[meta.namespace], maxPauseSeconds=backups.CONSISTENT_PAUSE_S)
+    spec = BackupSpec(namespaces=[meta.namespace])
     try:
         backup = team_rules.offered_backup(view, spec, release.author)
     except ApiError as error:
@@ -44,22 +42,15 @@ def backup_for(view: ClusterView, release: StoredRelease, now: float) -> Backup 
     return backup
 
 
-def is_complete(view: ClusterView, release: StoredRelease, needed: Sequence[ObjectName]) -> bool:
-    """Return whether the release's backup is complete. Raises ApiError if it is of no use.
-
-    It must hold the volumes of the workloads `needed` as they were at one moment.
-    """
-    namespace, name = release.secret.metadata.namespace, release.state.backup
+def is_complete(view: ClusterView, release: StoredRelease, _needed: object = ()) -> bool:
+    """Return whether the release's backup has finished. Raises ApiError unless it is good."""
+    name = release.state.backup
     if (entry := view.get(backups.BACKUPS, "", name)) is None:
         raise ApiError(Reason.NOT_FOUND, f'backup "{name}" was deleted')
     if not backups.is_finished(backup := entry.message):
         return False
-    workloads = (view.get(resource_of(kind), namespace, name) for kind, name in needed)
-    claims = {
-        claim
-        for workload in filter(None, workloads)
-        for claim in objects.claims_of(objects.tree_of(workload.message))
-    }
-    if problem := backups.shortcoming(backup, claims):
+    if problem := backups.shortcoming(backup, ()):
         raise ApiError(Reason.NOT_READY, problem)
+    if problem := backups.defect_text(backup):
+        raise ApiError(Reason.NOT_READY, problem + remedies.as_lines(backup))
     return True

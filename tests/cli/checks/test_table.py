@@ -444,6 +444,7 @@ PROBLEMS = [
         "backup save",
     ),
     Problem("backup", BackupFact(8 * DAY_S, 9 * DAY_S), WARNING, "8d old", "backup save"),
+    Problem("backup", BackupFact(60, 120, unsaved=("shop",)), WARNING, "data in shop", "create"),
     Problem(
         "restores",
         RestoresFact(1, (("shop", "data", "no room"),)),

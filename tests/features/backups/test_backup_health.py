@@ -2,11 +2,13 @@
 
 import pytest
 
+from holdfast.api import times
 from holdfast.api.errors import ApiError
 from holdfast.api.features.backups import backups, standbys
 from holdfast.api.features.backups.backups import BACKUPS, REPOSITORIES, SCHEDULES
 from holdfast.api.objects.dependencies import DEPLOYMENTS
-from holdfast.control.features.backups import health
+from holdfast.api.objects.storage.claims import CLAIMS
+from holdfast.control.features.backups import coverage_health
 from holdfast.control.features.backups.lifecycle import BackupScheduleController
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.registry import Intent, IntentVerb
@@ -17,6 +19,18 @@ from tests.features.dependencies import manifests
 from tests.features.gateway.objects import annotate
 
 CREATE = "holdfast backup create --from-schedule main"
+BOUND_CLAIM = {
+    "metadata": {
+        "name": "data",
+        "namespace": "default",
+        "annotations": {"pv.kubernetes.io/bind-completed": "yes"},
+    },
+    "spec": {
+        "accessModes": ["ReadWriteOnce"],
+        "resources": {"requests": {"storage": "1Gi"}},
+        "volumeName": "data",
+    },
+}
 
 
 def advice(world, key=(SCHEDULES, "", "main")):
@@ -24,6 +38,12 @@ def advice(world, key=(SCHEDULES, "", "main")):
     context = DiagnosisContext(world.cache, world.now)
     problems = context.rules.examine(context, world.cache.get(*key)).lasting()
     return {p.reason: [line for step in p.steps for line in step.commands] for p in problems}
+
+
+def alerts(world, key):
+    context = DiagnosisContext(world.cache, world.now)
+    problems = context.rules.examine(context, world.cache.get(*key)).lasting()
+    return [problem.reason for problem in problems if not problem.is_quiet]
 
 
 async def change_backup(world, change):
@@ -59,16 +79,64 @@ async def test_a_skipped_claim_and_a_missing_repository_are_problems():
     assert advice(world) == {"BackupIncomplete": []}
     await world.delete(REPOSITORIES, "main")
     await world.settle()
-    assert advice(world) == {"RepositoryMissing": []}
+    assert advice(world) == {"RepositoryMissing": [], "BackupIncomplete": []}
+
+
+async def test_an_inconsistent_scheduled_backup_is_an_alert_and_no_success():
+    await take(world := await hourly(await World().boot()))
+    good = world.get(SCHEDULES, "main").status.lastSuccessfulBackup
+    await take(world)
+    await change_backup(world, lambda item: item.status.volumes.add(claim="a", warning="changed"))
+    assert world.get(SCHEDULES, "main").status.lastSuccessfulBackup == good
+    assert alerts(world, (SCHEDULES, "", "main")) == ["BackupIncomplete"]
+    await take(world)
+    assert advice(world) == {}
+
+
+async def test_an_incomplete_manual_backup_is_an_alert_until_a_good_one_follows():
+    await write(world := await World().boot(), BACKUPS, {"repository": "main"}, name="first")
+    await finish(world)
+    await change_backup(world, lambda item: item.status.omitted.add(reason="Unsaved"))
+    assert alerts(world, (BACKUPS, "", "first")) == ["BackupIncomplete"]
+    await write(world, BACKUPS, {"repository": "main"}, name="second")
+    await finish(world)
+    assert alerts(world, (BACKUPS, "", "first")) == []
+
+
+async def test_data_without_a_backup_is_an_alert_that_no_file_and_no_other_schedule_ends():
+    def causes():
+        context = DiagnosisContext(world.cache, world.now)
+        problems = coverage_health.diagnose(context)["backups"].lasting()
+        return [problem.cause for problem in problems if not problem.is_quiet]
+
+    world = await World().boot()
+    await world.create(CLAIMS, BOUND_CLAIM)
+    await world.change(CLAIMS, "data", lambda c: setattr(c.status, "phase", "Bound"), "status")
+    assert causes() == []
+    world.now += 2 * backups.FIRST_S
+    await annotate(world, backups.SAVED_ANNOTATION, times.time_text(int(world.now)))
+    template = {"repository": "main", "namespaces": ["kube-system"]}
+    await write(world, SCHEDULES, {"schedule": "@daily", "template": template})
+    assert causes() == ["the data of the namespace default is in no good backup"]
+
+    await write(world, BACKUPS, {"repository": "main"})
+    await finish(world)
+    await change_backup(world, lambda b: b.status.volumes.add(namespace="default", claim="data"))
+    assert causes() == []
+    world.now += backups.OLD_S + 1
+    assert "the newest good backup of the data" in causes()[0]
+    waiver = {backups.CLAIM_ANNOTATION: "false"}
+    await world.change("namespaces", "default", lambda n: n.metadata.annotations.update(waiver))
+    assert causes() == []
 
 
 async def test_a_cluster_without_backups_is_listed_unless_it_needs_none():
     world = await World().boot()
     context = DiagnosisContext(world.cache, world.now + 2 * backups.FIRST_S)
-    (problem,) = health._diagnose_age(context)["backups"].lasting()
+    (problem,) = coverage_health.diagnose(context)["backups"].lasting()
     assert problem.is_quiet and "backup save" in problem.steps[0].commands[0]
     await annotate(world, backups.CLAIM_ANNOTATION, "false")
-    assert not health._diagnose_age(context)
+    assert not coverage_health.diagnose(context)
 
 
 async def test_a_lost_secret_is_reported_while_its_pods_still_run():

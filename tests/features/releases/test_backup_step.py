@@ -44,7 +44,7 @@ async def test_the_command_waits_for_one_backup_whoever_leads(shop):
         shop.change_leader()
         await shop.world.wait(20)
     (backup,) = shop.world.all(backups.BACKUPS, "")
-    assert backup.spec.maxPauseSeconds and not shop.command_pods()
+    assert backups.pause_limit_s(backup.spec) and not shop.command_pods()
     await finish(shop.world)
     await shop.world.wait(2)
     await shop.end_command("Succeeded")
@@ -54,19 +54,24 @@ async def test_the_command_waits_for_one_backup_whoever_leads(shop):
 
 @pytest.mark.parametrize(
     ("fault", "message"),
-    [("offer", "must first offer"), ("failure", "the disk is full"), ("changes", "not reliable")],
+    [
+        ("offer", "must first offer"),
+        ("failure", "the disk is full"),
+        ("changes", "is inconsistent"),
+        ("host path", "named volume"),
+    ],
 )
 async def test_no_command_runs_without_a_good_backup(shop, fault, message):
     if fault == "offer":
         await offer(shop.world, "")
     await begin(shop)
-    if fault == "changes":
-        await shop.world.change(
-            backups.BACKUPS,
-            shop.history[-1].state.backup,
-            lambda backup: backup.status.volumes.add(claim="shop-data", warning="files changed"),
-            "status",
-        )
+    defects = {
+        "changes": lambda item: item.status.volumes.add(claim="any", warning="files changed"),
+        "host path": lambda item: item.status.omitted.add(data="./data", reason="Unsaved"),
+    }
+    if fault in defects:
+        name = shop.history[-1].state.backup
+        await shop.world.change(backups.BACKUPS, name, defects[fault], "status")
     await finish(shop.world, "Failed" if fault == "failure" else "Completed")
     state = await shop.finish()
     assert state.phase is ReleasePhase.FAILED and message in state.message
