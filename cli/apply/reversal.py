@@ -76,9 +76,12 @@ def check_deletable(change: AppliedChange, live: Any) -> None:
     """Raise IrreversibleError unless an object that the apply created can be deleted safely."""
     if reason := held_data.reason(change.kind, live):
         raise IrreversibleError(reason)
+    written = _managers(change.after)
+    # A server-side apply also succeeds if the object has appeared since it was looked for.
+    if len({manager for manager, _, _ in written if not manager.startswith("system:")}) > 1:
+        raise IrreversibleError("someone else has created it at the same time")
     if _content(change.kind, change.after) == _content(change.kind, live):
         return
-    written = _managers(change.after)
     writers = [
         entry.manager
         for key, entry in _managers(live).items()

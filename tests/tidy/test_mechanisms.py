@@ -27,6 +27,7 @@ COPIES = {
         r"|suppress\(TimeoutError\):\s+async with asyncio\.timeout\(.*\s+await \S+\.wait\(\)"
     ),
     "api/times.py": r'"h": 3_?600',
+    "cli/confirmation.py": r'click\.confirm(ation_option)?\(|[^.\w]input\(["f]',
     "control/dispatcher.py": r"(\]|\.task) = (?!asyncio|\S*loop)\S+\.create_task\(",
 }
 """For each shared module, what a copy of its mechanism looks like."""

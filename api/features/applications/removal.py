@@ -74,8 +74,8 @@ async def remove(
         )
         await client.delete_collection("configmaps", namespace, labels=f"{applysets.ID}={parent}")
         await client.delete_collection("pods", namespace, labels=application.selector)
-    await _await_stop(client, application, found)
-    if with_data and not kept:
+    has_stopped = await _await_stop(client, application, found)
+    if has_stopped and not keeps_data:
         with tolerating(Reason.NOT_FOUND):
             policy = copies.egress_policy(application.name)
             await client.delete(records.resource_of("NetworkPolicy"), policy, namespace)
@@ -113,14 +113,15 @@ def _repositories(application: Application, found: _Objects) -> Iterator[str]:
                 yield name_rules.image_repository(container["image"])
 
 
-async def _await_stop(client: Client, application: Application, found: _Objects) -> None:
+async def _await_stop(client: Client, application: Application, found: _Objects) -> bool:
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(STOP_S):
             while True:
                 pods = (await client.list("pods", application.namespace)).objects
                 if not any(_is_own(pod.metadata, application, found) for pod in pods):
-                    return
+                    return True
                 await asyncio.sleep(POLL_S)
+    return False
 
 
 async def _delete_images(

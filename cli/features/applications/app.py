@@ -21,6 +21,7 @@ from holdfast.api.features.compose.errors import located
 from holdfast.api.features.releases import objects
 from holdfast.api.features.releases.records import CLAIM, ReleasePhase, StepPurpose
 from holdfast.api.kinds import cells
+from holdfast.api.objects.storage import deleted
 from holdfast.cli import confirmation, session, waits
 from holdfast.cli.apply import waiting
 from holdfast.cli.commands.apply import MANAGER
@@ -225,7 +226,7 @@ async def undo(client: Client, application: Application, number: int | None, **o
     help="Let the copy reach outside services, for which it has the original's credentials.",
 )
 @release_flags.timeout
-@changing_application
+@with_application
 async def copy(client: Client, application: Application, destination: str, **opts: Any) -> None:
     """Copy the application with its data into NAMESPACE, for example for staging.
 
@@ -234,6 +235,8 @@ async def copy(client: Client, application: Application, destination: str, **opt
     """
     from holdfast.cli.features.applications.copy import make_copy
 
+    target = session.target_of(click.get_current_context())
+    session.announce(target, destination, f"a copy of {application.namespace}/{application.name}")
     await make_copy(
         client,
         application,
@@ -415,6 +418,8 @@ async def remove(client: Client, application: Application, *, delete_data: bool,
             lambda name: progress.echo(f"{name} deleted"),
             with_data=delete_data,
         )
+    if set(claims) - set(kept.claims):
+        click.echo(deleted.way_back(application.namespace), err=True)
     reason = f"To delete them: holdfast app remove --delete-data {application.flags}"
     if kept.claims:
         reason = "Other workloads mount them." if delete_data else reason

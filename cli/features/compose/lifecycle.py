@@ -96,15 +96,20 @@ class ProjectClient:
             for claim in user.claims
         }
 
-    async def remove(self, objects: Sequence[ProjectObject]) -> None:
-        """Delete objects: first the workloads, each after those that depend on it have stopped."""
+    async def remove(self, objects: Sequence[ProjectObject]) -> bool:
+        """Delete objects: first the workloads, each after those that depend on it have stopped.
+
+        Return whether all of their pods have stopped in time.
+        """
+        has_stopped = True
         for group in inventory.stop_order(objects):
             await asyncio.gather(*map(self._delete, group))
-            await self._wait_for_stop(group, "deleted")
+            has_stopped &= await self._wait_for_stop(group, "deleted")
         for item in objects:
             if not item.is_workload:
                 await self._delete(item)
                 click.echo(f"{item.kind.lower()}/{item.name} deleted")
+        return has_stopped
 
     async def stop(self, objects: Sequence[ProjectObject], *, in_order: bool = True) -> None:
         """Scale the Deployments to zero and delete the Jobs and CronJobs.
@@ -160,18 +165,20 @@ class ProjectClient:
             uid = item.message.metadata.uid
             await self.client.delete(RESOURCES[item.kind], item.name, self.namespace, uid=uid)
 
-    async def _wait_for_stop(self, group: Sequence[ProjectObject], verb: str) -> None:
+    async def _wait_for_stop(self, group: Sequence[ProjectObject], verb: str) -> bool:
         services = {item.service for item in group}
         grace_s = max(item.template.spec.terminationGracePeriodSeconds for item in group)
-        listed = ", ".join(sorted(services))
+        listed, has_stopped = ", ".join(sorted(services)), True
         try:
             async with StatusLine(f"stopping {listed}"), asyncio.timeout(grace_s + STOP_MARGIN_S):
                 while services & set(map(status.service_of, await self.pods())):  # noqa: ASYNC110
                     await asyncio.sleep(POLL_S)
         except TimeoutError:
             click.echo(f"Warning: pods of {listed} have not stopped; is their node down?", err=True)
+            has_stopped = False
         for item in group:
             click.echo(f"{item.kind.lower()}/{item.name} {verb}")
+        return has_stopped
 
 
 async def locate(

@@ -250,7 +250,11 @@ class ProjectStartup:
         draft = drafts.draft(converted, described, removed, trees, settings)
         draft = drafts.keep_jobs(draft, self._kept_jobs(draft, live, replaced))
         doomed = [*replaced, *(item for item in stale if item not in replaced)]
-        return draft._replace(before_writes=lambda: self._cluster.remove(doomed))
+
+        async def remove_doomed() -> None:
+            await self._cluster.remove(doomed)
+
+        return draft._replace(before_writes=remove_doomed)
 
     def _kept_jobs(
         self, draft: ReleaseDraft, live: Sequence[ProjectObject], replaced: Sequence[ProjectObject]

@@ -9,6 +9,7 @@ import click
 
 from holdfast.api.features.compose import names, shared_pods
 from holdfast.api.features.compose.projects import ComposeProject
+from holdfast.api.objects.storage import deleted
 from holdfast.cli import confirmation, session
 from holdfast.cli.features.compose import inventory
 from holdfast.cli.features.compose.inventory import CLAIM, ProjectObject
@@ -46,11 +47,14 @@ async def take_down(
     remaining = sorted({item.service for item in staying if item.is_workload})
     if not remaining:
         await cluster.end_releases()
-    await cluster.remove(doomed)
+    has_stopped = await cluster.remove(doomed)
     if not remaining:
         await cluster.remove_leftovers()
-    if options.volumes and not remaining and not any(item.holds_data for item in staying):
+    keeps_data = not options.volumes or any(item.holds_data for item in staying)
+    if has_stopped and not (remaining or keeps_data):
         await cluster.forget()
+    if any(item.kind == CLAIM for item in doomed):
+        click.echo(deleted.way_back(cluster.namespace), err=True)
     claims = [item.name for item in staying if item.kind == CLAIM]
     if claims and options.volumes and not services:
         hint = f"delete one with `holdfast delete pvc NAME -n {cluster.namespace}`"
@@ -62,6 +66,9 @@ async def take_down(
         click.echo(
             f"No resources of {cluster.name} found in {cluster.namespace} namespace.", err=True
         )
+    if not has_stopped:
+        hint = f"see `holdfast get pods -o wide -n {cluster.namespace}`"
+        raise click.ClickException(f"pods of {cluster.name} may still be running: {hint}")
 
 
 def _select(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -12,7 +13,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.operations import operations
 from holdfast.api.objects import conditions
 from holdfast.cli import completers, session
-from holdfast.cli.input import resource_args
+from holdfast.cli.input import pflag, resource_args
 from holdfast.cli.pods import is_foreign
 from holdfast.cli.waits import parse_whole_seconds
 
@@ -22,8 +23,7 @@ if TYPE_CHECKING:
     from holdfast.api.client import Client
     from holdfast.api.meta.v1.meta_pb2 import LabelSelector
     from holdfast.api.operations.v1.operations_pb2 import Operation, OperationSpec
-from holdfast.cli.input import pflag
-from holdfast.cli.session import ClusterTarget
+    from holdfast.cli.session import ClusterTarget
 
 _PODS = "(POD | TYPE/NAME | -l SELECTOR)"
 
@@ -201,8 +201,11 @@ async def _select_by_name(client: Client, spec: OperationSpec, word: str, namesp
     except ApiError as error:
         if error.reason is not Reason.FORBIDDEN:
             raise
-        click.echo(f"Warning: you may not list pods, so all with {labels} are selected", err=True)
-        return
+        raise ApiError(
+            Reason.FORBIDDEN,
+            f"you may not list pods, so those of {word} cannot be told from others with its labels:"
+            f" to select all of these, give -l {shlex.quote(labels)} instead",
+        ) from None
     own = [pod.metadata.name for pod in selected if not is_foreign(pod, owner)]
     if selected and not own:
         raise ApiError(Reason.NOT_FOUND, f"{word} has no pods")

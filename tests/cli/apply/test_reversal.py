@@ -9,7 +9,12 @@ import pytest
 from holdfast.api import codec
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.objects import configuration, dependencies
-from holdfast.cli.apply.reversal import IrreversibleError, reverse_fields, reverse_patch
+from holdfast.cli.apply.reversal import (
+    IrreversibleError,
+    check_deletable,
+    reverse_fields,
+    reverse_patch,
+)
 from holdfast.cli.apply.writes import AppliedChange
 
 
@@ -46,3 +51,14 @@ def test_the_records_of_controllers_do_not_block_the_way_back(annotation: str) -
     (kind, before), (_, after), (_, live) = map(deployment, (1, 2, 2), "abc")
     change = AppliedChange(kind, BulkKey(kind.resource, "", "web"), "configured", before, after)
     assert reverse_patch(change, live) == {"spec": {"replicas": 1}}
+
+
+def test_an_object_that_someone_else_has_just_created_is_not_deleted() -> None:
+    managers = [{"manager": "kubectl", "operation": "Apply"}, {"manager": "helm"}]
+    metadata = {"name": "a", "managedFields": managers}
+    kind, live = codec.decode_object(
+        {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}
+    )
+    change = AppliedChange(kind, BulkKey(kind.resource, "default", "a"), "created", None, live)
+    with pytest.raises(IrreversibleError, match="someone else has created it"):
+        check_deletable(change, live)

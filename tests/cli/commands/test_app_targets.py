@@ -7,6 +7,8 @@ import json
 
 import pytest
 
+from holdfast.cli.features.compose import lifecycle
+
 pytestmark = pytest.mark.timeout(240)
 
 _numbers = itertools.count()
@@ -116,8 +118,20 @@ def test_without_a_terminal_deployed_data_needs_yes(production, command):
         assert "add --yes" in production.refused(*command.split(), stdin="y\n", code=2)
         assert names(production) == before
         production.run("compose", "down")
-    production.run(*command.split(), "--yes")
+    assert "holdfast volume adopt" in production.attempt(*command.split(), "--yes").err
     assert not names(production)
+
+
+def test_down_fails_if_pods_do_not_stop(production, files, monkeypatch):
+    monkeypatch.setattr(lifecycle, "STOP_MARGIN_S", 1.0)
+    (files / "compose.yaml").write_text("services: {web: {image: web, stop_grace_period: 1s}}")
+    compose = "compose", "-p", production.namespace
+    production.run(*compose, "up", "-d")
+    pod = production.run("get", "pods", "-oname").strip()
+    production.run("patch", pod, "-p", '{"metadata": {"finalizers": ["example.com/hold"]}}')
+    result = production.attempt(*compose, "down")
+    production.run("patch", pod, "-p", '{"metadata": {"finalizers": null}}')
+    assert result.code == 1 and "may still be running" in result.err
 
 
 def test_variables_stay_until_the_data_is_deleted(production, files):

@@ -151,3 +151,8 @@ def test_a_workload_does_not_stand_for_others_with_its_labels(audited: Cluster) 
     query = "-o=jsonpath={.status.pods[*].name}"
     names = audited.run("-n", "shared", "get", "operation/own", query).split()
     assert [name.partition("-")[0] for name in names] == ["web", "web"]
+
+    audited.run("-n", "shared", "create", "role", "blind", "--verb=get", "--resource=deployments")
+    audited.run("-n", "shared", "create", "rolebinding", "blind", "--role=blind", "--user=blind")
+    error = audited.refused("-n", "shared", "--as=blind", "operation", "restart", "deployment/web")
+    assert "give -l app=web" in error
