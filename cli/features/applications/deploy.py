@@ -98,7 +98,8 @@ _SITE_FLAGS = (
     "--volume",
     metavar="PATH",
     multiple=True,
-    help="Path in the container whose files outlive releases. May be repeated.",
+    help="Path in the container whose files outlive releases. With PATH:shared, a new volume is a"
+    " replicated one that several nodes can use at once. May be repeated.",
 )
 @click.option(
     "--name", help="Name of the application. Defaults to that of the folder, image or project."
@@ -272,7 +273,8 @@ def _from_flags(target: ClusterTarget, folder: Path | None, opts: dict[str, Any]
         raise click.UsageError(f"{host} cannot be both a --host and a --redirect")
     if opts["health_path"] and not opts["health_path"].startswith("/"):
         raise click.UsageError('--health-path must start with "/"')
-    for path in opts["volume"]:
+    paths = {text: text.removesuffix(":shared") for text in opts["volume"]}
+    for path in paths.values():
         if not path.startswith("/") or ":" in path or not posixpath.normpath(path).strip("/"):
             raise click.UsageError(
                 f'--volume: "{path}" is not a path in the container, such as /app/media'
@@ -289,7 +291,8 @@ def _from_flags(target: ClusterTarget, folder: Path | None, opts: dict[str, Any]
         more_hosts=served[1:],
         redirects=opts["redirect"],
         backup=opts["backup"],
-        volumes=[*dict.fromkeys(map(posixpath.normpath, opts["volume"]))],
+        volumes=[*dict.fromkeys(map(posixpath.normpath, paths.values()))],
+        shared_volumes=[posixpath.normpath(path) for text, path in paths.items() if path != text],
         **{key: opts[key] for key in ("image", "issuer", "port", "health_path", "replicas")},
     )
 
