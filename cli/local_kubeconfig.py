@@ -3,8 +3,6 @@
 This applies only if neither --kubeconfig nor $KUBECONFIG is set. The local cluster needs no
 setting, but it never silently takes the place of another Holdfast cluster. The two files cannot
 simply be merged, because every kubeconfig that Holdfast writes names its cluster "holdfast".
-
-Pure module: no I/O, clock or randomness.
 """
 
 from __future__ import annotations

@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import click
 
-from holdfast.api import claim_users, codec, kinds
+from holdfast.api import codec, kinds
+from holdfast.api.bulk import claim_users
 from holdfast.api.bulk.batching import CRD_RESOURCE, BulkKey
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kinds import Kind, held_data

@@ -124,7 +124,7 @@ def docker_registry(
     _create(target, generators.secret(name, data, "kubernetes.io/dockerconfigjson"), opts)
 
 
-@click.command("deployment", cls=pflag.ProgramCommand)
+@click.command("deployment", cls=pflag.CommandWithProgram)
 @_flags
 @click.argument("arguments", metavar="[-- COMMAND [ARG...]]", nargs=-1)
 @click.option(
@@ -158,7 +158,7 @@ def deployment(
     _create(target, tree, opts)
 
 
-@click.command("job", cls=pflag.ProgramCommand)
+@click.command("job", cls=pflag.CommandWithProgram)
 @_flags
 @click.argument("arguments", metavar="[-- COMMAND [ARG...]]", nargs=-1)
 @click.option("--image", help="Image to run.")
@@ -193,7 +193,7 @@ def _job_from(target: ClusterTarget, name: str, source: str) -> skeletons.Tree:
     return cron_jobs.manual_job(cron_job, {"name": name})
 
 
-@click.command("cronjob", cls=pflag.ProgramCommand)
+@click.command("cronjob", cls=pflag.CommandWithProgram)
 @_flags
 @click.argument("arguments", metavar="[-- COMMAND [ARG...]]", nargs=-1)
 @click.option("--image", required=True, help="Image to run.")

@@ -31,7 +31,7 @@ def _keep_flag(feature: str) -> Callable[[Callable[..., None]], Callable[..., No
     )
 
 
-@click.command("debug", cls=pflag.ProgramCommand)
+@click.command("debug", cls=pflag.CommandWithProgram)
 @click.argument(
     "word", metavar="(POD | TYPE/NAME | node/NAME)", shell_complete=completers.names_of("pods")
 )

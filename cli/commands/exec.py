@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from holdfast.api.client import Client
 
 
-@click.command("exec", cls=pflag.ProgramCommand)
+@click.command("exec", cls=pflag.CommandWithProgram)
 @click.argument("word", metavar="(POD | TYPE/NAME)", shell_complete=completers.names_of("pods"))
 @click.argument("arguments", metavar="-- COMMAND [ARG...]", nargs=-1, type=click.UNPROCESSED)
 @session.flags

@@ -21,7 +21,7 @@ MANAGER = "kubectl-run"
 RESTARTS = ["Always", "OnFailure", "Never"]
 
 
-@click.command("run", cls=pflag.ProgramCommand)
+@click.command("run", cls=pflag.CommandWithProgram)
 @click.argument("name", metavar="(NAME | IMAGE)")
 @click.argument("arguments", metavar="[-- ARG...]", nargs=-1)
 @session.flags

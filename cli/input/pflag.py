@@ -6,7 +6,7 @@ rewritten once before click sees it. Unknown flags are left for click to report.
 effect of the rewrite is that it imports the subcommand, in order to read its flags.
 
 The arguments of a program in a container are never rewritten. Commands in Docker's style read no
-flags after their first argument, and those in kubectl's style are a `ProgramCommand`.
+flags after their first argument, and those in kubectl's style are a `CommandWithProgram`.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -38,14 +38,14 @@ class KindGroup(click.Group):
             return None
 
 
-class ProgramCommand(click.Command):
+class CommandWithProgram(click.Command):
     """A command whose flags may follow its argument, and which ends with a program's command line.
 
     Without "--" before the program, a later flag could be meant for either, and is refused.
     """
 
     def count_own_arguments(self, words: Sequence[str]) -> int:  # noqa: ARG002
-        """Return how many arguments precede the program, given the normalized words so far."""
+        """Return how many arguments precede the program, given the words up to a flag."""
         return 1
 
 
@@ -61,8 +61,9 @@ def normalize(command: click.Command, words: Sequence[str]) -> list[str]:
     remaining = list(words)
     while remaining:
         word = remaining.pop(0)
-        if isinstance(command, ProgramCommand) and word.startswith("-") and word != "-":
-            _check_not_in_program(word, arguments[command.count_own_arguments(normalized) :])
+        if isinstance(command, CommandWithProgram) and word.startswith("-") and word != "-":
+            own_count = command.count_own_arguments([*normalized, word])
+            _check_not_in_program(word, arguments[own_count:])
         if word == "--":
             return [*normalized, word, *remaining]
         if word.startswith("--"):

@@ -8,8 +8,8 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api import claim_users
 from holdfast.api import names as name_rules
+from holdfast.api.bulk import claim_users
 from holdfast.api.errors import Reason, tolerating
 from holdfast.api.features.applications.application import Application, application_of
 from holdfast.api.features.compose import copies, names

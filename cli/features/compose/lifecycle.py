@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api import claim_users
+from holdfast.api.bulk import claim_users
 from holdfast.api.errors import Reason, tolerating
 from holdfast.api.features.compose import copies, names, shared_pods
 from holdfast.api.features.releases.publishing import ReleaseClient, load_objects

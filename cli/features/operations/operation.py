@@ -72,11 +72,13 @@ def _shared_options(function: Callable[..., None]) -> Callable[..., None]:
     return function
 
 
-class _OperationRunCommand(pflag.ProgramCommand):
+class _OperationRunCommand(pflag.CommandWithProgram):
     """Records how many words follow "--", which click removes."""
 
     def count_own_arguments(self, words: Sequence[str]) -> int:
-        return 0 if any(word.startswith("--selector=") for word in words) else 1
+        if words[-1] == "--":
+            return len(words)  # All name pods, and the command itself refuses too many.
+        return 0 if any(word.startswith("--selector=") for word in words[:-1]) else 1
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         count = len(args) - args.index("--") - 1 if "--" in args else None

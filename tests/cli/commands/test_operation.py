@@ -27,6 +27,11 @@ kind: Operation
 metadata: {name: restart}
 spec: {selector: {matchLabels: {app: web}}, restart: true}
 """
+BLIND = """apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {name: blind}
+rules: [{apiGroups: [apps], resources: [deployments], verbs: [get]}]
+"""
 NO_REBOOT = """apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata: {name: no-reboot}
@@ -152,7 +157,7 @@ def test_a_workload_does_not_stand_for_others_with_its_labels(audited: Cluster) 
     names = audited.run("-n", "shared", "get", "operation/own", query).split()
     assert [name.partition("-")[0] for name in names] == ["web", "web"]
 
-    audited.run("-n", "shared", "create", "role", "blind", "--verb=get", "--resource=deployments")
-    audited.run("-n", "shared", "create", "rolebinding", "blind", "--role=blind", "--user=blind")
+    binding = BINDING.format(user="blind", kind="Role", role="blind")
+    audited.run("-n", "shared", "apply", "-f", "-", stdin=f"{BLIND}---\n{binding}")
     error = audited.refused("-n", "shared", "--as=blind", "operation", "restart", "deployment/web")
     assert "give -l app=web" in error
