@@ -41,10 +41,11 @@ async def stored(page, resource, namespace, name):
 
 
 async def test_the_form_creates_what_the_command_line_would(page, form, run, tmp_path):
-    text = "\ufeffA=b=c\r\n\r\n# note\r\nEMPTY=\r\nexport KEY='two\nlines'\nOWN=$PATH\n"
+    text = "\ufeffA=b=c\r\n\r\n# note\r\nEMPTY=\r\nexport KEY='two\nlines'\nOWN=${PATH:-}\n"
+    errors = await rejected(page, "deploy", **form, environment="OWN=pa$word")
+    assert errors["environment"].startswith("the value of OWN names a variable that is not set")
     reply = await act(page, "deploy", **form, environment=text)
-    [warning] = reply["warnings"]
-    assert reply["release"] == 1 and "the value of OWN names a variable that is not set" in warning
+    assert (reply["release"], reply["warnings"]) == (1, [])
     shown = await run("app", "variables", "--show-values")
     assert shown == 'A=b=c\nEMPTY=\nKEY="two\\nlines"\nOWN=\nPORT=8080\n'
     (tmp_path / "env").write_text(shown.removesuffix("PORT=8080\n"))

@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from datetime import datetime
 from functools import partial
 from itertools import cycle, islice, product
+from pathlib import Path
 
 import psutil
 import pytest
@@ -192,6 +193,32 @@ def assert_rules_outlast_the_proxy(lab: Cluster, address: str) -> None:
     assert outcomes(lab, "friend-node-2", f"{address}:8080") == ["allowed"]
     assert first_outcome(lab, "late") == "allowed"
     assert outcomes(lab, "stranger-node-2", f"{address}:8080") == ["denied"]
+
+
+def test_a_team_keeps_other_teams_out_but_not_outside_clients(lab: Cluster, tmp_path: Path) -> None:
+    def reach(namespace: str, pod: str, address: str, port: str) -> str:
+        script = outcome_script(f"nc -w 10 {address} {port} -e true", "")
+        return lab.holdfast("exec", "-n", namespace, pod, "--", "sh", "-c", script).strip()
+
+    def field(name: str, path: str) -> str:
+        return lab.holdfast("get", "-n", "shop", name, "-o", f"jsonpath={{{path}}}").strip()
+
+    for team in ("shop", "blog"):
+        lab.holdfast("user", "add", team, "-n", team, f"--file={tmp_path / team}")
+        clients = "\n---\n".join(client_pod(node, "client", node, "127.0.0.1") for node in NODES)
+        lab.holdfast("apply", "-n", team, "-f", "-", stdin=clients)
+    lab.holdfast("apply", "-n", "shop", "-f", "-", stdin=MANIFEST.rpartition("---")[2])
+    lab.holdfast("expose", "-n", "shop", "pod/server", "--port=8080", "--type=NodePort")
+    for team in ("shop", "blog"):
+        lab.holdfast("wait", "-n", team, "--for=condition=Ready", "pods", "--all", "--timeout=2m")
+    service = field("service/server", ".spec.clusterIP")
+    node_port = field("service/server", ".spec.ports[0].nodePort")
+    for node in NODES:
+        until(lambda pod=node: reach("shop", pod, service, "8080") == "allowed", "the Service")
+        for address in (service, field("pod/server", ".status.podIP")):
+            assert reach("blog", node, address, "8080") == "denied"
+        published = f"http://{field(f'pod/{node}', '.status.hostIP')}:{node_port}/"
+        until(lambda url=published: lab.attempt("curl", "-fsm5", url).stdout, "the node port")
 
 
 @pytest.mark.timeout(1800)

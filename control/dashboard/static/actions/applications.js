@@ -204,7 +204,7 @@ export function RunDialog({ target, summary: { services, mainServices }, onClose
       disabled=${isShell && !may("create", "pods/attach", target.namespace)}>
       <p>The pod has the service's image, variables and volumes, and gets no requests. It is ended after one hour.</p>
       <${Field} label="Command" ...${field("command")} autofocus placeholder="python manage.py check"
-        hint="Leave it empty for a shell. A command gets no input, and pipes or $VARIABLES need sh -c '…'." />
+        hint="Leave it empty for a shell. A command gets no input. A shell runs it if it has && or a pipe; otherwise $VARIABLES need sh -c '…'." />
       ${services.length > 1 && html`<${Field} label="Service" ...${field("service")} options=${services.map(({ name }) => [name, name])} />`}
     <//>
   `;
@@ -231,13 +231,8 @@ export function RemoveApplicationDialog({ target, summary, onClose }) {
     <${Confirmation} danger title="Remove ${target.name}?" verb=${deleteData ? "Remove with all data" : "Remove"}
       disabled=${values.confirmation.trim() !== target.name} run=${run} onClose=${onClose}>
       <p>This deletes all services of <strong>${target.name}</strong> in <strong>${target.namespace}</strong>, with their hosts, certificates, releases and built images. You cannot undo it.</p>
-      ${
-        volumes &&
-        html`
-        <${Checkbox} checked=${deleteData} onChange=${setDeleteData}>Also delete the volumes, with all their data<code class="muted">${volumes}</code><//>
-        ${deleteData ? html`<${Notice}>Only a backup can bring the data back.<//>` : html`<p class="muted">The volumes and the variables are kept, and the next deploy uses them.</p>`}
-      `
-      }
+      <${Checkbox} checked=${deleteData} onChange=${setDeleteData}>Also delete the volumes and the variables${volumes && html`<code class="muted">${volumes}</code>`}<//>
+      ${deleteData ? html`<${Notice}>Only a backup can bring the variables back. Built-in volumes can be taken back for a week, with <code>holdfast volume adopt</code>.<//>` : html`<p class="muted">The volumes and the variables are kept, and the next deploy uses them.</p>`}
       <${Field} label="Type ${target.name} to confirm" ...${field("confirmation")} />
       ${isRemoving && html`<p role="status">Waiting for the pods to stop. Keep this page open until it ends.</p>`}
     <//>
