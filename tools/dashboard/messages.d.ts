@@ -101,6 +101,17 @@ interface CertificateRow {
   isOrdered: boolean;
   problems: string[];
 }
+interface DeletedVolume {
+  name: string;
+  node: string;
+  state: string;
+  namespace: string;
+  claim: string;
+  namespaceGone: boolean;
+  deletedAt: number;
+  expiresAt: number;
+  size: string;
+}
 interface ClusterCredential {
   kind: string;
   name: string;

@@ -149,7 +149,7 @@ def test_the_commands_the_viewer_and_the_removal_of_an_application(lab, browser,
     page.keyboard.type("echo in-$PASSWORD $(ls -d /uploads)\n")
     expect(page.locator(".xterm-rows")).to_contain_text("in-hunter2 /uploads")
     admin.inspect("project-shell")
-    page.get_by_role("link", name="Back").click()
+    page.get_by_role("link", name="Back", exact=True).click()
     page.get_by_role("link", name="Shell").click()
     admin.shows("Connected")
     click(page, "End now")

@@ -29,7 +29,7 @@ export function BackupDialog({ schedule, onCreated, onClose }) {
   return html`
     <${Confirmation} title="Back up now?" verb="Back up" run=${() => createBackup({ ...template, schedule: name }, onCreated)} onClose=${onClose}>
       <p>This takes a backup with the settings of the schedule <strong>${name}</strong>. Its retention applies, so the oldest backup may expire.</p>
-      ${template.maxPauseSeconds > 0 && html`<${Notice} tone="info">Pods whose files change are paused for up to ${template.maxPauseSeconds} s.<//>`}
+      ${template.maxPauseSeconds !== 0 && html`<${Notice} tone="info">Pods whose files change are paused for up to ${template.maxPauseSeconds ?? 30} s.<//>`}
       ${template.hooks?.length > 0 && html`<${Notice} tone="info">The schedule's hooks run with your permissions.<//>`}
     <//>
   `;
@@ -54,7 +54,7 @@ function ManualBackupDialog({ onCreated, onClose }) {
           ? html`
           <div class="field">Contents<${Select} label="Contents" value=${scope} options=${scopes} onChange=${setScope} /></div>
           <div class="field">Repository<${Select} label="Repository" value=${repository} options=${writable.map((name) => [name, name])} onChange=${setChosen} /></div>
-          <p class="muted">No pod is paused, so files that change meanwhile give a warning. The backup is kept until you delete it.</p>`
+          <p class="muted">Pods whose files change are paused briefly, so that each volume is of one moment. The backup is kept until you delete it.</p>`
           : html`<${Notice}>There is no repository to write to. Add one with <code>holdfast backup repository add</code>.<//>`,
       )}
     <//>

@@ -22,11 +22,14 @@ const REVISIONS = new Map([
 ]);
 /** What else is lost when an object of a built-in kind is deleted. */
 const LOSSES = new Map([
-  ["Namespace", "Everything in the namespace is deleted with it."],
+  [
+    "Namespace",
+    "Everything in the namespace is deleted with it. An administrator can take its built-in volumes back for 7 days, unless the disk fills.",
+  ],
   ["CustomResourceDefinition", "All objects of this kind are deleted with it."],
   [
     "PersistentVolumeClaim",
-    "The volume's data is deleted too, unless its reclaim policy is Retain.",
+    "A built-in volume stays for 7 days below the list of claims, unless the disk fills. Another driver's is erased, unless its reclaim policy is Retain.",
   ],
   ["Backup", "The backup's data is deleted from its repository, unless that is read-only."],
   ["Node", "The node's pods are deleted without regard to disruption budgets. Drain it first."],

@@ -18,7 +18,15 @@ import { REFRESH_MS } from "./kind-card.js";
 const PAGE_SIZE = 10;
 const TITLES = ["Name", "Phase", "Age", "Size", "Claims", "Warnings", "Action"];
 /** @type {Record<string, string>} */
-const TONES = { Completed: "good", Running: "info", Failed: "bad", Damaged: "bad" };
+const TONES = {
+  Completed: "good",
+  Running: "info",
+  Incomplete: "warning",
+  Inconsistent: "warning",
+  Failed: "bad",
+  Damaged: "bad",
+};
+const RESTORABLE = ["Completed", "Incomplete", "Inconsistent"];
 
 /** Say what a backup covers, and where it is. @param {{namespaces?: string[], repository: string}} spec */
 export function scopeText({ namespaces = [], repository }) {
@@ -74,7 +82,7 @@ function cells(backup, onOpen) {
     warningCount
       ? html`<span class="badge warning">${plural(warningCount, "warning")}</span>`
       : html`<span class="muted">–</span>`,
-    html`<${Button} aria-label="${phase === "Completed" ? "Restore" : "Details of"} ${name}" onClick=${onOpen}>${phase === "Completed" ? "Restore" : "Details"}<//>`,
+    html`<${Button} aria-label="${RESTORABLE.includes(phase) ? "Restore" : "Details of"} ${name}" onClick=${onOpen}>${RESTORABLE.includes(phase) ? "Restore" : "Details"}<//>`,
   ];
 }
 
@@ -97,7 +105,7 @@ function BackupDetails({ backup, onClose }) {
       <${Facts} facts=${facts} />
       ${message && html`<${Notice} tone=${TONES[phase] === "bad" ? "bad" : "info"}>${sentence(message)}<//>`}
       ${
-        phase === "Completed" &&
+        RESTORABLE.includes(phase) &&
         html`
         <h3>Restore ${selected ? `namespace ${selected}` : "it"}</h3>
         <${Snippet} text="holdfast restore ${name}${selected && ` -n ${selected}`}" />
