@@ -40,14 +40,14 @@ def survey(*, is_node: bool) -> list[InstalledProgram]:
 def find(program: OutsideProgram, release: Path = Path(sys.prefix)) -> InstalledProgram:
     """Return the copy of a program that Holdfast uses. Check its `problem` before you run it."""
     own = examine(program, _system_path(program))
-    if not program.is_shipped or not (own.problem or program.is_limited(own.version)):
+    if not program.is_shipped or not (own.problem or program.is_second_choice(own.version)):
         return own
     # Not through the link `current`: after a rollback, a master of HAProxy 3.0 would execute 2.6,
     # which never answers the command to reload.
     for tree in (release.resolve(), _PACKAGED_RELEASE):
         if (path := tree / SHIPPED_DIRECTORY / program.name).exists():
             copy = examine(program, str(path))
-            if own.problem or (copy.version and not program.is_limited(copy.version)):
+            if own.problem or (copy.version and not program.is_second_choice(copy.version)):
                 return copy
     return own
 

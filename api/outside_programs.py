@@ -46,6 +46,19 @@ class OutsideProgram(NamedTuple):
     """The oldest version without known limits, or "" if that is the minimum."""
     limits: str = ""
     """What goes wrong with the versions between the minimum and the recommended one."""
+    tested_series: tuple[str, ...] = ()
+    """Series such as "3.0", if Holdfast uses features that only its own tests vouch for."""
+    untested_limits: str = ""
+    """What is worse with the other series, with which Holdfast avoids those features."""
+
+    def is_untested(self, version: str) -> bool:
+        """Return whether a version is known to be outside the tested series."""
+        series = tuple(map(_numbers, self.tested_series))
+        return bool(series) and _numbers(version)[:2] not in (*series, ())
+
+    def is_second_choice(self, version: str) -> bool:
+        """Return whether a version works only with limits."""
+        return self.is_limited(version) or self.is_untested(version)
 
     def is_limited(self, version: str) -> bool:
         """Return whether a version is known to be below the recommended one."""
@@ -80,6 +93,9 @@ HAPROXY = OutsideProgram(
     limits="a cut-off response without Content-Length can look complete over HTTP/2, a chunked body"
     " can stall, a pod may not learn that a visitor has left, and a browser can repeat a POST whose"
     " pod dies",
+    tested_series=("2.6", "3.0"),
+    untested_limits="each POST or gRPC call to an HTTP/2 pod takes a new connection, requests over"
+    " HTTP/2 cost more CPU time, and a streamed body over its limit gets 400 instead of 413",
 )
 RESTIC = OutsideProgram(
     "restic",

@@ -75,12 +75,15 @@ fetch_haproxy() {
     (cd "$ROOT" && exec timeout "$1" "$PYTHON" -S -m bundle.clone_haproxy </dev/null)
 }
 
-# Succeed if HAProxy is older than 3.0 both on this machine and in the distribution that the
-# os-release file $1 describes, and fetching it was not tried in the last week.
+# Succeed if this machine has a HAProxy other than 3.0, or has none and the distribution that the
+# os-release file $1 describes has an older one, unless fetching it was tried in the last week.
 should_fetch_haproxy() {
-    grep -Eqsx '(VERSION|UBUNTU|DEBIAN)_CODENAME=(bookworm|jammy|noble)' "$1" &&
-        [ -z "$(find "$ROOT/.venv/haproxy-tried" -mtime -7 2>/dev/null)" ] &&
-        ! haproxy -v 2>/dev/null | grep -Eq '^HAProxy version ([3-9]|[1-9][0-9])\.'
+    [ -z "$(find "$ROOT/.venv/haproxy-tried" -mtime -7 2>/dev/null)" ] || return 1
+    case $(haproxy -v 2>/dev/null) in
+    "HAProxy version 3.0"[!0-9]*) return 1 ;;
+    "HAProxy version "[0-9]*) return 0 ;;
+    esac
+    grep -Eqsx '(VERSION|UBUNTU|DEBIAN)_CODENAME=(bookworm|jammy|noble)' "$1"
 }
 
 # Run `environment $1`, and meanwhile fetch or refresh HAProxy if that is due.

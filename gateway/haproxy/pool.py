@@ -23,9 +23,9 @@ if TYPE_CHECKING:
     from holdfast.api.rpc.v1.gateways_pb2 import BackendEndpoint
 
 HTTP, TCP, COMPRESSING = "h", "t", "z"
-REUSE_VARIABLE = "HTTP1_REUSE"
-"""The variable of haproxy.cfg with the options of HTTP/1 servers that depend on its version."""
-REUSE_OPTIONS = f'"${{{REUSE_VARIABLE}[*]}}"'
+HTTP1_REUSE, HTTP2_REUSE = "HTTP1_REUSE", "HTTP2_REUSE"
+"""The variables of haproxy.cfg with the options of servers that depend on its version."""
+REUSE_OPTIONS = {name: f'"${{{name}[*]}}"' for name in (HTTP1_REUSE, HTTP2_REUSE)}
 VERIFIER = "verifier"
 """The backend of the second stage that backend_names.py describes."""
 _INITIAL_SIZES = {HTTP: 64, TCP: 16}
@@ -34,16 +34,16 @@ _GROWTH_MAX = 1024
 _SPARE_SLOTS_MAX = 48
 
 _SERVER_OPTIONS = {
-    BackendReference.HTTP1: f" {REUSE_OPTIONS}",
-    BackendReference.H2C: " proto h2",
-    BackendReference.HTTPS: f" ssl verify none alpn http/1.1 {REUSE_OPTIONS}",
-    BackendReference.H2_TLS: " ssl verify none alpn h2",
+    BackendReference.HTTP1: f" {REUSE_OPTIONS[HTTP1_REUSE]}",
+    BackendReference.H2C: f" proto h2 {REUSE_OPTIONS[HTTP2_REUSE]}",
+    BackendReference.HTTPS: f" ssl verify none alpn http/1.1 {REUSE_OPTIONS[HTTP1_REUSE]}",
+    BackendReference.H2_TLS: f" ssl verify none alpn h2 {REUSE_OPTIONS[HTTP2_REUSE]}",
 }
 _ALPN = {
-    BackendReference.HTTP1: f" alpn http/1.1 {REUSE_OPTIONS}",
-    BackendReference.HTTPS: f" alpn http/1.1 {REUSE_OPTIONS}",
-    BackendReference.H2C: " alpn h2",
-    BackendReference.H2_TLS: " alpn h2",
+    BackendReference.HTTP1: f" alpn http/1.1 {REUSE_OPTIONS[HTTP1_REUSE]}",
+    BackendReference.HTTPS: f" alpn http/1.1 {REUSE_OPTIONS[HTTP1_REUSE]}",
+    BackendReference.H2C: f" alpn h2 {REUSE_OPTIONS[HTTP2_REUSE]}",
+    BackendReference.H2_TLS: f" alpn h2 {REUSE_OPTIONS[HTTP2_REUSE]}",
 }
 
 

@@ -14,7 +14,7 @@ from holdfast.gateway.haproxy.directory import (
     send_command,
     send_commands,
 )
-from holdfast.gateway.haproxy.pool import COMPRESSING, HTTP, REUSE_OPTIONS, REUSE_VARIABLE, VERIFIER
+from holdfast.gateway.haproxy.pool import COMPRESSING, HTTP, REUSE_OPTIONS, VERIFIER
 from holdfast.gateway.haproxy.stages.router import SHORTCUTS_FILE
 
 if TYPE_CHECKING:
@@ -53,7 +53,7 @@ class ProxyWorker:
         self._stamp = 0
         self._draining: dict[str, None] = {}
         """The paths of the disabled servers, which can be deleted once they have no connections."""
-        self._reuse_options = ""
+        self._reuse_options: dict[str, str] = {}
 
     async def generation(self) -> int:
         """Return the generation of the last change that was applied completely."""
@@ -90,7 +90,7 @@ class ProxyWorker:
             if server.path in self._draining:
                 del self._draining[server.path]
             else:
-                options = server.options.replace(REUSE_OPTIONS, await self._read_reuse_options())
+                options = await self._expand(server.options)
                 commands.append(f"add server {server.path} {server.address}{options}")
                 new_servers += 1
             commands.append(f"enable server {server.path}")
@@ -119,12 +119,14 @@ class ProxyWorker:
         lost = next((server for server in servers if server.path not in enabled), None)
         return f"its server for {lost.address} is missing or disabled" if lost else ""
 
-    async def _read_reuse_options(self) -> str:
-        """Return the value of REUSE_VARIABLE, which admin commands do not expand."""
-        if not self._reuse_options:
-            response = await send_command(self.admin, f"show env {REUSE_VARIABLE}")
-            self._reuse_options = response.partition("=")[2].strip()
-        return self._reuse_options
+    async def _expand(self, options: str) -> str:
+        """Replace the variables in a server's options, which admin commands do not do."""
+        for name, reference in REUSE_OPTIONS.items():
+            if reference in options and not self._reuse_options.get(name):
+                response = await send_command(self.admin, f"show env {name}")
+                self._reuse_options[name] = response.partition("=")[2].strip()
+            options = options.replace(reference, self._reuse_options.get(name, ""))
+        return options
 
     async def clear_shortcuts(self) -> None:
         """Make room for the shortcuts of current traffic. shortcuts.lua describes them."""

@@ -71,6 +71,17 @@ def test_a_version_with_limits_is_the_last_choice(
     assert installed_programs.find(EXAMPLE._replace(recommended="3.0"), tmp_path).version == chosen
 
 
+@pytest.mark.parametrize(("own", "chosen"), [("3.0.2", "3.0.2"), ("3.2.9", "3.0.11")])
+def test_an_untested_series_is_the_second_choice(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, own: str, chosen: str
+) -> None:
+    monkeypatch.setenv("PATH", str(tmp_path))
+    write_program(tmp_path, own)
+    write_program(tmp_path / "libexec", "3.0.11")
+    program = EXAMPLE._replace(tested_series=("3.0",))
+    assert installed_programs.find(program, tmp_path).version == chosen
+
+
 def test_the_included_haproxy_is_stale_after_90_days(tmp_path: Path) -> None:
     path = str(tmp_path / "haproxy")
     assert not installed_programs.haproxy_staleness(path, 91 * 86400)

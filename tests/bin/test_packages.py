@@ -171,6 +171,7 @@ def test_a_busybox_that_cannot_be_downloaded_is_explained(machine: Path) -> None
         ("bookworm", "2.6.12", 6, False),
         ("bookworm", "3.0.11", 8, False),
         ("trixie", "", 8, False),
+        ("resolute", "3.2.9", 8, True),
     ],
 )
 def test_haproxy_is_fetched_weekly_where_it_is_old(

@@ -24,6 +24,7 @@ own program is missing or too old, or where its busybox is not statically linked
 
 Holdfast also prefers [the included HAProxy](package.md#the-included-haproxy) to one before
 {haproxy.recommended}. With those versions, {haproxy.limits}.
+It also prefers it to a later series, with which {haproxy.untested_limits}.
 
 Ceph is neither installed nor checked until you turn on replicated volumes. Each node then installs
 what it lacks with `apt-get`. If a machine cannot reach a mirror, install the packages yourself:

@@ -215,6 +215,8 @@ def _haproxy_problem(fact: facts.ToolsFact) -> str:
     version = fact.versions.get(haproxy.name, "")
     if haproxy.is_limited(version) and not haproxy.is_too_old(version):
         return f"haproxy {version} is older than {haproxy.recommended}, so {haproxy.limits}"
+    if haproxy.is_untested(version) and not haproxy.is_too_old(version):
+        return f"Holdfast is not tested with haproxy {version}, so {haproxy.untested_limits}"
     return fact.stale_haproxy
 
 

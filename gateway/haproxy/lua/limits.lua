@@ -2,6 +2,7 @@
 
 local Cache = require("cache")
 local addresses = require("addresses")
+local htx = require("htx")
 local now = require("clock")
 
 local limits = {}
@@ -61,7 +62,7 @@ function limits.check_body(rule, request)
     return
   end
   local length = tonumber(request:header("content-length") or "")
-    or request:is_complete() and fetch:req_body_len()
+    or htx.is_complete(request.txn) and fetch:req_body_len()
   if length and length > limit then
     request:reply(413)
   elseif not length then

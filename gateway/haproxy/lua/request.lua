@@ -40,12 +40,6 @@ function Request:is_grpc()
   return (self:header("content-type") or ""):find("^application/grpc") ~= nil
 end
 
--- Return whether the whole body has arrived.
-function Request:is_complete()
-  local has_end = self.txn.f:internal_htx_has_eom()
-  return has_end == true or has_end == 1
-end
-
 -- Return a path, by default the request's own, followed by the request's query.
 function Request:target(path)
   path = path or self.forwarded_path

@@ -4,6 +4,7 @@
 -- by closing an HTTP/1.1 connection or with REFUSED_STREAM. HAProxy 2.6 does that for every HTTP/2
 -- request.
 
+local htx = require("htx")
 local pages = require("pages")
 
 local unanswered = {}
@@ -11,22 +12,13 @@ local unanswered = {}
 local FLUSH_POLL_MS = 20
 local CLOCK_TOLERANCE_MS = 5 -- HAProxy's timers do not use the clock that `date` reads.
 
--- Return the status of the last response in the buffer, where interim ones come first, or nil.
-local function last_status(txn)
-  for block = (txn.f:internal_htx_nbblks() or 0) - 1, 0, -1 do
-    if txn.f:internal_htx_blk_type(tostring(block)) == "HTX_BLK_RES_SL" then
-      return tonumber(txn.f:internal_htx_blk_start_line(tostring(block)):match(" (%d+)"))
-    end
-  end
-end
-
 -- Send 502, or 504 if the timeout has passed. No fetch tells why the connection has ended.
 function unanswered.reply(txn)
   if not txn.req:may_recv() and txn.req:output() == 0 and (txn.f:bc_err() or 0) == 0 then
     return act.CONTINUE -- The client has left, which must not count as the pod's failure.
   end
-  local status = last_status(txn)
-  if status and status >= 200 then
+  local status = htx.last_status(txn)
+  if status and (status >= 200 or not htx.IS_USABLE) then
     return act.CONTINUE
   elseif status and txn.res:may_recv() then
     -- Over HTTP/1, a POST has a new connection, so interim responses need not be held back.

@@ -12,8 +12,15 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import TYPE_CHECKING
 
-from holdfast.gateway.haproxy.pool import COMPRESSING, HTTP, REUSE_VARIABLE, TCP, VERIFIER
-from holdfast.gateway.haproxy.stages import route
+from holdfast.gateway.haproxy.pool import (
+    COMPRESSING,
+    HTTP,
+    HTTP1_REUSE,
+    HTTP2_REUSE,
+    TCP,
+    VERIFIER,
+)
+from holdfast.gateway.haproxy.stages import htx, route
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -21,14 +28,26 @@ if TYPE_CHECKING:
     from holdfast.gateway.haproxy.pool import PoolServer
     from holdfast.gateway.haproxy.trust import TrustFile
 
+_NAMED_POOLS = "pool-conn-name var(txn.connection_key)"
+
 GLOBAL = f"""\
+{htx.GLOBAL}\
 .if version_atleast(3.0)
-    setenv {REUSE_VARIABLE} "pool-conn-name var(txn.connection_key)"
+    setenv {HTTP1_REUSE} "{_NAMED_POOLS}"
 .else
-    setenv {REUSE_VARIABLE} "pool-max-conn 0"
+    setenv {HTTP1_REUSE} "pool-max-conn 0"
+.endif
+.if version_atleast(3.0) && !{htx.IS_USABLE}
+    setenv {HTTP2_REUSE} "{_NAMED_POOLS}"
+.else
+    setenv {HTTP2_REUSE} "maxconn 0"
 .endif
 """
-"""The lines for the global section. A HAProxy without named pools keeps no idle connections."""
+"""The lines for the global section. A HAProxy without named pools keeps no idle connections.
+
+A last attempt can share a connection of HTTP/2 only where unanswered.lua sees what follows an
+interim response. "maxconn 0" is the default, and stands for no option.
+"""
 
 LAST_ATTEMPT = """\
     tcp-response inspect-delay 24d
@@ -45,23 +64,6 @@ LAST_ATTEMPT = """\
 
 They wait until a response arrives, valid or not, or the connection ends. In a `defaults` section,
 HAProxy would skip them after the wait.
-"""
-
-FALSE_END = """\
-.if version_atleast(3.0)
-    acl has_end internal.htx.has_eom
-    acl ends_in_data internal.htx_blk.type(tail) -m str HTX_BLK_DATA HTX_BLK_EOH
-    acl has_whole_body res.hdr_val(content-length),sub(res.bytes) eq 0
-    acl needs_no_body status 101 204 304
-    acl needs_no_body method HEAD
-    acl needs_no_body bc_http_major eq 2
-    http-response set-var(res.bytes) res.body_len
-    http-response lua.discard_response if has_end !has_whole_body ends_in_data !needs_no_body
-.endif
-"""
-"""A frontend's rules that send 502 instead of a response that HAProxy would cut off unnoticed.
-
-HAProxy 3.0.11 takes a response for complete if an interim one is still in its buffer.
 """
 
 SET_TIMEOUT = f"    http-request set-timeout server {route.TIMEOUT}\n"
@@ -92,7 +94,7 @@ _HTTP = f"""\
     acl upgrade req.fhdr(upgrade) -m found
     acl once var(txn.once) -m found
     # HAProxy can repeat only a request that is in its buffer as a whole.
-    acl whole internal.htx.has_eom
+{htx.WHOLE}\
     # It would keep that buffer for as long as the stream lasts.
     acl event_stream req.fhdr(accept) -m str text/event-stream
 {SET_TIMEOUT}\
@@ -120,9 +122,11 @@ defaults {TCP}
 
 _HTTP_SLOT = f"""\
     use-server %[var(txn.server)] if {{ var(txn.server) -m found }}
-.if version_atleast(3.0)
     # HAProxy itself responds to a request that has used only a new connection.
+.if version_atleast(3.0) && {htx.IS_USABLE}
     tcp-response content accept if {{ var(txn.once) -m found }} {{ bc_http_major eq 1 }}
+.elif version_atleast(3.0)
+    tcp-response content accept if {{ var(txn.once) -m found }}
 .endif
 {LAST_ATTEMPT}\
     tcp-response content set-var(txn.connection_key) rand"""

@@ -8,7 +8,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from holdfast.gateway.haproxy.stages import backends, route
+from holdfast.gateway.haproxy.stages import backends, htx, route
 
 _MIRROR_TIMEOUT_MS = 10_000
 _TIMEOUT_MS_MAX = 2_000_000_000
@@ -28,7 +28,7 @@ _TO_FILTER = f"""\
     option abortonclose
 {backends.LAST_ATTEMPT}\
     # As `discard` in unanswered.lua explains, no interim response may be waiting.
-    acl is_first internal.htx_blk.start_line(head) -m reg '^[^ ]+ [45]'
+{htx.IS_FIRST}\
     acl own_error res.fhdr(x-holdfast-error) -m found
     http-request set-var(txn.connection_key) rand
     http-request set-header x-holdfast-route %[var(txn.route)]
@@ -40,7 +40,7 @@ _TO_FILTER = f"""\
 """
 _FROM_ROUTER = f"""\
 {_MARK_ERRORS}\
-{backends.FALSE_END}\
+{htx.FALSE_END}\
     http-request set-var(txn.route) req.fhdr(x-holdfast-route)
     http-request set-var(txn.server) req.fhdr(x-holdfast-server)
     http-request del-header x-holdfast-route

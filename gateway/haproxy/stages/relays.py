@@ -9,7 +9,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from holdfast.gateway.haproxy.stages import backends
+from holdfast.gateway.haproxy.stages import htx
 
 _WITH_CLIENT = "send-proxy-v2 proxy-v2-options authority"
 _RELAY = """\
@@ -45,7 +45,7 @@ _LOG_DISCARDED = """\
 """
 """Logs the 502 with which the collector or the first pass has replaced the second pass's response.
 
-`backends.FALSE_END` can apply at each of the three. HTTP/2 between them would avoid that, but
+`htx.FALSE_END` can apply at each of the three. HTTP/2 between them would avoid that, but
 HAProxy 3.0.11 crashes if the collector speaks it.
 """
 
@@ -86,7 +86,7 @@ listen collector{port} from http_frontend
     timeout connect 5s
     timeout server 24d
     filter lua.collect_body
-{backends.FALSE_END}\
+{htx.FALSE_END}\
 {_MARK_DISCARDED}\
     server next {router} pool-max-conn 0
 """

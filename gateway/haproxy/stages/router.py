@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.gateway.haproxy.pool import COMPRESSING, HTTP
-from holdfast.gateway.haproxy.stages import backends, edge, relays, route
+from holdfast.gateway.haproxy.stages import edge, htx, relays, route
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -128,7 +128,7 @@ frontend http{port} from http_frontend
     tcp-request session set-var-fmt(sess.name) %[ssl_fc_sni,url_enc]%[fc_pp_authority,url_enc]
     acl relayed so_name relayed
     acl http1 fc_http_major eq 1
-    acl complete internal.htx.has_eom
+{htx.COMPLETE}\
     acl has_body req.body_len gt 0
     acl has_fragment url -m sub '#'
     acl simple_path path -m reg '^{_SIMPLE_PATH}$'
@@ -240,14 +240,13 @@ def _lookup_rules(options: RouterOptions, client: _ClientFormats) -> str:
 def _serving_rules(header_bytes_max: int) -> str:
     """Return the rules that call Lua for a request that needs it, or that may exceed a limit."""
     return f"""\
-    acl large internal.htx.data gt {header_bytes_max}
     acl large_headers req.hdrs,length gt {header_bytes_max}
     acl needs_lua {route.SLOT} -m str serve
     acl needs_lua var(txn.has_large_headers) -m found
     acl limited {route.BODY_MAX} -m len 1:
     acl fits {route.BODY_MAX},sub(txn.length) -m int ge 0
     acl expects req.fhdr(expect) -m found
-    http-request set-var(txn.has_large_headers) bool(1) if large large_headers
+    http-request set-var(txn.has_large_headers) bool(1) if large_headers
     http-request lua.serve if needs_lua || !complete limited !fits || has_body limited !fits
     # This answers `Expect`, so that the pod sends no interim response.
     http-request wait-for-body time 60s at-least 1 if expects
@@ -264,7 +263,7 @@ def _response_rules() -> str:
     acl hsts {route.HSTS} -m len 1:
     acl has_hsts res.fhdr(strict-transport-security) -m found
     acl has_page var(txn.page_type) -m found
-{backends.FALSE_END}\
+{htx.FALSE_END}\
     http-response set-var-fmt(txn.stream) %TR+%Tw+%Tc+%Tr if stream
     http-response lua.respond if {{ var(txn.respond) -m found }}
     http-after-response add-header strict-transport-security %[{route.HSTS}] if hsts !has_hsts

@@ -7,15 +7,25 @@ from collections.abc import AsyncIterator
 import pytest
 import pytest_asyncio
 
+from holdfast.api.installed_programs import find_haproxy
 from holdfast.gateway.haproxy.plane import stop
+from holdfast.gateway.haproxy.stages.htx import AVOIDING_VARIABLE
 from tests.integration.gateway.haproxy.harness import agent, backend, echo_server, frontend
 from tests.integration.gateway.haproxy.shared import Site
 from tests.ports import free_port
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
-    directory = tmp_path_factory.mktemp("gateway") / ("long" * 30)
+async def site(
+    tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest
+) -> AsyncIterator[Site]:
+    """With the parameter "untested", HAProxy gets the rules for a series that no test runs."""
+    directory, executable = tmp_path_factory.mktemp("gateway") / ("long" * 30), "haproxy"
+    if getattr(request, "param", "") == "untested":
+        wrapper = directory.parent / "haproxy"
+        wrapper.write_text(f'#!/bin/sh\n{AVOIDING_VARIABLE}=1 exec {find_haproxy()} "$@"\n')
+        wrapper.chmod(0o755)
+        executable = str(wrapper)
     kinds = {
         "http": {},
         "https": {"tls": True},
@@ -24,7 +34,7 @@ async def site(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Site]:
     }
     ports = {key: free_port() for key in kinds}
     try:
-        async with echo_server() as echo, agent(directory) as plane:
+        async with echo_server() as echo, agent(directory, executable) as plane:
             items = [item for key in kinds for item in frontend(key, ports[key], **kinds[key])]
             await plane.put(*items, backend("echo", echo.port))
             assert plane.status == (frozenset(ports.values()), "", False)

@@ -173,6 +173,17 @@ async def test_other_methods_and_failures(site, pod, client, method, action):
     assert await submit(site, pod, client, "cached", action, "-X", method) == (502, 1, [502])
 
 
+@pytest.mark.parametrize("site", ["untested"], indirect=True)
+@every_client
+async def test_a_post_runs_once_without_the_internal_fetches(site, pod, client, tmp_path):
+    for rule, body in zip(("cached", "mirrored", "cached", "limited"), BODIES, strict=True):
+        for action in ("close", "hint"):
+            result = await submit(site, pod, client, rule, action, "-XPOST", *BODIES[body])
+            assert result == (502, 1, [502]), (rule, body, action)
+    assert await submit(site, pod, client, "cached", "close") == (502, 2, [502])
+    await test_pods_with_other_protocols(site, pod, client, "H2C", tmp_path)
+
+
 @every_client
 @pytest.mark.parametrize("protocol", ["HTTPS", "H2C"])
 async def test_pods_with_other_protocols(site, pod, client, protocol, tmp_path):
