@@ -30,17 +30,22 @@ ANNOTATION = "holdfast.dev/deleted-volumes"
 """The annotation of a Node or of the StoragePool that lists its deleted volumes."""
 NAMESPACE_UID = "holdfast.dev/namespace-uid"
 """A volume's annotation: the UID of the namespace of the claim that had it last."""
+CLAIM_LABELS = "holdfast.dev/claim-labels"
+"""A volume's annotation: what `labels_text` returns for the claim that had it last."""
 ERASE = "holdfast.dev/erase-on-delete"
 """With the value "true" on a claim, and from there on its volume, the data is not kept."""
 KEEP_DAYS = 7
 KEEP_S = KEEP_DAYS * 86400
-KEPT_MAX, BYTES_MAX = 200, 64 << 10
+KEPT_MAX, BYTES_MAX = 200, 96 << 10
 """The most deleted volumes on one node or in the pool, and the most bytes of their records."""
 
 _DISCARDED = "discarded"
 """The UID in the `claimRef` of a volume that somebody wants erased. No claim has it."""
 _POOL_HANDLE = re.compile(r"(block|shared)-[a-z0-9-]{1,100}(_[0-9a-f]{1,16})?")
 _WORD = re.compile(r"[A-Za-z0-9.,+-]{0,253}")
+_LABELS_BYTES_MAX = 1024
+_LABELS = re.compile(f"[A-Za-z0-9.,/=_-]{{0,{_LABELS_BYTES_MAX}}}")
+_HELM_PREFIX = "meta.helm.sh/"
 _TIME_MAX, _SIZE_MAX = 1 << 35, 1 << 62
 
 
@@ -81,6 +86,8 @@ class DeletionRecord(NamedTuple):
     volume_mode: str
     used_bytes: int = 0
     """The space that it takes on a node's disk, or 0 if that was not measured."""
+    claim_labels: str = ""
+    """The result of `labels_text`."""
 
     @property
     def is_local(self) -> bool:
@@ -117,6 +124,25 @@ def is_temporary(claim: core.PersistentVolumeClaim) -> bool:
         and not meta.name.endswith(f"-{owner.name}")
         for owner in meta.ownerReferences
     )
+
+
+def labels_text(claim: core.PersistentVolumeClaim) -> str:
+    """Return as many of a claim's labels as fit, and Helm's annotations, as in "a=1,b=2".
+
+    By these, `deploy`, Helm and backups recognize the claim as theirs when it is created again.
+    """
+    meta, items = claim.metadata, list[str]()
+    helm = [item for item in meta.annotations.items() if item[0].startswith(_HELM_PREFIX)]
+    for key, value in (*sorted(helm), *sorted(meta.labels.items())):
+        if "," not in value and _LABELS.fullmatch(",".join([*items, f"{key}={value}"])):
+            items.append(f"{key}={value}")
+    return ",".join(items)
+
+
+def restore_labels(meta: ObjectMeta, text: str) -> None:
+    """Give a claim what `labels_text` has returned for its predecessor."""
+    for key, _, value in (item.partition("=") for item in text.split(",") if item):
+        (meta.annotations if key.startswith(_HELM_PREFIX) else meta.labels)[key] = value
 
 
 def is_kept(volume: core.PersistentVolume) -> bool:
@@ -174,7 +200,9 @@ def record_of(volume: core.PersistentVolume, now: float) -> DeletionRecord:
         spec.volumeMode,
     )
     valid = [word if _WORD.fullmatch(word) else "" for word in words]
-    return DeletionRecord._make([handle_of(volume), int(now), *valid, 0])
+    labels = volume.metadata.annotations.get(CLAIM_LABELS, "")
+    labels = labels if _LABELS.fullmatch(labels) else ""
+    return DeletionRecord._make([handle_of(volume), int(now), *valid, 0, labels])
 
 
 def build_volume(record: DeletionRecord, name: str, node: str) -> core.PersistentVolume:
@@ -192,6 +220,7 @@ def build_volume(record: DeletionRecord, name: str, node: str) -> core.Persisten
         source = volume.spec.persistentVolumeSource.csi
         source.driver, source.volumeHandle = replicated.DRIVER, record.handle
     volume.metadata.annotations[NAMESPACE_UID] = record.namespace_uid
+    volume.metadata.annotations[CLAIM_LABELS] = record.claim_labels
     spec = volume.spec
     spec.capacity.get_or_create("storage").string = record.size or "1Gi"
     spec.accessModes.extend((record.access_modes or "ReadWriteOnce").split(","))
@@ -252,13 +281,17 @@ def listed_in(meta: ObjectMeta, *, is_node: bool) -> list[DeletionRecord]:
 
 
 def _parse(row: object) -> DeletionRecord | None:
-    count = len(DeletionRecord._fields)
-    match row[:count] if isinstance(row, list) and len(row) >= count else None:
-        case [str(handle), int(deleted_at), *words, int(used_bytes)] if (
+    try:
+        record = DeletionRecord(*row) if isinstance(row, list) else None
+    except TypeError:
+        return None
+    match record:
+        case [str(handle), int(deleted_at), *words, int(used_bytes), str(labels)] if (
             (forgotten.DIRECTORY.fullmatch(handle) or _POOL_HANDLE.fullmatch(handle))
             and all(isinstance(word, str) and _WORD.fullmatch(word) for word in words)
             and 0 <= deleted_at < _TIME_MAX
             and 0 <= used_bytes < _SIZE_MAX
+            and _LABELS.fullmatch(labels)
         ):
-            return DeletionRecord._make([handle, deleted_at, *words, used_bytes])
+            return record
     return None

@@ -14,7 +14,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.kinds.cells import duration
 from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
-from holdfast.api.objects.storage import claims, matching
+from holdfast.api.objects.storage import claims, deleted, matching
 from holdfast.api.objects.storage.deleted import DeletionState
 
 if TYPE_CHECKING:
@@ -109,6 +109,8 @@ async def discard(client: Client, volumes: Sequence[DeletedVolume], timeout_s: f
 async def _create_claim(client: Client, volume: DeletedVolume, namespace: str, name: str) -> None:
     """Create the claim as the user, so that the namespace's quota and policies apply."""
     claim = core.PersistentVolumeClaim(metadata=ObjectMeta(namespace=namespace, name=name))
+    if (namespace, name) == (volume.namespace, volume.claim):
+        deleted.restore_labels(claim.metadata, volume.claim_labels)
     spec = claim.spec
     spec.volumeName, spec.storageClassName = volume.name, volume.storage_class
     spec.volumeMode = volume.volume_mode or "Filesystem"

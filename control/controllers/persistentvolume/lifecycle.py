@@ -111,6 +111,7 @@ def _annotate(
     if claim is not None and deleted.handle_of(entry.message):
         namespace = view.get("namespaces", "", claim.metadata.namespace)
         wanted[deleted.NAMESPACE_UID] = namespace.message.metadata.uid if namespace else ""
+        wanted[deleted.CLAIM_LABELS] = deleted.labels_text(claim)
         wanted[deleted.ERASE] = "true" if deleted.is_temporary(claim) else ""
 
     def record(copy: core.PersistentVolume) -> None:

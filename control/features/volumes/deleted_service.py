@@ -161,6 +161,7 @@ class DeletedVolumeService:
             storage_class=record.storage_class,
             access_modes=filter(None, record.access_modes.split(",")),
             volume_mode=record.volume_mode,
+            claim_labels=record.claim_labels,
         )
 
     async def _commit(self, intent: Intent) -> None:

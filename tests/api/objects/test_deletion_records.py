@@ -42,6 +42,21 @@ def test_an_invalid_text_has_no_records(text):
     assert deleted.decode(text) == []
 
 
+def test_a_claim_gets_back_the_labels_by_which_its_tools_know_it():
+    wanted = ObjectMeta(labels={"a.b/c": "d_e", "f": ""}, annotations={"meta.helm.sh/x": "shop"})
+    claim = core.PersistentVolumeClaim(metadata=wanted)
+    claim.metadata.annotations.update({"other": "1", "meta.helm.sh/y": "a,b=c"})
+    (record,) = deleted.decode(
+        deleted.encode([RECORD._replace(claim_labels=deleted.labels_text(claim))])
+    )
+    deleted.restore_labels(found := ObjectMeta(), record.claim_labels)
+    assert found == wanted
+    claim.metadata.labels.update({f"label-{number}": "x" * 63 for number in range(100)})
+    assert deleted.decode(
+        deleted.encode([RECORD._replace(claim_labels=deleted.labels_text(claim))])
+    )
+
+
 def test_a_node_cannot_list_a_volume_of_the_pool():
     meta = ObjectMeta(annotations={deleted.ANNOTATION: deleted.encode([RECORD, POOLED])})
     assert deleted.listed_in(meta, is_node=True) == [RECORD]
@@ -53,10 +68,10 @@ def test_a_volume_is_due_after_a_week():
     assert deleted.due([RECORD], 5 + 7 * 86400) == [RECORD]
 
 
-@pytest.mark.parametrize("claim", ["data", "x" * 253])
-def test_a_busy_namespace_displaces_only_its_own_volumes(claim):
+@pytest.mark.parametrize("labels", ["", "x" * 1024])
+def test_a_busy_namespace_displaces_only_its_own_volumes(labels):
     busy = [
-        RECORD._replace(handle=f"pvc-{n}", deleted_at=10 + n, namespace="ci", claim=claim)
+        RECORD._replace(handle=f"pvc-{n}", deleted_at=10 + n, namespace="ci", claim_labels=labels)
         for n in range(deleted.KEPT_MAX + 20)
     ]
     kept = deleted.within_limits([*busy, RECORD])

@@ -17,7 +17,7 @@ NAMESPACE = "deleted-claims"
 MANIFEST = """
 apiVersion: v1
 kind: PersistentVolumeClaim
-metadata: {name: data}
+metadata: {name: data, labels: {app: db}}
 spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
 ---
 apiVersion: apps/v1
@@ -82,6 +82,7 @@ def test_a_deleted_claim_and_a_deleted_namespace_get_their_data_back(
     until(lambda: not volumes(), "the PersistentVolumes are gone")
     assert re.findall(r"pvc-\S+", holdfast("volume", "list", editor)) == [name]
     holdfast(*adoption, editor)
+    assert name in holdfast("get", "pvc", "-l", "app=db")
     start()
     assert has_orders()
 
