@@ -108,7 +108,7 @@ class ComposeConversion:
     """The objects by kind and name."""
     warnings: list[str] = field(default_factory=list)
     """One sentence for each key or value that is not honored."""
-    refusals: list[str] = field(default_factory=list)
+    errors: list[str] = field(default_factory=list)
     """One sentence for each that would thereby lose data, open access or skip work."""
     _origins: dict[tuple[str, str], str] = field(default_factory=dict)
     services: Sequence[str] = ()
@@ -121,8 +121,8 @@ class ComposeConversion:
 
     def refuse(self, key: str, reason: str) -> None:
         """Record that a key must change, and how. The conversion goes on, to find the others."""
-        if (text := f"{key}: {reason}") not in self.refusals:
-            self.refusals.append(text)
+        if (text := f"{key}: {reason}") not in self.errors:
+            self.errors.append(text)
 
     def labels(self, service: str = "") -> dict[str, str]:
         """Return the labels of the project, or of one of its services."""

@@ -88,8 +88,8 @@ def convert(
             )
     placement.colocate_claims(conversion)
     ingresses.convert(conversion)
-    if conversion.refusals:
-        raise invalid_keys(project.source, conversion.refusals)
+    if conversion.errors:
+        raise invalid_keys(project.source, conversion.errors)
     conversion.objects = dict(
         sorted(conversion.objects.items(), key=lambda item: (KINDS.index(item[0][0]), item[0][1]))
     )

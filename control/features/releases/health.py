@@ -96,7 +96,15 @@ def _diagnose_held_service(
 ) -> Diagnosis:
     release = _held_release(context, entry)
     assert release is not None, "the rule applies only then"
-    return Diagnosis(progress=f"release {release.info.number} {release.state.awaited_stop}")
+    diagnosis = Diagnosis()
+    diagnosis.report(
+        "WaitingForPreviousWriter",
+        f"release {release.info.number} {release.state.awaited_stop}",
+        "see why that pod has not stopped yet",
+        f"holdfast why pod/{release.state.stopping} -n {entry.key.namespace}",
+        state=ProblemState.IN_PROGRESS,
+    )
+    return diagnosis
 
 
 def _advice(entry: CacheEntry) -> str:
