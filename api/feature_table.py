@@ -65,7 +65,7 @@ DEPENDENCIES = {
     "builtin_objects": ("backups", "federation", "volumes"),
     "compose": ("backups", "gateway", "images", "releases"),
     "configuration": ("rollouts",),
-    "enrollment": ("storagepool",),
+    "enrollment": ("storagepool", "volumes"),
     "federation": ("gateway", "objectives"),
     "gateway": ("federation", "network", "networkpolicy", "objectives", "tracing", "usage"),
     "machines": ("backups", "enrollment", "network", "storagepool", "volumes"),

@@ -12,7 +12,8 @@ from holdfast.api import drain, identity
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.storagepool import disruption
 from holdfast.api.features.storagepool.client import find_pool
-from holdfast.api.objects.storage import claims
+from holdfast.api.features.volumes import snapshots
+from holdfast.api.objects.storage import claims, deleted
 from holdfast.api.phrases import join_first
 from holdfast.api.rpc.v1 import cluster_pb2
 
@@ -32,6 +33,24 @@ async def claims_on(client: Client, node: str) -> str:
     return join_first([f"{claim.namespace}/{claim.name}" for claim in references], _SHOWN_MAX)
 
 
+async def _copies_on(client: Client, node: str) -> str:
+    """Return the snapshots and deleted volumes on a node's disk, as a phrase, or ""."""
+    found = {}
+    with tolerating(Reason.NOT_FOUND):  # The definitions of snapshots can be deleted.
+        contents = map(snapshots.read_content, (await client.list(snapshots.CONTENTS)).objects)
+        found["the snapshots"] = [
+            f"{content.snapshot_namespace}/{content.snapshot_name}"
+            for content in contents
+            if (place := snapshots.parse_local_handle(content.handle)) and place.node == node
+        ]
+    with tolerating(Reason.NOT_FOUND):
+        records = deleted.listed_in((await client.get("nodes", node)).metadata, is_node=True)
+        found["the deleted volumes of the claims"] = [f"{r.namespace}/{r.claim}" for r in records]
+    return " and ".join(
+        f"{what} {join_first(names, _SHOWN_MAX)}" for what, names in found.items() if names
+    )
+
+
 async def check_pool(client: Client, name: str, request: LeaveRequest) -> None:
     """Refuse a node that the storage pool still uses, unless `request` gives up its copies."""
     if request.delete_data:
@@ -48,6 +67,9 @@ async def check_node(client: Client, name: str, request: LeaveRequest) -> drain.
             f"{name} holds the data of the claims {held}: move it with `holdfast drain {name}"
             " --move-volumes --ignore-daemonsets`, or destroy it with --delete-data",
         )
+    if not request.delete_data and (held := await _copies_on(client, name)):
+        message = f"{name} holds {held}: if nobody needs them, destroy them with --delete-data"
+        raise ApiError(Reason.CONFLICT, message)
     await check_pool(client, name, request)
     options = drain.DrainOptions(
         force=request.force, delete_emptydir_data=True, ignore_daemonsets=True

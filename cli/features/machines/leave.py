@@ -57,7 +57,9 @@ _POLL_S = 0.5
     help="Only check whether this machine could be removed. Needs an administrator's kubeconfig.",
 )
 @click.option("--force", is_flag=True, help="Also evict pods that have no controller.")
-@click.option("--delete-data", is_flag=True, help="Also destroy the data of the machine's volumes.")
+@click.option(
+    "--delete-data", is_flag=True, help="Also destroy the machine's volumes and snapshots."
+)
 @click.option(
     "--delete-cluster",
     is_flag=True,
