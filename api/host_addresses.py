@@ -12,9 +12,10 @@ import socket
 from holdfast.api import cloud_metadata, ip_families
 
 DETECTION_MARKER = "detect-public-address"
-"""The file in a new data directory that makes detection the default.
+"""The file in a data directory that lets its program use the public address without a flag.
 
-The directories of earlier releases lack it, so that an upgrade opens nothing to the internet.
+A new node has it. A control node has it if release 0.4 created it, or if it joined a cluster whose
+API was public.
 """
 _ANYWHERE = "192.0.2.1"
 """An address for documentation, which only the default route leads to."""

@@ -115,7 +115,7 @@ class ControlConfig:
     external_addresses: tuple[str, ...] | None = ()
     """The addresses for clients outside the private network, or None to detect the public one."""
     has_external_flag: bool = False
-    """Whether they were given. Otherwise only a new data directory allows detection."""
+    """Whether they were given. Otherwise a detected address gets no listener of its own."""
     external_listen: tuple[str, ...] = ()
     """The addresses of this machine at which the connections to `external_addresses` arrive."""
 

@@ -32,8 +32,9 @@ _ADDRESSES = (
         default="",
         metavar="auto|none|IP",
         help="The public address at which the API is also served, for machines on other networks."
-        " With auto, it is detected unless the first --listen is loopback. Default: auto, unless"
-        " the data directory was restored, or created by a release without this flag.",
+        " With auto, it is detected unless the first --listen is loopback. By default, it is"
+        " served only if it leads to a --listen address, is the --control-plane-endpoint, or the"
+        " cluster served public addresses when this control node joined or before release 0.5.",
     ),
     click.option(
         "--floating-address",

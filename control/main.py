@@ -135,13 +135,13 @@ async def run(config: ControlConfig) -> None:
 
 async def _run(config: ControlConfig) -> None:
     data_files.check_has_ca(config.data_dir)
-    is_new = external_address.is_first_start(config.data_dir)
-    config = await external_address.resolve(config, is_new=is_new)
+    given, config = config, await external_address.resolve(config)
     joined = await backends.join_if_needed(config, secrets.randbelow)
+    if joined and config.join:  # The cluster may serve its API on public addresses.
+        config = await external_address.resolve(given)
     async with contextlib.AsyncExitStack() as shutdown:
         node = ControlNode(config, shutdown, joined)
-        if is_new:
-            external_address.detect_by_default(config.data_dir)
+        external_address.remember_closed(given)
         await node.start()
         joiner.mark_complete(config.data_dir)
         ready.announce()

@@ -1,19 +1,20 @@
-"""Find the public address at which machines outside the private network reach this control node."""
+"""Find the public address at which machines outside the private network reach this control node.
+
+A control node opens no listener on a public address unless a flag asks for that, or its data
+directory has DETECTION_MARKER.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from dataclasses import replace
-from pathlib import Path
 
 import structlog
 
-from holdfast.api import atomic_files, host_addresses, ip_families
-from holdfast.api.atomic_files import Durability
+from holdfast.api import host_addresses, ip_families
 from holdfast.api.host_addresses import DETECTION_MARKER
-from holdfast.control.cluster import joiner, marker
 from holdfast.control.config import ControlConfig
-from holdfast.control.store import directory
 
 ATTEMPTS = 3
 RETRY_S = 0.5
@@ -21,31 +22,36 @@ RETRY_S = 0.5
 log = structlog.get_logger()
 
 
-def is_first_start(data_dir: Path) -> bool:
-    """Return whether the control node is about to create a cluster, or to join one."""
-    has_store = (data_dir / directory.FILE).exists() or (data_dir / marker.FILE).exists()
-    return not has_store or (data_dir / joiner.FILE).exists()
-
-
-def detect_by_default(data_dir: Path) -> None:
-    """Have later starts detect the public address without a flag. Raises OSError."""
-    atomic_files.write(data_dir / DETECTION_MARKER, b"", Durability.NEW)
-
-
-async def resolve(config: ControlConfig, *, is_new: bool) -> ControlConfig:
+async def resolve(config: ControlConfig) -> ControlConfig:
     """Return the configuration with its external addresses, and the listeners that they need."""
     external = config.external_addresses
     if external is None:
-        is_default = is_new or (config.data_dir / DETECTION_MARKER).exists()
-        external = await _detect(config.listen[0]) if is_default or config.has_external_flag else ()
-    # NAT delivers to the address from which the machine reaches the internet.
-    receivers = (
-        address if host_addresses.is_local(address) else host_addresses.source_address()
-        for address in external
+        detected = await _detect(config.listen[0])
+        external = tuple(address for address in detected if _may_serve(config, address))
+    receivers = tuple(filter(None, map(_receiver_of, external)))
+    return replace(config, external_addresses=external, external_listen=receivers)
+
+
+def remember_closed(config: ControlConfig) -> None:
+    """Make `--external-address none` last, so that a lost flag does not open the API again."""
+    if config.has_external_flag and config.external_addresses == ():
+        with contextlib.suppress(OSError):
+            (config.data_dir / DETECTION_MARKER).unlink()
+
+
+def _may_serve(config: ControlConfig, address: str) -> bool:
+    """Return whether a detected address was opened, or leads to a listener anyway."""
+    return (
+        config.has_external_flag
+        or address in (config.control_plane_endpoint or ())
+        or (config.data_dir / DETECTION_MARKER).exists()
+        or _receiver_of(address) in config.listen
     )
-    return replace(
-        config, external_addresses=external, external_listen=tuple(filter(None, receivers))
-    )
+
+
+def _receiver_of(address: str) -> str:
+    """Return where connections arrive. NAT delivers to the address that reaches the internet."""
+    return address if host_addresses.is_local(address) else host_addresses.source_address()
 
 
 async def _detect(own_address: str) -> tuple[str, ...]:

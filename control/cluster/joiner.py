@@ -23,7 +23,9 @@ import structlog
 from holdfast.api import build_info, ip_families
 from holdfast.api.client import Client, Endpoint
 from holdfast.api.client.backoff import JitteredBackoff
+from holdfast.api.client.endpoint import is_external
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.host_addresses import DETECTION_MARKER
 from holdfast.api.rpc.v1 import cluster_pb2 as wire
 from holdfast.api.tls import certificates, keys, tokens
 from holdfast.api.tls.credentials import write_private
@@ -76,6 +78,9 @@ async def join(config: ControlConfig, randomness: Callable[[int], int]) -> JoinR
         raise ApiError(Reason.INTERNAL, "the control node sent the CA of another cluster")
     keys.from_pem(reply.ca_key_pem, "the CA key")  # only checks that the key can be parsed
     save_ca(config.data_dir, reply.ca_pem, reply.ca_key_pem)
+    if any(map(is_external, set(reply.endpoints) - set(config.endpoints))):
+        # Machines on other networks must reach whichever control node leads.
+        write_private(config.data_dir / DETECTION_MARKER, b"")
     log.info("joined", cluster=reply.cluster_id, member=f"{member:x}")
     return JoinResult(reply.cluster_id, member)
 

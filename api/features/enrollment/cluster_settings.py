@@ -24,6 +24,7 @@ FOR_NODES = (
 )
 FOR_CONTROL_NODES = (
     "store",
+    "public_api",
     "floating_address",
     "control_plane_endpoint",
     "tls_sans",

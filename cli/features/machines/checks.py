@@ -1,9 +1,10 @@
-"""Adds the check of this machine's installation to `holdfast check`."""
+"""Adds the checks of this machine's installation to `holdfast check`."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from holdfast.cli.features.machines import public_api
 from holdfast.cli.features.machines.repair import check
 
 if TYPE_CHECKING:
@@ -11,5 +12,6 @@ if TYPE_CHECKING:
 
 
 def register(checks: CheckRegistry) -> None:
-    """Add the check."""
+    """Add the checks."""
     checks.add(check.CHECK, check.collect, after="programs")
+    checks.add(public_api.CHECK, public_api.collect, after="etcd")

@@ -25,6 +25,7 @@ from holdfast.cli.features.machines import (
     installation,
     layout,
     preflight,
+    public_api,
     purge,
     reconfiguration,
     releases,
@@ -38,7 +39,7 @@ from holdfast.cli.features.machines.settings import MachineSettings
 from holdfast.cli.program_table import MachineRole
 
 TOKEN_LIFETIME_S = 3600
-"""The printed token admits control nodes, which hold every secret, so it is short-lived."""
+"""The printed token stays in the terminal and may never be needed, so it is short-lived."""
 
 
 @click.command("init")
@@ -67,7 +68,7 @@ TOKEN_LIFETIME_S = 3600
 @click.option("--write-units", is_flag=True, hidden=True)  # An upgrade calls the new release so.
 @click.option("--stage", is_flag=True, hidden=True)  # Ansible calls the package so.
 def command(**flags: Any) -> None:
-    """Make this machine a cluster that starts at boot, and print the command that adds machines.
+    """Make this machine a cluster that starts at boot, and print the command that adds nodes.
 
     If the machine runs a cluster of `holdfast up` or of Ansible, that is adopted with its data. On
     an installed machine, the command applies --set, and pods keep running. You can repeat it after
@@ -97,15 +98,18 @@ def command(**flags: Any) -> None:
                 _set_encryption(flags["encryption"])
             return
         _create(given, flags["adopt"], options, flags["encryption"])
+        if (api := public_api.read()) and not api.is_open:
+            installation.report(public_api.how_to_open(api))
         if flags["no_token"]:
             host.finish()
             installation.report("The cluster is running.")
             return
-        line = cluster_calls.call(cluster_calls.as_admin(), _join_command)
+        line = cluster_calls.call(cluster_calls.as_admin(), join_command)
         host.finish()
     installation.report(
-        "The cluster is running. To add a machine, run this on it within an hour, with --control"
-        " for a control node. Keep it secret."
+        "The cluster is running. For each further control node, get a command of its own with"
+        " `holdfast member add --print-join-command`.\n"
+        "To add a node, run this on it within an hour. Keep it secret."
     )
     click.echo(line)
 
@@ -164,6 +168,7 @@ def _new_settings(given: Mapping[str, object], up_dir: Path | None) -> MachineSe
     return machine
 
 
-async def _join_command(client: Client) -> str:
-    token = await access.create_token(client, "holdfast init", TOKEN_LIFETIME_S, control=True)
+async def join_command(client: Client) -> str:
+    """Return the command that `init` prints. Its token admits only nodes."""
+    token = await access.create_token(client, "holdfast init", TOKEN_LIFETIME_S)
     return await access.join_command(client, token)

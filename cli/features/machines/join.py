@@ -16,7 +16,7 @@ import click
 
 from holdfast.api import build_info, host_addresses, ip_families, times
 from holdfast.api.client import Endpoint
-from holdfast.api.client.endpoint import nat_obstacle
+from holdfast.api.client.endpoint import is_external, nat_obstacle
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.enrollment.cluster_settings import FOR_CONTROL_NODES
 from holdfast.api.rpc.v1 import enrollment_pb2 as wire
@@ -33,6 +33,7 @@ from holdfast.cli.features.machines import (
     installation,
     layout,
     preflight,
+    public_api,
     purge,
     settings,
     up_adoption,
@@ -55,7 +56,11 @@ FILE_BYTES_MAX = 2 * tokens.TOKEN_CHARACTERS_MAX
     help="Read TOKEN@HOST, or the whole printed command, from this file, which keeps it out of the"
     " process list. Use - for standard input.",
 )
-@click.option("--control", is_flag=True, help="Also make this machine a control node.")
+@click.option(
+    "--control",
+    is_flag=True,
+    help="Also make this machine a control node. It needs a token of `holdfast member add`.",
+)
 @install_flags.options
 def command(line: str, token_file: BinaryIO | None, control: bool, **flags: Any) -> None:
     """Add this machine to the cluster whose `holdfast init` printed TOKEN@HOST.
@@ -109,6 +114,11 @@ def describe(target: JoinTarget, name: str, *, control: bool) -> wire.Enrollment
         if error.reason is Reason.UNAVAILABLE:  # A wrong clock makes the TLS handshake fail.
             now = times.time_text(int(time.time()))
             error.message += f"; check the address, the firewalls and this machine's clock ({now})"
+            if not any(map(is_external, target.addresses)):
+                error.message += (
+                    f"; to join from another network, run `{public_api.OPEN}` on each control node,"
+                    " and print a new join command"
+                )
         raise
     if control and not cluster.admits_control:
         raise ApiError(

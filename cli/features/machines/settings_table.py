@@ -121,6 +121,7 @@ SETTINGS = {
     "address": SettingSpec("", _IPV4, is_fixed=True),
     "ipv6_address": SettingSpec("", _optional(_IPV6), is_fixed=True),
     "external_address": SettingSpec("", _optional(_external_address)),
+    "public_api": SettingSpec(None, _optional(_boolean, None)),
     "follow_address": SettingSpec(False, _boolean),
     "service_cidr": SettingSpec(SERVICE_CIDR, _RANGES, is_fixed=True),
     "pod_cidr": SettingSpec(POD_CIDR, _RANGES, is_fixed=True),

@@ -43,7 +43,18 @@ def recover(units: Mapping[str, str]) -> dict[str, object]:
             lists.setdefault(name, []).append(value)
         else:
             values[name] = value.replace("%%", "%") if name == "otlp_endpoint" else value
-    return values | lists
+    return values | lists | _public_api(units)
+
+
+def _public_api(units: Mapping[str, str]) -> dict[str, object]:
+    """Return the settings behind a control node whose public address differs from its node's."""
+    if not {"control", "node"} <= units.keys():
+        return {}
+    of_api = dict(_flags(units["control"])).get("external-address", "")
+    of_node = dict(_flags(units["node"])).get("node-external-ip", "")
+    return (
+        {} if of_api == of_node else {"external_address": of_node, "public_api": of_api != "none"}
+    )
 
 
 def check_nothing_lost(units: Mapping[str, str], rendered: Mapping[str, str]) -> None:

@@ -28,6 +28,9 @@ if TYPE_CHECKING:
 
 DRAIN_S_MAX = 900
 """After this time, a drain that no user has asked for is cancelled."""
+_JOIN_HINT = (
+    "; without a network that leads to the control nodes, it needs their setting public_api"
+)
 _TICK_S_MAX = 30.0
 
 
@@ -226,6 +229,7 @@ class NodeClaimLifecycle:
         if self._now > status.lastTransitionTime.seconds + self._spec.joinTimeoutSeconds:
             outcome = "become ready" if node else "join"
             message = f"it did not {outcome} within {self._spec.joinTimeoutSeconds} s"
+            message += "" if node else _JOIN_HINT
             return self._delete(claim, NodeClaimReason.JOIN_FAILED, message)
         return []
 

@@ -14,11 +14,11 @@ import pytest
 from holdfast.api import kubeconfig
 from holdfast.api.client import Endpoint
 from holdfast.api.errors import ApiError
-from holdfast.api.objects.storage import claims
+from holdfast.api.objects.storage import claims, deleted
 from holdfast.api.rpc.v1.enrollment_pb2 import LeaveRequest
 from holdfast.api.tls import bootstrap
 from holdfast.api.tls.tokens import JoinTarget
-from holdfast.cli.features.machines import join, leave, reconfiguration
+from holdfast.cli.features.machines import init, join, leave, reconfiguration
 from holdfast.cli.features.machines.cluster_calls import call
 from tests.cli.harness import Cluster, cluster
 
@@ -35,6 +35,16 @@ spec:
     required:
       nodeSelectorTerms:
       - matchExpressions: [{{key: kubernetes.io/hostname, operator: In, values: [NODE]}}]
+"""
+SNAPSHOT = f"""
+apiVersion: snapshot.storage.k8s.io/v1
+kind: VolumeSnapshotContent
+metadata: {{name: nightly}}
+spec:
+  deletionPolicy: Retain
+  driver: {claims.LOCAL}
+  source: {{snapshotHandle: keeper/snapshot-1}}
+  volumeSnapshotRef: {{namespace: default, name: nightly}}
 """
 
 
@@ -91,6 +101,29 @@ def test_a_node_removes_itself_but_keeps_its_data_unless_told(own: Cluster) -> N
     call(node, partial(leave.remove_self, request=LeaveRequest(timeout_s=30, delete_data=True)))
     assert "not found" in own.refused("get", "node", "leaving")
     assert not asyncio.run(bootstrap.is_accepted(node, time.time()))
+
+
+def test_a_node_does_not_erase_snapshots_or_deleted_volumes_unasked(own: Cluster) -> None:
+    own.run("apply", "-f", "-", stdin="apiVersion: v1\nkind: Node\nmetadata: {name: keeper}")
+    node = asyncio.run(bootstrap.join(for_nodes(own), "keeper"))
+    remove = partial(leave.remove_self, request=LeaveRequest(timeout_s=30))
+    own.run("apply", "-f", "-", stdin=SNAPSHOT)
+    with pytest.raises(ApiError, match="holds the snapshots default/nightly"):
+        call(node, remove)
+    own.run("delete", "volumesnapshotcontent/nightly")
+    name = "pvc-00000000-0000-0000-0000-000000000000"
+    record = deleted.DeletionRecord(name, int(time.time()), "shop", "", "db", "", "", "", "")
+    own.run("annotate", "node/keeper", f"{deleted.ANNOTATION}={deleted.encode([record])}")
+    with pytest.raises(ApiError, match="holds the deleted volumes of the claims shop/db"):
+        call(node, remove)
+    call(node, partial(leave.remove_self, request=LeaveRequest(timeout_s=30, delete_data=True)))
+
+
+def test_the_command_that_init_prints_admits_no_control_node(admin: Endpoint) -> None:
+    target, _ = join.parse_line(call(admin, init.join_command))
+    assert join.node_target(target, "worker") == target
+    with pytest.raises(ApiError, match="admits only nodes: `holdfast member add"):
+        join.describe(target, "worker", control=True)
 
 
 def test_only_a_node_can_call_leave(admin: Endpoint) -> None:

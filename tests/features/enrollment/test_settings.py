@@ -147,7 +147,14 @@ def test_a_dual_stack_node_has_its_addresses_in_the_order_of_the_ranges() -> Non
 
 @pytest.mark.parametrize(
     "values",
-    [{}, MOST, {"roles": ["node"]}, {"roles": ["control"], "gateway": False, "placement": "pack"}],
+    [
+        {},
+        MOST,
+        MOST | {"public_api": False},
+        {"public_api": True},
+        {"roles": ["node"]},
+        {"roles": ["control"], "gateway": False, "placement": "pack"},
+    ],
 )
 def test_settings_are_recovered_from_units(values: dict[str, object]) -> None:
     machine = settings.parse(LEAST | values)

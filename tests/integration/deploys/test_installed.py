@@ -88,7 +88,7 @@ def test_a_site_outlives_its_machines(folder):
         setting = f"--set=backup_directories={REPOSITORY}"
         join = cluster.holdfast("init", setting).split()
         for name in cluster.names[1:]:
-            cluster.run(name, *join, "--control", setting)
+            cluster.run(name, *cluster.control_join(), setting)
         laptop = Laptop(cluster, folder)
 
         output, _ = laptop.release(START % "one", "--host=shop.test", "--issuer=cluster-ca")

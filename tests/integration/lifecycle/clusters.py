@@ -79,11 +79,15 @@ class InstalledCluster:
         line = self.holdfast("init")
 
         def join(name: str) -> None:
-            self.run(name, *line.split(), *(["--control"] if name.startswith("control") else []))
+            self.run(name, *(self.control_join() if name.startswith("control") else line.split()))
 
         with ThreadPoolExecutor() as pool:
             list(pool.map(join, self.names[1:]))
         return line
+
+    def control_join(self) -> list[str]:
+        """Return a command that adds one control node."""
+        return self.holdfast("member", "add", "--print-join-command").split()
 
     def wait_until_ready(self) -> None:
         """Wait until every control node votes and every Node is Ready."""

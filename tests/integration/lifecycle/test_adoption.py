@@ -40,12 +40,12 @@ def adopt_from_up(pair: InstalledCluster) -> None:
     assert "must keep its setting name" in pair.refused("init", "--name=other")
     pair.holdfast("down")
 
-    line = pair.holdfast("init")
+    pair.holdfast("init")
     users = applications.ApplicationUsers(pair)
     assert users.stored_rows() == {7}
     pair.run(FIRST, "cat", "/etc/containerd/certs.d/registry.example/hosts.toml")
     assert "no cluster" in pair.holdfast("down", "--purge")
-    pair.run("node-1", *line.split(), "--control", "--name=second")
+    pair.run("node-1", *pair.control_join(), "--name=second")
     pair.machines.power_off(FIRST)
     pair.machines.power_on(FIRST)
     assert users.stored_rows() == {7}

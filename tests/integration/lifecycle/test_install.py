@@ -212,7 +212,8 @@ def settings_change_or_go_back(pair: InstalledCluster) -> None:
 
 
 def control_nodes_leave(pair: InstalledCluster, line: str) -> None:
-    pair.run("node-1", *line.split(), "--control")
+    assert "admits only nodes" in pair.refused(*line.split()[1:], "--control", on="node-1")
+    pair.run("node-1", *pair.control_join())
     assert "api.example" in pair.run("node-1", "systemctl", "cat", "holdfast-control")
     pair.holdfast("create", "configmap", "saved")
     pair.holdfast("backup", "save", "/srv/cluster.backup")

@@ -34,7 +34,9 @@ class Site:
         self.first, self.second, self.home = network.machines
         (self._directory / "sys_vendor").write_text(vendor)
         self.kubeconfig = f"--kubeconfig={self._directory}/admin.kubeconfig"
-        self.start_control(self.first, self.kubeconfig)
+        # A cloud's NAT delivers to the private address, so there the API needs no opening.
+        opening = ("--external-address=auto",) if vendor == "Hetzner" else ()
+        self.start_control(self.first, self.kubeconfig, *opening)
         self.follower = self.start_control(self.second, self.join_flag("member", "add"))
 
     def holdfast(self, *words: str) -> str:
@@ -122,14 +124,39 @@ def test_a_machine_at_home_cannot_be_a_control_node(site: Site) -> None:
     assert site.home.name not in site.holdfast("member", "list")
 
 
-def test_an_upgraded_follower_opens_its_public_address_only_on_request(site: Site) -> None:
+def test_a_follower_of_an_open_cluster_is_open_until_it_is_closed(site: Site) -> None:
     public = f"{site.second.public_address}:6444"
     assert public in site.holdfast("member", "list")
     site.follower.stop()
-    (site.network.directory / f"control-{site.second.name}" / DETECTION_MARKER).unlink()
-    follower = site.start_control(site.second)
+    follower = site.start_control(site.second, "--external-address=none")
     site.first.namespace.run(*HOLDFAST, "member", "transfer", site.first.name, site.kubeconfig)
     until(lambda: public not in site.holdfast("member", "list"), "the new list", poll_s=1)
     follower.stop()
-    site.follower = site.start_control(site.second, "--external-address=auto")
+    marker = site.network.directory / f"control-{site.second.name}" / DETECTION_MARKER
+    assert not marker.exists(), "it stays closed without the flag"
+    marker.touch()  # Release 0.4 wrote it.
+    site.follower = site.start_control(site.second)
     until(lambda: public in site.holdfast("member", "list"), "the old list", poll_s=1)
+
+
+@pytest.mark.parametrize(
+    ("flag", "is_open"),
+    [("--name={0.name}", False), ("--control-plane-endpoint={0.public_address}", True)],
+)
+def test_a_new_cluster_with_a_private_address_is_closed_unless_opened(
+    flag: str, is_open: bool
+) -> None:
+    with topologies.rented(1) as network:
+        (machine,) = network.machines
+        flags = (f"--data-dir={network.directory}/control", f"--listen={machine.address}")
+        argv = (*HOLDFAST, "control", *flags, flag.format(machine))
+        control = Program(machine.namespace, argv, network.directory / "log", announces=True)
+        for _ in range(2):
+            control.start({**os.environ, DMI_VARIABLE: os.devnull})
+            try:
+                control.wait_ready()
+                sockets = machine.namespace.run("ss", "-Hlntu").splitlines()
+            finally:
+                control.stop()
+            hosts = {line.split()[4].rpartition(":")[0] for line in sockets}
+            assert hosts == {machine.address, *[machine.public_address] * is_open}

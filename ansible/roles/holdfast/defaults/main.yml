@@ -10,10 +10,14 @@ holdfast_name: "{{ inventory_hostname | lower }}"
 holdfast_address: "{{ ansible_host | default(inventory_hostname) }}"
 # The machine's IPv6 address. Set it if the cluster has IPv6 ranges.
 holdfast_ipv6_address: ""
-# The machine's public address, at which the gateway and the API also answer: auto, none or an IP
-# address. With auto, it is found on the machine, or in the metadata of AWS, Google Cloud or Azure.
+# The machine's public address, at which the gateway also answers: auto, none or an IP address.
+# With auto, it is found on the machine, or in the metadata of AWS, Google Cloud or Azure.
 # "" means auto, except on a machine that a release without this variable installed.
 holdfast_external_address: ""
+# Whether a control node with a private holdfast_address also serves the API on its public address,
+# for laptops and nodes on other networks. With null, it does only if you set
+# holdfast_external_address, or if it already did before release 0.5.
+holdfast_public_api: null
 # Whether a node ignores holdfast_address, and follows the address that leads to the cluster. Set it
 # for a machine at home. Control nodes and clusters with IPv6 ranges cannot use it.
 holdfast_follow_address: false

@@ -35,7 +35,7 @@ holdfast_setting_names: >-
   placement rebalance dashboard tracing otlp_endpoint otlp_protocol otlp_headers_file
   gateway_trace_ratio state_metrics api_workers node_monitor_grace_period
   unreachable_toleration_seconds not_ready_toleration_seconds change_history_hours
-  change_history_mib database_quota_mib backup_directories no_proxy
+  change_history_mib database_quota_mib backup_directories no_proxy public_api
 holdfast_settings: >-
   {{ dict(holdfast_setting_names.split()
           | zip(query('ansible.builtin.vars', *holdfast_setting_names.split() | map('regex_replace', '^', 'holdfast_'))),
