@@ -37,12 +37,22 @@ if TYPE_CHECKING:
 DISK_POLL_S = 1.0
 """How often the free space is measured while there are deleted volumes."""
 SYNC_S = 20.0
-MARGIN_PERCENT = 2
+MARGIN_PERCENT, MARGIN_BYTES_MAX = 2, 1 << 30
 """How much of the disk lies between erasing deleted volumes and the first other reaction."""
 ERASED_EARLY = "DeletedVolumeErased"
 """The reason of the Node's Event about a volume that did not get its whole week."""
 
 log = structlog.get_logger()
+
+
+class VolumeDisk(NamedTuple):
+    """The disk that holds a node's volumes."""
+
+    size_bytes: int
+    free_bytes: int
+    deleted_bytes: int
+    """What the deleted volumes take."""
+    has_images: bool
 
 
 class KeeperInputs(NamedTuple):
@@ -193,17 +203,23 @@ class DeletedVolumeKeeper:
                 self.observe_node(node)
 
 
-def free_bytes_min(settings: AgentSettings, capacity_bytes: int, *, has_images: bool) -> int:
-    """Return the free space below which deleted volumes are erased from the agent's disk."""
-    signals = {EvictionSignal.NODE_DISK, *([EvictionSignal.IMAGE_DISK] if has_images else [])}
+def must_give_way(settings: AgentSettings, disk: VolumeDisk) -> bool:
+    """Return whether deleted volumes must be erased now.
+
+    They give way to images only if that can avert the collection. A large disk that other software
+    has filled beyond that threshold may still have plenty of room.
+    """
+    signals = {EvictionSignal.NODE_DISK, *([EvictionSignal.IMAGE_DISK] if disk.has_images else [])}
     levels = [
-        threshold.minimum.resolve(capacity_bytes)
+        threshold.minimum.resolve(disk.size_bytes)
         for threshold in settings.eviction.thresholds
         if threshold.signal in signals
     ]
-    if has_images:
-        levels.append(capacity_bytes * (100 - settings.image_gc.high) // 100)
-    return max(levels, default=0) + capacity_bytes * MARGIN_PERCENT // 100
+    collection_bytes = disk.size_bytes * (100 - settings.image_gc.high) // 100
+    if disk.has_images and disk.free_bytes + disk.deleted_bytes > collection_bytes:
+        levels.append(collection_bytes)
+    margin_bytes = min(disk.size_bytes * MARGIN_PERCENT // 100, MARGIN_BYTES_MAX)
+    return disk.free_bytes < max(levels, default=0) + margin_bytes
 
 
 def create_keeper(
@@ -217,7 +233,8 @@ def create_keeper(
         volumes = pvc.volumes_dir(data)
         disk = shutil.disk_usage(volumes)
         has_images = images is not None and images.stat().st_dev == volumes.stat().st_dev
-        return disk.free < free_bytes_min(agent.settings, disk.total, has_images=has_images)
+        used = deletion_records.used_bytes(data)
+        return must_give_way(agent.settings, VolumeDisk(disk.total, disk.free, used, has_images))
 
     async def is_disk_short() -> bool:
         nonlocal images

@@ -14,7 +14,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects.storage import claims, deleted, forgotten
 from holdfast.api.objects.storage.deleted import DeletionRecord
 from holdfast.node.agent import deleted_volumes
-from holdfast.node.agent.deleted_volumes import DeletedVolumeKeeper, KeeperInputs
+from holdfast.node.agent.deleted_volumes import DeletedVolumeKeeper, KeeperInputs, VolumeDisk
 from holdfast.node.agent.settings import AgentSettings
 from holdfast.node.eviction import thresholds
 from holdfast.node.uplink.volume_auditor import SETTLE_S, VolumeAuditor
@@ -136,7 +136,18 @@ async def test_an_interrupted_erasure_is_finished(node):
     assert await node.listed() == node.directories() == []
 
 
-@pytest.mark.parametrize(("has_images", "percent"), [(True, 17), (False, 12)])
-def test_they_give_way_before_image_collection_and_eviction(has_images, percent):
-    settings = AgentSettings(eviction=thresholds.default_settings())
-    assert deleted_volumes.free_bytes_min(settings, 1000, has_images=has_images) == 10 * percent
+@pytest.mark.parametrize(
+    ("hard", "disk", "is_due"),
+    [
+        (thresholds.HARD, VolumeDisk(1000, 170, 1, has_images=True), False),
+        (thresholds.HARD, VolumeDisk(1000, 169, 1, has_images=True), True),
+        (thresholds.HARD, VolumeDisk(1000, 120, 1, has_images=False), False),
+        (thresholds.HARD, VolumeDisk(1000, 119, 1, has_images=False), True),
+        ("nodefs.available<10", VolumeDisk(1000, 140, 50, has_images=True), True),
+        ("nodefs.available<10", VolumeDisk(1000, 140, 5, has_images=True), False),
+        ("nodefs.available<10", VolumeDisk(1000, 29, 5, has_images=True), True),
+    ],
+)
+def test_they_give_way_before_an_eviction_and_if_that_saves_the_images(hard, disk, is_due):
+    settings = AgentSettings(eviction=thresholds.EvictionSettings(thresholds.parse(hard)))
+    assert deleted_volumes.must_give_way(settings, disk) == is_due
