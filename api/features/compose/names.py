@@ -13,7 +13,7 @@ from holdfast.api.objects import application_labels
 from holdfast.api.objects.labels import COMPOSE_PROJECT
 
 PROJECT_LABEL = COMPOSE_PROJECT
-SERVICE_LABEL = "compose.holdfast.dev/service"
+SERVICE_LABEL = application_labels.SERVICE_LABEL
 NETWORK_LABEL_PREFIX = "network.compose.holdfast.dev/"
 ALIAS_LABEL_PREFIX = "alias.compose.holdfast.dev/"
 DIGEST_ANNOTATION = "compose.holdfast.dev/digest"
@@ -83,7 +83,7 @@ def release_label(project: str) -> str:
 
 def variables_secret(workload: str) -> str:
     """Return the name of the Secret with the variables of a service or a site."""
-    return f"{workload}-env"
+    return f"{workload}{application_labels.VARIABLES_SUFFIX}"
 
 
 def redirects_ingress(ingress: str) -> str:

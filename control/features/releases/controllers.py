@@ -183,8 +183,7 @@ class _Reconcile:
         return self._commit([Intent(IntentVerb.CREATE, backups.BACKUPS, "", name, backup)], state)
 
     def _await_backup(self) -> Decision:
-        needed = self._plan.steps[self._state.step].awaited
-        if backup_step.is_complete(self._view, self._release, needed):
+        if backup_step.is_complete(self._view, self._release):
             return self._next_step()
         return Decision(requeue_at=self._now + POLL_S)
 

@@ -121,6 +121,13 @@ async def test_a_project_is_changed_taken_back_and_removed(editor, cluster, run,
     assert (await editor.error(action={"verb": "application", **shop}))[0] == 404
 
 
+async def test_a_removed_site_without_a_volume_gets_its_variables_back(editor, site):
+    await act(editor, "remove-application", **site, confirmation="web")
+    form = {"image": "shop:2", "port": 8080, "host": f"{site['namespace']}.example"}
+    await act(editor, "deploy", **site, **form)
+    assert "PASSWORD" in (await stored(editor, "secrets", site["namespace"], "web-env"))["data"]
+
+
 async def test_hosts_are_added_and_removed(editor, page, site):
     main = f"{site['namespace']}.example"
     other = {"namespace": "default", "name": site["namespace"], "image": "a:1", "port": 80}
