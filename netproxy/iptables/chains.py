@@ -191,6 +191,7 @@ def _dispatch(site: ProxySite, ports: list[ServicePort]) -> dict[str, Lines]:
         for server in map(host_route, site.resolvers)
         for name in ("udp", "tcp")
     ]
+    outside += _lines(*source_rules.loopback_rules(site, _LOOPBACK[site.family]))
     outside += [entry for port in ports if port.targets for entry in _by_load_balancer_ip(port)]
     outside += _lines(*_out_of_range_jumps(site, ports, SERVICES))
     # External IPs come last, so that they cannot take traffic from an address that was allocated.

@@ -38,6 +38,14 @@ def entry_rules(site: ProxySite) -> list[IptablesRule]:
     return [IptablesRule(RuleAction.JUMP, PRIVATE)] if site.allowed else []
 
 
+def loopback_rules(site: ProxySite, loopback: str) -> list[IptablesRule]:
+    """Return the nat rule that keeps outsiders from the host ports on loopback addresses.
+
+    They would be translated before HOLDFAST-LOOPBACK or the kernel drops such a packet.
+    """
+    return [IptablesRule(RuleAction.JUMP, SOURCES, destination=loopback)] if site.allowed else []
+
+
 def chains(table: str, site: ProxySite, ports: Collection[ServicePort]) -> dict[str, Lines]:
     """Return a table's chains. An open network has none."""
     if site.allowed is None:

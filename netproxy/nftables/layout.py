@@ -418,7 +418,9 @@ class TableLayout:
         """
         ip = self.family.name
         sources = self.cluster_cidr, f"@{MACHINES}", f"@{PEER_RANGES}", f"@{ALLOWED_SOURCES}"
-        destinations = self.cluster_cidr, self.service_cidr, f"@{EXTRA_CLUSTER_IPS}"
+        # A host port on loopback would be translated before the kernel rejects its address.
+        ranges = self.cluster_cidr, self.service_cidr, self.family.loopback
+        destinations = *ranges, f"@{EXTRA_CLUSTER_IPS}"
         node_port = self._frontend(FrontendKind.NODE_PORT)
         rules = (
             *(f"{ip} saddr {source} return" for source in sources),

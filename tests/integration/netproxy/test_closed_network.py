@@ -41,6 +41,7 @@ def on(addresses: tuple[str, ...], port: int) -> set[Target]:
 PUBLISHED = on(NODE, 30080) | on(BALANCER, 80) | on(EXTERNAL, 80) | on(NODE, 443)
 PUBLISHED |= {(NODE[0], HOST_PORT)}
 PRIVATE = on(POD, 8080) | on(WEB, 80) | on(EXTRA, 80) | on(NODE, GATEWAY_PORT)
+LOOPBACK = {("127.0.0.5", HOST_PORT)}
 PRIVATE |= {("10.96.0.10", 53)}
 
 
@@ -89,6 +90,11 @@ def lab() -> Iterator[Topology]:
         # iptables drops a packet only after the kernel has sent a redirect for it.
         for setting in ("ipv4.conf.all", "ipv4.conf.eth0", "ipv6.conf.eth0"):
             places["client"].run("sysctl", "-w", f"net.{setting}.accept_redirects=0")
+        # Send packets for 127.0.0.5 over the link, as no ordinary host does.
+        places["client"].run("sysctl", "-w", "net.ipv4.conf.all.route_localnet=1")
+        places["client"].ip(
+            "route", "delete", "local", "127.0.0.0/8", "dev", "lo", "table", "local"
+        )
         # As the CNI plugin portmap and Docker do.
         host_port = f"-p tcp --dport {HOST_PORT} -j DNAT --to-destination {POD[0]}:8080"
         places["n1"].run("iptables", "-t", "nat", "-A", "PREROUTING", *host_port.split())
@@ -124,7 +130,7 @@ async def test_a_neighbor_reaches_only_what_is_published(
     argv += ["--proxy-mode", mode, "--cluster-cidr", "10.244.0.0/16,fd44::/56"]
     argv += ["--service-cidr", "10.96.0.0/16,fd96::/112"]
     proxy = Program(lab["n1"], argv, tmp_path / "netproxy.log", announces=True)
-    everything, client = PUBLISHED | PRIVATE, lab["client"]
+    everything, client = PUBLISHED | PRIVATE | LOOPBACK, lab["client"]
 
     def restart(access: str, *allowed: str) -> None:
         proxy.kill()
@@ -150,7 +156,7 @@ async def test_a_neighbor_reaches_only_what_is_published(
 
         restart("Closed", "198.51.100.0/24")
         assert await reached(client, PUBLISHED, topology.ANSWER_S) == PUBLISHED
-        assert await reached(client, PRIVATE, 1.5) == set()
+        assert await reached(client, PRIVATE | LOOPBACK, 1.5) == set()
         for place in ("n1", "n2", "b"):
             assert await reached(lab[place], PRIVATE, topology.ANSWER_S) == PRIVATE, place
         early.send(b"still open")
