@@ -35,7 +35,7 @@ from holdfast.gateway.main import GatewayConfig, cleanup, run
 @click.option(
     "--haproxy",
     metavar="PATH",
-    help="HAProxy's executable. Defaults to the machine's if that is 3.0 or later, otherwise to"
+    help="HAProxy's executable. Defaults to the machine's if that is 3.0.x, otherwise to"
     " the included copy if there is one.",
 )
 @click.option(
