@@ -9,9 +9,10 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from holdfast.api.core.v1.core_pb2 import ConfigMap
+from holdfast.api.crd import objects
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.gateway import error_pages, gateway
-from holdfast.api.features.gateway.ingress import claims
+from holdfast.api.features.gateway.ingress import claims, protections
 from holdfast.api.features.gateway.ingress.annotations import parse_options, parse_route_options
 from holdfast.api.features.gateway.ingress.classes import (
     INGRESS_CLASSES,
@@ -116,6 +117,22 @@ def _has_stand_in(view: ObjectView, class_name: str) -> bool:
     return class_name == NGINX_CLASS and served_classes(stored).stands_in_for_nginx
 
 
+def _reject_new_protections(new: ApiObject, old: ApiObject | None, context: RequestContext) -> None:
+    """Reject an annotation that would not protect a route, unless others may read it."""
+    before = protections.unenforceable_on_route(old.metadata.annotations) if old else []
+    names = protections.unenforceable_on_route(new.metadata.annotations)
+    if not (added := [name for name in names if name not in before]):
+        return
+    classes = (objects.content_of(e.message) for e in context.view.list(gateway.GATEWAY_CLASSES))
+    controllers = {objects.value_at(tree, ("spec", "controllerName")) for tree in classes}
+    if controllers == {gateway.CONTROLLER_NAME}:
+        message = (
+            f"metadata.annotations[{added[0]}]: the gateway would serve this route without that "
+            f"protection: use an Ingress, or name the annotation in {protections.IGNORE_ANNOTATION}"
+        )
+        raise ApiError(Reason.FORBIDDEN, message)
+
+
 def _route_warnings(new: ApiObject) -> tuple[str, ...]:
     return tuple(item.message for item in parse_route_options(new.metadata.annotations).problems)
 
@@ -132,5 +149,7 @@ def register(admission: AdmissionRegistry) -> None:
     admission.add_strategies(STRATEGIES)
     admission.add_plugin([INGRESS_CLASSES], AdmissionPlugin(has_stand_in=_has_stand_in))
     admission.add_plugin([gateway.HTTP_ROUTES], AdmissionPlugin(warnings=_route_warnings))
+    routes = [gateway.HTTP_ROUTES, gateway.GRPC_ROUTES]
+    admission.add_plugin(routes, AdmissionPlugin(validate=_reject_new_protections))
     admission.add_plugin(["configmaps"], AdmissionPlugin(warnings=_error_page_warnings))
     admission.request_warners.append(GatewayWarner)

@@ -24,6 +24,10 @@ _NGINX_PROTECTIONS = {
     "proxy-ssl-verify": re.compile(r"^on$"),
 }
 """Those that the gateway does not support, with the values that turn them on."""
+_NGINX_RESTRICTION = re.compile(
+    rf"{re.escape(_NGINX_DOMAIN)}/(?:auth-(?:type|url|tls-secret)|\w+-source-range)"
+)
+"""Those that the gateway enforces for an Ingress, but not for a route of Gateway API."""
 _CONTROLLER = re.compile(
     r"ingress|traefik|nginx|haproxy|konghq|apisix|contour|pomerium|zalando|higress|ngrok|openshift"
     r"|bunkerweb|caddy"
@@ -44,6 +48,12 @@ def unenforceable(annotations: Mapping[str, str]) -> list[str]:
     return sorted(
         name for name in annotations if name not in waived and _protects(name, annotations[name])
     )
+
+
+def unenforceable_on_route(annotations: Mapping[str, str]) -> list[str]:
+    """Like `unenforceable`, for an HTTPRoute or GRPCRoute."""
+    names = set(filter(_NGINX_RESTRICTION.fullmatch, annotations))
+    return sorted({*unenforceable(annotations), *names - listed(annotations, IGNORE_ANNOTATION)})
 
 
 def listed(annotations: Mapping[str, str], name: str) -> set[str]:

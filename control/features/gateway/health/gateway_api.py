@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from holdfast.api import times
 from holdfast.api.crd.objects import content_of
 from holdfast.api.features.gateway import gateway
+from holdfast.api.features.gateway.ingress import protections
 from holdfast.api.features.gateway.ingress.annotations import parse_route_options
 from holdfast.control.features.gateway.controllers import certificates
 from holdfast.control.features.gateway.controllers.gateway_api.backend_tls import policy_targets
@@ -194,6 +195,15 @@ def _check_annotations(context: DiagnosisContext, entry: CacheEntry, diagnosis: 
     maintenance.check(context, entry, own)
     for problem in parse_route_options(entry.message.metadata.annotations).problems:
         own.note(problem.reason, problem.message)
+    if names := protections.unenforceable_on_route(entry.message.metadata.annotations):
+        own.report(
+            "ServedUnprotected",
+            f"it is served without the protection of {format_names(names)}",
+            "replace it by an Ingress with ingress-nginx's annotations or, if everybody may reach "
+            f"it, name these in the annotation {protections.IGNORE_ANNOTATION}",
+            blocks=False,
+            topic="access",
+        )
     parents = (context.cluster.get(*key) for key, _ in _parents(entry))
     if own.problems and any(parent and _is_ours(context, parent) for parent in parents):
         diagnosis.include(own)
