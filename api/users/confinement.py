@@ -19,6 +19,7 @@ from holdfast.api.kinds.table import declarations
 from holdfast.api.networking.v1.networking_pb2 import NetworkPolicy
 from holdfast.api.objects import baseline_policies, owners, readiness
 from holdfast.api.objects.network_policy import INGRESS
+from holdfast.api.objects.template_namespaces import TEMPLATES_FOR
 from holdfast.api.phrases import join_first
 from holdfast.api.podsecurity.checks import evaluate
 from holdfast.api.podsecurity.levels import BASELINE, PREFIX, PRIVILEGED, PodSecurityLevel
@@ -111,6 +112,11 @@ class TeamNamespace:
     def level(self) -> str:
         """The Pod Security level that it enforces, or "" if nobody has chosen one."""
         return self.namespace.metadata.labels.get(ENFORCE, "")
+
+    @property
+    def has_templates(self) -> bool:
+        """Whether it is a template namespace, whose policies would apply in other clusters."""
+        return TEMPLATES_FOR in self.namespace.metadata.labels
 
     def ways_to_root(self) -> str:
         """Name what would make its users root even with the level baseline, or return "".

@@ -155,7 +155,7 @@ async def _confine(client: Client, team: TeamNamespace, who: str, report: GrantR
             step = f"ask an administrator to run `{team.level_command(BASELINE)}`"
             raise ApiError(Reason.BAD_REQUEST, f"{danger}: {step}") from None
         report.changes.append(f"namespace/{team.name} now has the Pod Security level {BASELINE}")
-    if team.has_default_policy:
+    if team.has_default_policy or team.has_templates:
         return
     if workloads := team.open_workloads():
         report.warnings.append(

@@ -16,7 +16,7 @@ from holdfast.api.podsecurity.levels import BASELINE, PRIVILEGED
 from holdfast.api.users import bindings, operations
 from holdfast.api.users.confinement import ENFORCE, POLICY_NAME, TeamNamespace
 from holdfast.cli.checks.collectors.scope import CheckScope
-from holdfast.cli.checks.results import CheckResult, HealthCheck, problems_or, warning
+from holdfast.cli.checks.results import CheckResult, HealthCheck, problems_or, skipped, warning
 
 if TYPE_CHECKING:
     from holdfast.cli.checks.table import CheckRegistry
@@ -78,7 +78,11 @@ async def _read_teams(client: Client) -> UsersFact | None:
 
 def check_users(fact: UsersFact) -> list[CheckResult]:
     """Warn about each namespace that its users can leave, or that other teams can enter."""
-    problems = (problem for team in fact.teams for problem in _problems(team, fact))
+    problems = [problem for team in fact.teams for problem in _problems(team, fact)]
+    if len(fact.editors) > NAMESPACES_MAX:
+        problems.append(
+            skipped(f"only {NAMESPACES_MAX} of {len(fact.editors)} namespaces were read")
+        )
     return problems_or("they are confined to their namespaces", problems)
 
 
@@ -91,6 +95,6 @@ def _problems(team: TeamNamespace, fact: UsersFact) -> Iterator[CheckResult]:
         elif not team.level:
             step = f"`{team.level_command(BASELINE)}`"
             yield warning(f"{danger}, which has no Pod Security level", step)
-    if len(fact.editors) > 1 and (workloads := team.open_workloads()):
+    if len(fact.editors) > 1 and not team.has_templates and (workloads := team.open_workloads()):
         problem = f'the pods of other teams can connect to {workloads} in "{team.name}"'
         yield warning(problem, f"`{team.isolate_command}`")

@@ -159,6 +159,13 @@ def test_a_wrong_tier_is_rejected(local_cluster, tier, types, field):
     assert field in local_cluster.refused("create", "-f", "-", stdin=text.replace("Ingress", types))
 
 
+def test_a_template_namespace_gets_no_policy_that_other_clusters_would_apply(local_cluster, files):
+    metadata = {"name": "kit-templates", "labels": {"holdfast.dev/templates-for": "kit"}}
+    namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}
+    local_cluster.run("create", "-f", "-", stdin=json.dumps(namespace))
+    assert "networkpolicy" not in add(local_cluster, files, "kit", "kit-templates")[1]
+
+
 def test_a_name_that_is_used_again_has_only_the_new_role(local_cluster, files):
     add(local_cluster, files, "jo", "jo-shop")
     local_cluster.run("delete", "serviceaccount", "jo", "-n", "kube-system")
