@@ -7,11 +7,12 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from holdfast.api.core.v1.core_pb2 import Node
+from holdfast.api.core.v1.core_pb2 import Namespace, Node
 from holdfast.api.release import BASE_VERSION
 from holdfast.api.rpc.v1.overview_pb2 import ObjectProblem
 from holdfast.api.rpc.v1.planning_pb2 import ProblemDetail
 from holdfast.api.storagepools.v1.storagepools_pb2 import StoragePool
+from holdfast.api.users.confinement import TeamNamespace
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.collectors import sources
 from holdfast.cli.checks.collectors.cluster import _node
@@ -28,6 +29,7 @@ from holdfast.cli.features.federation.checks import (
     PlacementsFact,
     SharedServicesFact,
 )
+from holdfast.cli.features.machines.public_api import PublicApiFact
 from holdfast.cli.features.machines.repair.check import InstallationFact
 from holdfast.cli.features.storagepool.checks import StoragePoolFact
 from holdfast.cli.features.users.checks import UsersFact
@@ -86,7 +88,8 @@ HEALTHY: dict[type, Any] = {
         PeerNodesFact(2),
         facts.TokensFact((TOKEN,)),
         InstallationFact(()),
-        UsersFact(()),
+        PublicApiFact("11.0.0.1", is_open=False, is_chosen=False),
+        UsersFact((), {}),
         VolumeMovesFact((("a", "data", ""),)),
         StoragePoolFact(StoragePool(), ()),
         BackupFact(DAY_S, 90 * DAY_S),
@@ -123,6 +126,7 @@ def _expiring_in(certificate: facts.CertificateFact, left_s: float) -> facts.Cer
 
 UNREACHABLE = "cannot reach it"
 PROBLEMS = [
+    Problem("public API", PublicApiFact("11.0.0.1", True, False), WARNING, "11.0.0.1", "api=false"),
     Problem("installation", InstallationFact(("a unit is stopped",)), FAILURE, "stopped", "repair"),
     Problem(
         "placements",
@@ -318,7 +322,13 @@ PROBLEMS = [
         "full",
         "storage status",
     ),
-    Problem("users", UsersFact((("ada is root", "holdfast label"),)), WARNING, "ada", "label"),
+    Problem(
+        "users",
+        UsersFact((TeamNamespace(Namespace(), (), (), ()),), {"": {"ada"}}),
+        WARNING,
+        "ada",
+        "label",
+    ),
     Problem("volume moves", VolumeMovesFact((("a", "b", "waiting"),)), WARNING, "a/b", "why"),
     Problem("nodes", replace(CLUSTER, nodes=()), WARNING, "no pod can run", "token create"),
     Problem(
