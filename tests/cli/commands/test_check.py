@@ -81,6 +81,23 @@ def test_latest_backup_is_reported(shared_cluster: Cluster, tmp_path: Path) -> N
     assert backup_check["found"].startswith("the newest is ")
 
 
+def test_a_backup_file_does_not_count_for_data(shared_cluster: Cluster, tmp_path: Path) -> None:
+    def result() -> str:
+        checks = shared_cluster.run("check", "--data-dir", str(tmp_path), "-o", "json")
+        return _results(checks)["backup"]
+
+    volume = {"name": "data", "hostPath": {"path": "/srv/db"}}
+    change = json.dumps({"spec": {"template": {"spec": {"volumes": [volume]}}}})
+    shared_cluster.run("create", "deployment", "db", "--image=db", "--replicas=0")
+    try:
+        shared_cluster.run("patch", "deployment/db", "-p", change)
+        shared_cluster.run("backup", "save", str(tmp_path / "one.backup"))
+        assert result() == "warning"
+    finally:
+        shared_cluster.run("delete", "deployment/db")
+    assert result() == "ok"
+
+
 def test_preflight_check_reports_a_port_in_use(shared_cluster: Cluster) -> None:
     flags = ("--before", "control", "--data-dir", "/nowhere")
     result = shared_cluster.attempt("check", *flags, "--port", str(shared_cluster.port))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import shlex
 import signal
 import subprocess
 from collections.abc import Iterator
@@ -137,6 +138,33 @@ def test_a_backup_is_incremental_and_readable_with_restic(lab: Cluster, director
     assert not json.loads(restic(directory, "volumes/shop", *listing))
     for log in lab.data_dir.glob("logs/*"):
         assert PASSWORD.encode() not in log.read_bytes()
+
+
+def test_a_backup_that_is_not_good_is_kept_but_no_success(lab: Cluster, tmp_path: Path) -> None:
+    def create(name: str, *flags: str) -> subprocess.CompletedProcess[str]:
+        argv = HOLDFAST, "backup", "create", name, "-n", "busy", *flags
+        return lab.attempt(*argv, timeout_s=WAIT_S)
+
+    writing = "while :; do date >>/index/a; sleep 0.05; done"
+    manifest = SHOP.replace("shop", "busy").replace("sleep 9999", writing)
+    host_path = f"hostPath: {{path: {tmp_path}}}"
+    lab.holdfast("apply", "-f", "-", stdin=manifest.replace("emptyDir: {}", host_path))
+    ready = ("wait", "pod/db", "-n", "busy", "--for=condition=Ready", f"--timeout={WAIT_S}s")
+    lab.run(HOLDFAST, *ready, timeout_s=WAIT_S)
+
+    refused = create("with-path")
+    assert refused.returncode == 1 and f"({tmp_path}) of Pod busy/db is not saved" in refused.stderr
+    lab.holdfast(*shlex.split(refused.stderr.rpartition(": holdfast ")[2]))
+    assert create("torn", "--max-pause=0").returncode == 1
+    assert create("hooked", "--max-pause=0", "-l", "app=db", "--before=true").returncode == 0
+    assert create("paused").returncode == 0
+    rows = (line.split() for line in backup(lab, "list", "-n", "busy").splitlines())
+    shown = {"with-path": "Incomplete", "torn": "Inconsistent", "paused": "Completed"}
+    assert shown.items() <= {row[0]: row[1] for row in rows}.items()
+    verified = lab.attempt(HOLDFAST, "backup", "verify", "torn", timeout_s=WAIT_S)
+    assert verified.returncode == 1 and "intact" not in verified.stdout
+    lab.holdfast("restore", "torn", "-n", "busy", "--to-namespace=copy", "--dry-run")
+    lab.run(HOLDFAST, "delete", "namespace", "busy", timeout_s=WAIT_S)
 
 
 def test_the_after_command_follows_a_failed_or_interrupted_before_command(lab: Cluster) -> None:

@@ -10,6 +10,7 @@ import pytest
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backups
 from holdfast.api.features.backups.restic import layout, process
+from holdfast.api.objects import conditions
 from holdfast.control.registry import Intent, IntentVerb
 from tests.control.controllers.world import deployment
 from tests.features.backups.restic_files import create_repository, lock_exclusively
@@ -186,8 +187,10 @@ async def test_a_backup_names_the_volumes_that_it_leaves_out(site):
     assert backups.omissions(backup) == [
         'the hostPath volume "uploads" (/srv/uploads) of Deployment default/web',
         'the emptyDir volume "journal" of Deployment default/web',
-        'the nfs volume "shared" of Deployment default/web',
+        'the nfs volume "shared" (/shared) of Deployment default/web',
     ]
+    assert [item.path for item in backups.unsaved_paths(backup)] == ["/srv/uploads", "/shared"]
+    assert conditions.condition(backup.status.conditions, "Complete").reason == "Incomplete"
 
 
 @pytest.mark.parametrize("group_bits", [0, 0o040])
