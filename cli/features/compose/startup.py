@@ -248,6 +248,7 @@ class ProjectStartup:
         settings = settings._replace(allows_detach=options.allow_detach)
         removed = [(item.kind, item.name) for item in stale]
         draft = drafts.draft(converted, described, removed, trees, settings)
+        drafts.check_orphans(draft, self._project.services)
         draft = drafts.keep_jobs(draft, self._kept_jobs(draft, live, replaced))
         doomed = [*replaced, *(item for item in stale if item not in replaced)]
 

@@ -118,3 +118,15 @@ def test_a_one_shot_service_runs_once_for_each_up(project: EditorProject) -> Non
     cluster.run("rollout", "restart", "deployment/server")
     cluster.run("rollout", "status", "deployment/server", "--timeout=60s")
     assert project.column("State").keys() == {"server"}
+
+
+def test_up_never_runs_a_renamed_service_beside_its_orphan(project: EditorProject) -> None:
+    database = _mounting(0) | {"restart": "always"}
+    project.write(db=database)
+    project.up()
+    project.write(postgres=database)
+    cluster = project.cluster
+    result = cluster.attempt("compose", "--as=dev", "-n", cluster.namespace, "up", "-d")
+    assert result.code == 1 and "Add --remove-orphans" in result.err
+    project.up("--remove-orphans")
+    assert project.column("Name").keys() == {"postgres"}
