@@ -40,7 +40,7 @@ async def find(client: Client, name: str) -> Backup | None:
 
 async def take(client: Client, namespace: str) -> Backup:
     """Return a new, completed backup. Raises ApiError."""
-    spec = BackupSpec(namespaces=[namespace], maxPauseSeconds=backups.CONSISTENT_PAUSE_S)
+    spec = BackupSpec(namespaces=[namespace])
     try:
         backup = await _begin(client, spec)
     except ApiError as error:

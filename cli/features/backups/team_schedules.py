@@ -59,7 +59,7 @@ async def show(client: Client, namespace: str) -> None:
         ("Cron", f"{spec.schedule} ({spec.timeZone or 'UTC'})"),
         ("Keeps", f"{kept}, for at most {duration(age_s)}" if age_s else kept),
         ("Repository", template.repository),
-        ("Max pause", f"{template.maxPauseSeconds}s" if template.maxPauseSeconds else ""),
+        ("Max pause", f"{backups.pause_limit_s(template)}s"),
         ("Excluded", ", ".join(template.excludedClaims)),
         *(("Before", shlex.join(hook.before)) for hook in template.hooks),
         *(("After", shlex.join(hook.after)) for hook in template.hooks),

@@ -49,7 +49,10 @@ def unfinished_backup(view: ClusterView, namespace: str) -> str:
 
 
 def displaced_by(view: ClusterView, new: Backup) -> list[CacheEntry[Backup]]:
-    """Return the oldest and the failed backups of the group to which a new one belongs."""
+    """Return the oldest and the failed backups of the group to which a new one belongs.
+
+    Only good backups displace a good one.
+    """
     is_for_release = backups.RELEASE_LABEL in new.metadata.labels
     group = [
         entry
@@ -60,7 +63,9 @@ def displaced_by(view: ClusterView, new: Backup) -> list[CacheEntry[Backup]]:
         and backups.is_finished(entry.message)
     ]
     readable = [entry for entry in group if not backups.unreadable_reason(entry.message)]
-    return [entry for entry in group if entry not in readable[-backups.TEAM_KEPT_MAX :]]
+    good = [entry for entry in readable if backups.is_good(entry.message)]
+    kept = readable[-backups.TEAM_KEPT_MAX :] + good[-backups.TEAM_KEPT_MAX :]
+    return [entry for entry in group if entry not in kept]
 
 
 def schedule_name(namespace: str) -> str:

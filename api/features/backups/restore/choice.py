@@ -120,7 +120,7 @@ def newest(
 def newest_of_claim(available: Iterable[Backup], namespace: str, claim: str) -> Backup | None:
     """Return the newest backup with a claim's files as of one moment, or else with its files."""
     found = [
-        (not volume.warning, backups.age_order(backup), backup)
+        (backups.is_consistent(volume), backups.age_order(backup), backup)
         for backup in available
         if backups.is_usable(backup) and (volume := backups.saved_volume(backup, namespace, claim))
     ]

@@ -119,9 +119,10 @@ def build_target(
 
 
 def newest_backup(standby: Standby, available: Iterable[Backup], own_cluster: str) -> Backup:
-    """Return the newest good backup to follow, which is never older than the restored one.
+    """Return the newest backup to follow, which is never older than the restored one.
 
-    Raises ApiError if there is none, or if the choice would be a guess.
+    One that lacks some data is followed for the sake of the rest, but an inconsistent one only if
+    there is no other. Raises ApiError if there is none, or if the choice would be a guess.
     """
     spec, status = standby.spec, standby.status
     followed = status.backup.cluster or status.nextBackup.cluster
@@ -132,12 +133,13 @@ def newest_backup(standby: Standby, available: Iterable[Backup], own_cluster: st
     ]
     if not spec.namespaces and not spec.schedule:
         # Older ones count too: if the restored backup is deleted, a part must not take its place.
-        whole = [item for item in candidates if backups.is_good(item) and not item.spec.namespaces]
+        whole = [b for b in candidates if backups.is_usable(b) and not b.spec.namespaces]
         candidates = whole or candidates
     restored_at = status.backup.startTime.seconds
+    candidates = [backup for backup in candidates if backups.taken_at(backup) >= restored_at]
     try:
-        return choice.newest(
-            (backup for backup in candidates if backups.taken_at(backup) >= restored_at),
+        best = choice.newest(
+            candidates,
             repository=spec.repository,
             schedule=spec.schedule,
             namespaces=spec.namespaces,
@@ -148,6 +150,22 @@ def newest_backup(standby: Standby, available: Iterable[Backup], own_cluster: st
             raise ApiError(error.reason, f"{error.message} that {origin} made") from None
         message = "the backups are of several clusters or sets of namespaces: name a schedule"
         raise ApiError(error.reason, f"{message} that only one cluster has") from None
+    consistent = (
+        backup
+        for backup in filter(backups.is_usable, candidates)
+        if _origin(backup) == _origin(best)
+        and all(
+            backups.is_consistent(volume)
+            for volume in backup.status.volumes
+            if not spec.namespaces or volume.namespace in spec.namespaces
+        )
+    )
+    return max(consistent, key=backups.age_order, default=best)
+
+
+def _origin(backup: Backup) -> tuple[str, ...]:
+    spec = backup.spec
+    return backup.status.cluster, spec.repository, spec.schedule, *spec.namespaces
 
 
 def is_passive(item: RestoreItem) -> bool:
