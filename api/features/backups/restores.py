@@ -24,6 +24,8 @@ WAIT_FOR_POD = "holdfast.dev/restore-waits-for-pod"
 """A claim annotation. With "true", only the scheduler chooses the volume's node, for a pod."""
 HELPER_NAMESPACE, HELPER_PREFIX = "kube-system", "holdfast-restore-"
 """The namespace and name prefix of the claims and pods through which the leader fills volumes."""
+REPLACE_FLAG = "--replace-data"
+"""The flag with which `holdfast restore` returns an existing claim to a backup."""
 CONDITION = "holdfast.dev/Restored"
 """The type of the claim condition that is True once the data is complete."""
 

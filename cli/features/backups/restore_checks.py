@@ -7,9 +7,10 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from holdfast.api import phrases
-from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.backups import backups
-from holdfast.api.features.backups.restore.objects import RestoreScope, annotation
+from holdfast.api.client import deleted_volumes
+from holdfast.api.errors import ApiError, Reason, tolerating
+from holdfast.api.features.backups import backups, restores
+from holdfast.api.features.backups.restore.objects import RestoreScope, annotation, value_at
 from holdfast.api.features.backups.restore.plan import WRITES, RestoreAction, RestorePlan
 from holdfast.api.features.gateway import site_ca
 from holdfast.api.features.gateway.gateway import ISSUER_ANNOTATION
@@ -28,6 +29,7 @@ async def warnings(
     return [
         *backup_warnings(sources, scope),
         *site_ca_warnings(plan, scope),
+        *await _newer_data_warnings(client, plan),
         *await _class_warnings(client, plan),
         *await _label_warnings(client, plan),
     ]
@@ -79,6 +81,26 @@ def site_ca_warnings(plan: RestorePlan, scope: RestoreScope) -> list[str]:
         return []
     command = f"holdfast restore {plan.backup} -n {key[1]} --only secret/{key[2]} --overwrite"
     return [f"{text}. For the backup's CA in all sites here, run `{command}`"]
+
+
+async def _newer_data_warnings(client: Client, plan: RestorePlan) -> list[str]:
+    """Return a warning for each claim whose deleted volume can still be taken back (I17)."""
+    by_volume = {
+        value_at(item.saved, "spec", "volumeName"): item.key
+        for item in plan.with_action(RestoreAction.CREATE)
+        if item.key.resource == claims.CLAIMS
+        and item.replaces is None
+        and annotation(item.tree, restores.SOURCE_CLAIM) in ("", "/".join(item.key[1:]))
+    }
+    found = []
+    with tolerating(Reason.FORBIDDEN, Reason.METHOD_NOT_ALLOWED, Reason.NOT_BUILT):
+        found = await deleted_volumes.list_all(client) if by_volume else []
+    return [
+        f"the deleted volume of claim {key.namespace}/{key.name} is still there, with newer data"
+        f" than the backup. To get that: holdfast volume adopt {volume.name} -n {key.namespace}"
+        for volume in found
+        if (key := by_volume.get(volume.name)) and key[1:] == (volume.namespace, volume.claim)
+    ]
 
 
 async def _class_warnings(client: Client, plan: RestorePlan) -> list[str]:

@@ -94,7 +94,7 @@ def _replacement_command(plan: RestorePlan, item: RestoreItem) -> str:
     namespace, _, claim = annotation(item.tree, restores.SOURCE_CLAIM).partition("/")
     words = ["holdfast", "restore", item.origin or plan.backup, "-n", namespace, "--claim", claim]
     words += ["--to-namespace", item.key.namespace] if item.key.namespace != namespace else []
-    return shell_line(*words, replacement.FLAG)
+    return shell_line(*words, restores.REPLACE_FLAG)
 
 
 def _replaced(plan: RestorePlan) -> list[PersistentVolumeClaim]:

@@ -65,8 +65,8 @@ async def resume(client: Client, repository: str = "", *, unlock: str = "") -> b
 
     setup = await read_setup(client)
     plan = resumption.plan(setup, repository)
-    is_locked = unlock in setup.repositories and setup.repositories[unlock].spec.readOnly
-    for name in sorted({*plan.repositories, *([unlock] if is_locked else [])}):
+    locked = {name for name, item in setup.repositories.items() if item.spec.readOnly}
+    for name in sorted(locked & {*plan.repositories, unlock}):
         await patch(backups.REPOSITORIES, name, {"spec": {"readOnly": False}})
         click.echo(f"backuprepository.holdfast.dev/{name} is writable")
     for name, target in plan.offers.items():

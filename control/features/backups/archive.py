@@ -163,7 +163,7 @@ def _to_object(path: str, content: bytes) -> ArchivedObject:
 
 
 class ArchiveSelection:
-    """Chooses from an archive, in its order, what `select` would have chosen, except schedules."""
+    """Chooses from an archive, in its order, what `select` would have chosen from the cluster."""
 
     def __init__(self, namespaces: Sequence[str]) -> None:
         self._namespaces = frozenset(namespaces)
@@ -174,9 +174,12 @@ class ArchiveSelection:
         }
 
     def includes(self, item: ArchivedObject) -> bool:
-        """Return whether an object is selected. Raises ValueError for a claim that is not JSON."""
+        """Return whether an object is selected. Raises ValueError for one that is not JSON."""
         if not self._namespaces:
             return True
+        if item.resource == backups.SCHEDULES:
+            labels = orjson.loads(item.json).get("metadata", {}).get("labels", {})
+            return labels.get(backups.TEAM_LABEL) in self._namespaces
         if not item.namespace:
             return item.name in self._related.get(item.resource, ())
         if item.namespace not in self._namespaces:

@@ -10,11 +10,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from holdfast.api.features.backups import backups, restores
-from holdfast.api.features.backups.restore import choice, replacement
+from holdfast.api.features.backups.restore import choice
 from holdfast.api.kinds.columns.storage import node_of
 from holdfast.api.kinds.indexes import CLAIM
 from holdfast.api.objects import readiness
-from holdfast.api.objects.storage import claims, directories
+from holdfast.api.objects.storage import claims, deleted, directories
+from holdfast.api.objects.storage.deleted import ReclaimOutcome
 from holdfast.api.recovery_steps import RecoveryStep, shell_line
 from holdfast.control.features.backups.lost_objects import offer_steps
 from holdfast.control.planning import pod_problems
@@ -87,17 +88,18 @@ def _replacement_steps(
     """Return the step that gives a claim the files of a backup, which is from `period` if any."""
     claim, (_, namespace, name) = entry.message, entry.key
     volume = context.cluster.get(claims.VOLUMES, "", claim.spec.volumeName)
-    is_replaceable = (
-        volume is None or claim.status.phase == "Lost" or claims.is_builtin(volume.message)
-    )
-    if entry.is_deleting or not is_replaceable:
+    if entry.is_deleting or (volume is not None and not _is_replaceable(volume.message)):
         return []
     start, end = period or (claim.metadata.creationTimestamp.seconds, context.now)
     # A restored claim has its first data in the backup that it came from.
     is_own_source = restores.source_claim(claim) == (namespace, name) and period is None
     source = claims.backup_of(claim) if is_own_source else ""
     backup = _backup_with(context, namespace, name, (start, end), source)
-    return _steps(context, backup, namespace, name, replacement.FLAG) if backup else []
+    return _steps(context, backup, namespace, name, restores.REPLACE_FLAG) if backup else []
+
+
+def _is_replaceable(volume: core.PersistentVolume) -> bool:
+    return claims.is_builtin(volume) and deleted.outcome_of(volume) is not ReclaimOutcome.ERASED
 
 
 def _return_steps(context: DiagnosisContext, namespace: str, name: str) -> list[RecoveryStep]:

@@ -203,18 +203,17 @@ async def test_removing_the_schedule_or_the_repository_deletes_no_data() -> None
     assert deleted(world) == []
 
 
-async def test_a_schedule_stops_when_its_creator_loses_a_permission() -> None:
+async def test_a_schedule_goes_on_without_the_permissions_of_its_creator() -> None:
     world = await World().boot()
     await grant(world, "secrets", "list")
     await grant(world, "pods/exec", "create")
     await take(await hourly(world, JANE))
     assert world.all(BACKUPS, "")[0].status.creator.username == JANE.name
     await world.delete("rolebindings.rbac.authorization.k8s.io", "list")
-    world.now += HOUR_S
-    world.start(BackupScheduleController())
-    for _ in range(3):
-        await world.step()
-    assert (deleted(world), health(world)) == ([False], "FailedCreate")
+    world.writer = for_controller(BackupScheduleController.name)
+    await take(world)
+    assert (deleted(world), health(world)) == ([False, False], "UpToDate")
+    assert not world.all(BACKUPS, "")[1].status.creator.groups, "it could save the CA's key"
 
 
 async def test_deleting_a_completed_backup_needs_a_confirmation() -> None:

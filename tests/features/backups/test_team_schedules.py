@@ -1,4 +1,4 @@
-"""A team's own schedule keeps to its limits, stops with its rights, and reports to the team."""
+"""A team's own schedule keeps to its limits, outlives its author, and reports to the team."""
 
 from __future__ import annotations
 
@@ -111,22 +111,31 @@ async def test_it_leaves_an_administrators_schedule_alone() -> None:
         await teams.delete_schedule(TeamScheduleRequest(namespace="default"), JANE)
 
 
-@pytest.mark.parametrize("lost", ["offer", "rights"])
-async def test_it_stops_and_goes_on_with_what_it_needs(lost: str) -> None:
-    retention = {"maxAgeSeconds": 7000}
-    await schedule(world := await team_world(), retention=retention)
+async def test_it_stops_and_goes_on_with_the_offer() -> None:
+    await schedule(world := await team_world(), retention={"maxAgeSeconds": 7000})
     await take(world, 2)
-    await (offer(world, "") if lost == "offer" else world.delete(BINDINGS, "list"))
+    await offer(world, "")
     assert list(problems(world)) == ["ScheduleStopped"]
     await take(world, 2)
     assert deleted(world) == [False, False]
-    if lost == "offer":
-        await offer(world, "main")
-    else:
-        await schedule(world, ADMIN, retention=retention)
+    await offer(world, "main")
     await world.wait(30)
     await finish(world)
     assert len(deleted(world)) == 3 and not problems(world)
+
+
+async def test_it_outlives_its_author_but_the_hooks_do_not() -> None:
+    hook = {"name": "dump", "selector": {"matchLabels": {"app": "db"}}, "before": ["true"]}
+    settings = {"template": OWN | {"hooks": [hook]}, "retention": {"count": 9}}
+    await schedule(world := await team_world(), **settings)
+    await take(world)
+    await world.delete(BINDINGS, "create")
+    await take(world)
+    assert list(problems(world)) == ["HooksStopped"]
+    await schedule(world, ADMIN, **settings)
+    await take(world)
+    assert [len(item.spec.hooks) for item in world.all(BACKUPS, "")] == [1, 0, 1]
+    assert not problems(world)
 
 
 async def test_only_the_team_hears_why_its_backup_failed() -> None:

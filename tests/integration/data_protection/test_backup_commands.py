@@ -139,7 +139,9 @@ def test_a_team_has_a_schedule_of_its_own(lab: Cluster, tmp_path: Path) -> None:
     assert "dump -p word" in bob.run(*show) and "dump" not in eve.run(*show)
     for flags in (["--remove"], ["--cron=@weekly", "--replace"], ["-n", "default"]):
         assert "forbidden" in eve.refused(*show, *flags)
-    assert "replaced" in ada.run(*daily, "--keep=3", "--replace")
+    assert "replaced" in ada.run(
+        *daily, "--keep=3", "--replace", "-nshop", "-la=b", "--before=dump"
+    )
     lab.run("user", "remove", "ada")
     assert "ada, who may no longer" in (answer := bob.attempt("why")).out, answer
     bob.run(*daily, "--keep=3", "--replace")
@@ -288,10 +290,17 @@ def test_a_shipped_crd_returns_with_its_objects_and_changes(lab: Cluster) -> Non
     lab.run("delete", "grpcroute/a")
 
 
+def test_no_repository_is_created_where_a_mount_is_missing(lab: Cluster, tmp_path: Path) -> None:
+    (password := tmp_path / "other").write_text("right")
+    addition = ("backup", "repository", "add", "nas", str(tmp_path / "nas/backups"))
+    assert "mount the file system" in lab.refused(*addition, f"--password-file={password}")
+    assert not (tmp_path / "nas").exists()
+
+
 def test_a_restored_schedule_resumes_as_advised(lab: Cluster) -> None:
     lab.run("backup", "schedule", "lost", "--cron=@every 24h")
     lab.run("backup", "create", "before")
     lab.run("delete", "backupschedule/lost")
     lab.run("restore", "before", "--only=backupschedules", "--yes")
-    follow_advice(lab, "ScheduleNotResumed", "patch")
+    follow_advice(lab, "ScheduleNotResumed", "backup resume")
     lab.eventually("UpToDate", "get", "backupschedules", "-o", "json")

@@ -125,6 +125,9 @@ def restore_in_the_same_cluster(lab, disk):
 
     one_claim = "restore first -n shop --claim data-db-0 --yes"
     assert "--replace-data" in lab.refused(*one_claim.split())
+    lab.holdfast("exec", "db-0", "-n", "shop", "--", "sh", "-c", "echo 43 > /data/rows")
+    run(lab, f"{one_claim} --replace-data")
+    assert_application_is_back(lab, "shop")
     disk.mkdir()
     run(lab, "apply -f -", STATIC_VOLUME.format(path=disk))
     run(lab, f"{one_claim} --to-claim old --storage-class standard=manual")

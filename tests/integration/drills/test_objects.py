@@ -133,11 +133,12 @@ def test_backups_stop(site: Drill) -> None:
     assert site.recover([SCHEDULE]) is DrillOutcome.CURED
 
     cluster.holdfast("apply", "-f", "-", stdin=TAKEOVER)
-    patch(cluster, SCHEDULE, "--as=joe", schedule="@every 20s")
+    hook = {"name": "a", "namespace": "default", "selector": {"matchLabels": {"app": "db"}}}
+    patch(cluster, SCHEDULE, "--as=joe", template={"hooks": [hook | {"before": ["true"]}]})
     cluster.holdfast("delete", "clusterrolebinding/joe")
-    site.wait_for_report("FailedCreate", 2 * REPORT_S)
+    site.wait_for_report("HooksStopped", 2 * REPORT_S)
     assert site.recover([SCHEDULE]) is DrillOutcome.CURED
-    patch(cluster, SCHEDULE, schedule="@every 24h")
+    patch(cluster, SCHEDULE, template={"hooks": None})
 
 
 def test_a_backup_is_restored_on_a_new_cluster(site: Drill) -> None:

@@ -324,7 +324,14 @@ def displaced_claims(plan: RestorePlan) -> list[BulkKey]:
         and item.existing is not None
         and item.existing["metadata"].get("uid") != item.saved["metadata"].get("uid")
         and not annotation(item.existing, RESTORED_FROM)
+        and not _has_volume_of(item.existing, item.saved)
     ]
+
+
+def _has_volume_of(claim: JsonObject, saved: JsonObject) -> bool:
+    """Return whether a claim has adopted the volume of the saved one, whose data is newer."""
+    volume = value_at(saved, "spec", "volumeName")
+    return bool(volume) and value_at(claim, "spec", "volumeName") == volume
 
 
 def unrestored_claims(plan: RestorePlan) -> list[RestoreItem]:
@@ -425,7 +432,7 @@ def _check_only(
 
 
 def _select(contents: BackupContents, scope: RestoreScope) -> list[BulkKey]:
-    """Return the objects in the scope, with the volumes and CRDs that they need."""
+    """Return the objects in the scope, with their volumes, CRDs and teams' schedules."""
     if not scope.namespaces and not scope.only:
         return list(contents.objects)
     if scope.claim:
@@ -434,6 +441,12 @@ def _select(contents: BackupContents, scope: RestoreScope) -> list[BulkKey]:
         key for key in contents.objects if not scope.namespaces or key.namespace in scope.namespaces
     ]
     needed = {BulkKey(NAMESPACES, "", name) for name in scope.namespaces}
+    teams = {name for name, new_name in scope.namespaces.items() if name == new_name}
+    needed.update(
+        key
+        for key, tree in contents.objects.items()
+        if key.resource == backups.SCHEDULES and label(tree, backups.TEAM_LABEL) in teams
+    )
     if only := set(scope.only):
         selected = [k for k in selected if only & {(k.resource, k.name), (k.resource, "")}]
         needed = set()

@@ -80,9 +80,7 @@ async def _read_sources(
     contents, left_bytes = await _read_backup(client, sources.main, own, OBJECTS_BYTES_MAX)
     for names in groups.values():
         backup = sources.of(names[0])
-        # A backup of namespaces also holds their teams' schedules, which no namespace selects.
-        selected = [] if backup.spec.namespaces and not scope.namespaces else names
-        other, left_bytes = await _read_backup(client, backup, selected, left_bytes)
+        other, left_bytes = await _read_backup(client, backup, names, left_bytes)
         is_newer = backups.age_order(backup) > backups.age_order(sources.main)
         contents = combination.with_namespaces(contents, other, names, is_newer=is_newer)
     return combination.with_earlier_files(contents, sources)

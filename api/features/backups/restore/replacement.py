@@ -13,21 +13,23 @@ import re
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from holdfast.api.client import deleted_volumes
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.objects import owners, readiness
 from holdfast.api.objects.storage import claims
+from holdfast.api.objects.storage.deleted import ReclaimOutcome
 
 if TYPE_CHECKING:
     from holdfast.api.apps.v1.apps_pb2 import StatefulSet
     from holdfast.api.client import Client
     from holdfast.api.core.v1.core_pb2 import PersistentVolumeClaim, Pod
 
-FLAG = "--replace-data"
 REPLICAS = "holdfast.dev/replicas-before-restore"
 """The annotation of a StatefulSet that a restore has scaled down."""
 WAIT_S_MAX = 600.0
 """How long the pods of a claim may take to stop."""
 _POLL_S = 0.25
+_PROVISIONED_PREFIX = "pvc-"
 _STATEFUL_SETS = "statefulsets.apps"
 
 
@@ -35,10 +37,10 @@ async def check(client: Client, doomed: Sequence[PersistentVolumeClaim]) -> None
     """Raise ApiError if removing one of the claims would lose something for good."""
     for claim in doomed:
         namespace, name = claim.metadata.namespace, claim.metadata.name
-        if not await _is_replaceable(client, claim):
+        if obstacle := await _obstacle(client, claim):
             message = (
-                f"claim {namespace}/{name} has no built-in volume, so its present data would be"
-                " lost: restore beside it with --claim and --to-claim, or delete it and restore"
+                f"claim {namespace}/{name} cannot be replaced, because {obstacle}: restore beside"
+                " it with --claim and --to-claim, or delete it yourself and restore"
             )
             raise ApiError(Reason.BAD_REQUEST, message)
         for pod in await _pods_of(client, claim):
@@ -76,15 +78,16 @@ async def scale_up(client: Client, namespace: str) -> None:
             await _scale(client, owner, int(before), None)
 
 
-async def _is_replaceable(client: Client, claim: PersistentVolumeClaim) -> bool:
-    """Return whether a claim has no data, or a built-in volume, which outlasts its deletion."""
-    if not claims.is_bound(claim) or claim.status.phase == "Lost":
-        return True
-    with tolerating(Reason.FORBIDDEN, Reason.NOT_FOUND):
-        return claims.is_builtin(await client.get(claims.VOLUMES, claim.spec.volumeName))
-    # A team may not read volumes. Only drivers and external provisioners annotate the claim.
-    is_own = claim.spec.volumeName == claims.volume_name_for(claim)
-    return is_own and claims.PROVISIONER not in claim.metadata.annotations
+async def _obstacle(client: Client, claim: PersistentVolumeClaim) -> str:
+    """Return why a claim cannot be given a new volume without a loss, or ""."""
+    for item in await deleted_volumes.preview(client, claim.metadata.namespace):
+        if item.name != claim.metadata.name:
+            continue
+        if item.outcome == ReclaimOutcome.ERASED:
+            return "deleting it would erase its present data for good"
+        if not item.volume_name.startswith(_PROVISIONED_PREFIX):
+            return "it has a static volume"
+    return ""
 
 
 async def _wait_until_gone(client: Client, claim: PersistentVolumeClaim) -> None:

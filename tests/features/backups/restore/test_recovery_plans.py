@@ -108,6 +108,23 @@ def test_a_claim_that_the_newest_backup_excludes_gets_its_earlier_files(created,
     )
 
 
+@pytest.mark.parametrize(("new_name", "count"), [("shop", 1), ("copy", 0)])
+def test_a_namespace_brings_its_teams_schedule_but_a_copy_does_not(new_name, count):
+    objects = tree(BulkKey("namespaces", "", "shop"))
+    for team in ("shop", "blog"):
+        labels = {"labels": {backups.TEAM_LABEL: team}}
+        objects |= tree(BulkKey(backups.SCHEDULES, "", f"team-{team}"), labels, spec={})
+    prepared = plan.prepare(BackupContents("b", objects, {}), RestoreScope({"shop": new_name}))
+    assert [item.key.name for item in prepared.items[1:]] == ["team-shop"] * count
+
+
+def test_a_claim_that_has_taken_its_volume_back_is_no_stranger():
+    saved = tree(CLAIM, spec={"volumeName": "pv"})
+    prepared = plan.prepare(BackupContents("b", saved, {CLAIM: 7}), WHOLE)
+    adopted = tree(CLAIM, {"uid": "new"}, spec={"volumeName": "pv"})
+    assert not plan.displaced_claims(plan.decide(prepared, WHOLE, adopted, ()))
+
+
 def database(existing, scope=WHOLE):
     """Return the plan for a Deployment with a claim, in a cluster that has these objects."""
     owner = {"ownerReferences": [{"kind": "ReplicaSet", "name": "db-1", "controller": True}]}
