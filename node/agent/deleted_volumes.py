@@ -11,6 +11,7 @@ import asyncio
 import contextlib
 import errno
 import json
+import math
 import shutil
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -209,17 +210,29 @@ def must_give_way(settings: AgentSettings, disk: VolumeDisk) -> bool:
     They give way to images only if that can avert the collection. A large disk that other software
     has filled beyond that threshold may still have plenty of room.
     """
-    signals = {EvictionSignal.NODE_DISK, *([EvictionSignal.IMAGE_DISK] if disk.has_images else [])}
+    room_bytes = disk.free_bytes + disk.deleted_bytes
+    return disk.free_bytes < free_bytes_min(
+        settings, disk.size_bytes, has_images=disk.has_images, room_bytes=room_bytes
+    )
+
+
+def free_bytes_min(
+    settings: AgentSettings, size_bytes: int, *, has_images: bool, room_bytes: float = math.inf
+) -> int:
+    """Return the free space below which deleted volumes are erased.
+
+    `room_bytes` would be free without them. By default, the result is the highest that applies.
+    """
+    signals = {EvictionSignal.NODE_DISK, *([EvictionSignal.IMAGE_DISK] if has_images else [])}
     levels = [
-        threshold.minimum.resolve(disk.size_bytes)
+        threshold.minimum.resolve(size_bytes)
         for threshold in settings.eviction.thresholds
         if threshold.signal in signals
     ]
-    collection_bytes = disk.size_bytes * (100 - settings.image_gc.high) // 100
-    if disk.has_images and disk.free_bytes + disk.deleted_bytes > collection_bytes:
+    collection_bytes = size_bytes * (100 - settings.image_gc.high) // 100
+    if has_images and room_bytes > collection_bytes:
         levels.append(collection_bytes)
-    margin_bytes = min(disk.size_bytes * MARGIN_PERCENT // 100, MARGIN_BYTES_MAX)
-    return disk.free_bytes < max(levels, default=0) + margin_bytes
+    return max(levels, default=0) + min(size_bytes * MARGIN_PERCENT // 100, MARGIN_BYTES_MAX)
 
 
 def create_keeper(

@@ -60,6 +60,8 @@ class VolumeContext:
     copy_slots: asyncio.Semaphore = field(
         default_factory=lambda: asyncio.Semaphore(COPIES_AT_ONCE_MAX)
     )
+    untouched_disk_bytes: Callable[[int], int] = lambda _capacity: 0
+    """Returns how much of such a disk must stay free, lest images or deleted volumes be erased."""
     pause_lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     restic_slots: asyncio.Semaphore = field(
         default_factory=lambda: asyncio.Semaphore(RESTIC_AT_ONCE_MAX)

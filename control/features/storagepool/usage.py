@@ -13,8 +13,9 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING
 
+from holdfast.api.features.storagepool import pools
 from holdfast.api.features.volumes import snapshots
-from holdfast.api.objects.storage import claims, matching, replicated
+from holdfast.api.objects.storage import claims, deleted, matching, replicated
 from holdfast.api.rpc.v1.storage_reports_pb2 import PoolMeasurement, PoolVolumeUsage
 
 if TYPE_CHECKING:
@@ -83,6 +84,10 @@ def by_volume(view: ClusterView, used_bytes: Mapping[str, int]) -> list[PoolVolu
             row.snapshots += 1
             if snapshot := view.get(snapshots.SNAPSHOTS, row.namespace, content.snapshot_name):
                 row.claim = snapshots.read_snapshot(snapshot.message).claim
+    for pool in view.list(pools.RESOURCE):
+        for record in deleted.listed_in(pool.message.metadata, is_node=False):
+            if record.handle not in rows:  # It counts for no namespace, unless it has snapshots.
+                rows[record.handle].claim = f"{record.name} (deleted)"
     for entry in view.list(claims.VOLUMES):
         if replicated.is_replicated(volume := entry.message):
             row = rows[volume.spec.persistentVolumeSource.csi.volumeHandle]

@@ -286,6 +286,15 @@ def _available_classes_text(context: DiagnosisContext) -> str:
     return f" (the cluster has {names})" if names else ""
 
 
+def _way_to_reuse(volume: core.PersistentVolume) -> tuple[str, str]:
+    """Return a hint and its command. Without a `claimRef`, any claim could get the data."""
+    name = volume.metadata.name
+    if claims.is_builtin(volume):
+        return "give it back to a claim of that name", f"holdfast volume adopt {name}"
+    patch = '{"spec":{"claimRef":{"uid":null}}}'
+    return "reserve it for a new claim of that name", f"holdfast patch pv/{name} -p '{patch}'"
+
+
 def volume(context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEntry]) -> Diagnosis:
     """Examine a PersistentVolume."""
     diagnosis = Diagnosis()
@@ -297,12 +306,12 @@ def volume(context: DiagnosisContext, entry: CacheEntry, _pods: Sequence[CacheEn
             "Retained",
             f"its claim {claim_name} was deleted; it keeps the data (Retain) and takes no other "
             "claim",
-            "to offer it again, with its data, remove the reference to the old claim",
-            f"""holdfast patch pv/{entry.key.name} -p '{{"spec":{{"claimRef":null}}}}'""",
+            *_way_to_reuse(message),
         )
     elif phase == "Released":
         diagnosis.note(
-            "Released", f"its claim {claim_name} was deleted, and its data has not been removed yet"
+            "Released",
+            f"its claim {claim_name} was deleted, and its reclaim policy is still to be applied",
         )
     elif phase == "Failed":
         diagnosis.report(

@@ -19,7 +19,7 @@ from holdfast.control.features.volumes.adoption import RECHECK_S, VolumeAdopter
 from holdfast.control.features.volumes.deleted_service import DeletedVolumeService
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.registry.intents import Intent, IntentVerb
-from tests.control.controllers.persistentvolume.storage import claim, mounting
+from tests.control.controllers.persistentvolume.storage import claim, mounting, volume
 from tests.control.controllers.world import World, pod
 
 ADMIN = identity.Identity("root", (identity.ADMINS,))
@@ -52,10 +52,10 @@ class Team:
         """Do the node's part in the deletion of a volume."""
         world = self.world
         await world.settle(agents=False)
-        volume = world.get(claims.VOLUMES, name)
-        assert volume.metadata.finalizers == [claims.NODE_DATA_FINALIZER]
-        record = deleted.record_of(volume, world.now)._replace(**changes)
-        text = {deleted.ANNOTATION: deleted.encode([record] * deleted.is_kept(volume))}
+        found = world.get(claims.VOLUMES, name)
+        assert found.metadata.finalizers == [claims.NODE_DATA_FINALIZER]
+        record = deleted.record_of(found, world.now)._replace(**changes)
+        text = {deleted.ANNOTATION: deleted.encode([record] * deleted.is_kept(found))}
         await world.change("nodes", "n1", lambda node: node.metadata.annotations.update(text))
         await world.change(
             claims.VOLUMES, name, lambda each: each.metadata.ClearField("finalizers")
@@ -64,7 +64,7 @@ class Team:
 
     async def states(self, caller: identity.Identity) -> dict[str, str]:
         reply = await self.service.list_volumes(wire.ListDeletedVolumesRequest(), caller)
-        return {volume.name: volume.state for volume in reply.volumes}
+        return {each.name: each.state for each in reply.volumes}
 
     async def adopt(self, name: str, caller: identity.Identity, namespace: str = "default") -> None:
         request = wire.AdoptVolumeRequest(name=name, namespace=namespace, claim="data")
@@ -85,7 +85,9 @@ class Team:
 
     def commands(self, resource: str, name: str) -> list[str]:
         context = DiagnosisContext(self.world.cache, self.world.now)
-        entry = self.world.cache.get(resource, "default", name)
+        entry = self.world.cache.get(
+            resource, "" if resource == claims.VOLUMES else "default", name
+        )
         return [hint.command for hint in context.rules.examine(context, entry).hints]
 
 
@@ -232,3 +234,17 @@ async def test_why_leads_from_a_pod_to_its_deleted_claim(team):
     status.status.conditions.add(type="PodScheduled", status="False", reason="Unschedulable")
     await team.world.do(Intent(IntentVerb.UPDATE, "pods", "default", "db", status, "status"))
     assert f"holdfast volume adopt {name} -n default" in team.commands("pods", "db")
+
+
+async def test_the_advice_for_a_retained_volume_offers_it_to_no_other_claim(team):
+    world, reference = team.world, {"namespace": "default", "name": "data", "uid": "gone"}
+    await world.create(claims.VOLUMES, volume(claimRef=reference))
+    await world.settle(agents=False)
+    assert team.commands(claims.VOLUMES, "disk") == [
+        """holdfast patch pv/disk -p '{"spec":{"claimRef":{"uid":null}}}'"""
+    ]
+    await world.change(claims.VOLUMES, "disk", lambda each: each.spec.claimRef.ClearField("uid"))
+    for name, phase in (("other", "Pending"), ("data", "Bound")):
+        await world.create(claims.CLAIMS, claim(name, storageClassName=""))
+        await world.settle(agents=False)
+        assert world.get(claims.CLAIMS, name).status.phase == phase
