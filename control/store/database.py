@@ -8,6 +8,7 @@ and the process must exit). Because of the private call, pyproject.toml pins aio
 
 from __future__ import annotations
 
+import asyncio
 import sqlite3
 from collections.abc import Callable
 from functools import partial
@@ -103,7 +104,9 @@ class Database:
         try:
             call = partial(work, connection._conn, *args, **kwargs)  # noqa: SLF001
             if self._reserve is not None:
-                call = partial(_call_with_reserve, call, self._reserve)
+                call = partial(
+                    _call_with_reserve, call, self._reserve, asyncio.get_running_loop().time()
+                )
             return await connection._execute(call)  # type: ignore[no-any-return,no-untyped-call]  # noqa: SLF001
         except sqlite3.Error as error:
             raise _translate_error(error, self._path) from error
@@ -133,9 +136,9 @@ class Database:
         await self._connection.close()
 
 
-def _call_with_reserve(call: Callable[[], T], reserve: DiskReserve) -> T:
+def _call_with_reserve(call: Callable[[], T], reserve: DiskReserve, now: float) -> T:
     """Repeat a call while the disk is full, and release twice as much of the reserve each time."""
-    reserve.refill()
+    reserve.refill(now)
     release_bytes = SLICE_BYTES
     while True:
         try:

@@ -10,8 +10,9 @@ from __future__ import annotations
 import contextlib
 import os
 import shutil
-import time
 from pathlib import Path
+
+from holdfast.api import atomic_files
 
 FILE = "reserve"
 BYTES = 32 << 20
@@ -33,16 +34,16 @@ class DiskReserve:
 
     def release(self, size_bytes: int) -> bool:
         """Give up to this much back to the file system. Return False if nothing was left."""
-        with contextlib.suppress(OSError), self._path.open("r+b") as file:
-            if held_bytes := os.fstat(file.fileno()).st_size:
-                file.truncate(max(0, held_bytes - size_bytes))
-                os.fsync(file.fileno())  # A journaling file system frees blocks at its next commit.
+        with contextlib.suppress(OSError):
+            if held_bytes := self._path.stat().st_size:
+                os.truncate(self._path, max(0, held_bytes - size_bytes))
+                atomic_files.sync(self._path)  # A journal frees the blocks at its next commit.
                 return True
         return False
 
-    def refill(self) -> None:
+    def refill(self, now: float) -> None:
         """Restore the full size if the disk has room. Most calls return at once."""
-        if (now := time.monotonic()) < self._refill_at:
+        if now < self._refill_at:
             return
         self._refill_at = now + REFILL_EVERY_S
         with contextlib.suppress(OSError):

@@ -50,9 +50,9 @@ def evaluate(machine: MachineSettings, address: str, *, has_marker: bool) -> Pub
 def read() -> PublicApiFact | None:
     """Return the state of this installed machine. It needs root. Raises ApiError."""
     machine, marker = host.stored_settings(), CONTROL_DIR / host_addresses.DETECTION_MARKER
-    return machine and evaluate(
-        machine, host_addresses.source_address(), has_marker=marker.exists()
-    )
+    if machine is None:
+        return None
+    return evaluate(machine, host_addresses.source_address(), has_marker=marker.exists())
 
 
 def how_to_open(fact: PublicApiFact) -> str:

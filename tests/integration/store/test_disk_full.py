@@ -81,7 +81,7 @@ async def test_the_reserve_outlasts_a_program_that_takes_all_free_space(tmp_path
             ballast = fill(disk)
         assert 0 < path.stat().st_size < size_bytes
         ballast.unlink()
-        reserve.DiskReserve(path.parent, size_bytes).refill()
+        reserve.DiskReserve(path.parent, size_bytes).refill(now=0)
         assert path.stat().st_blocks * 512 == size_bytes
 
 
