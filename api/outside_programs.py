@@ -95,8 +95,8 @@ HAPROXY = OutsideProgram(
     " pod dies",
     tested_series=("2.6", "3.0"),
     untested_limits="each POST or gRPC call to an HTTP/2 pod takes a new connection, requests over"
-    " HTTP/2 cost more CPU time, a streamed body over its limit gets 400 instead of 413, and from"
-    " 3.3 on the gateway does not start",
+    " HTTP/2 cost more CPU time, some errors have no page, and from 3.3 on"
+    " the gateway does not start",
 )
 RESTIC = OutsideProgram(
     "restic",
