@@ -125,7 +125,7 @@ async def _choose_backup(
         else None
     )
     is_used = bool(await target.releases(client).history())
-    if not is_used and (backup is None or not backups.is_good(backup)):
+    if not is_used and (backup is None or not backups.is_usable(backup)):
         message = f"the backup of the earlier copy is gone. For a new copy, first run: {removal}"
         raise ApiError(Reason.ALREADY_EXISTS, message)
     session.warn(f"the copy exists, and keeps its data. For new data, first run: {removal}")
@@ -144,7 +144,7 @@ async def _plan(
     )
     copied = {item.key.name for item in plan.items if item.key.resource == claims.CLAIMS}
     if problem := backups.shortcoming(backup, copied):
-        session.warn(problem)
+        raise ApiError(Reason.NOT_READY, f"nothing was copied, because {problem}")
     for item in plan.items:
         if item.note:
             session.warn(f"{item.key.resource} {item.key.name}: {item.note}")

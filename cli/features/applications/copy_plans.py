@@ -9,11 +9,11 @@ import copy
 import re
 from collections.abc import Collection, Iterator
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
 from holdfast.api import names as name_rules
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.applications import edits
-from holdfast.api.features.applications.application import Application
 from holdfast.api.features.backups import restores
 from holdfast.api.features.backups.restore.copies.references import NamespaceRenamer
 from holdfast.api.features.backups.restore.objects import CopiedPods, RestoreScope
@@ -28,6 +28,9 @@ from holdfast.api.features.releases.merge import Tree
 from holdfast.api.objects import applysets, network_policy
 from holdfast.api.objects.release_marks import RELEASE
 from holdfast.api.objects.storage import claims
+
+if TYPE_CHECKING:
+    from holdfast.api.features.applications.application import Application
 
 _SHARING = re.compile(
     "share-|external-dns|server-alias|canary|mirror|from-to-www|al-redirect|nt-redirect"
