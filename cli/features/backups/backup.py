@@ -75,7 +75,6 @@ async def save(client: Client, _target: ClusterTarget, file: Path, key: Path | N
         )
     click.echo(f"saved {result.objects} objects at revision {result.header.revision} to {file}")
     click.echo(f"{size_text(result.bytes)}, SHA-256 {result.sha256}")
-    click.echo("The file has no volume data. `holdfast backup create` saves that too.", err=True)
 
 
 @command.command("inspect")

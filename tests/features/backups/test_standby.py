@@ -55,6 +55,14 @@ def test_it_follows_one_other_cluster_and_never_goes_back() -> None:
         decisions.newest_backup(standby, available[:1], "here")
 
 
+def test_it_follows_an_incomplete_backup_but_no_inconsistent_one() -> None:
+    standby = Standby(spec={"repository": "main"})
+    available = [backup("good", 1), backup("incomplete", 2), backup("torn", 3)]
+    available[1].status.omitted.add(reason="Unsaved")
+    available[2].status.volumes.add(claim="db", warning="files changed")
+    assert decisions.newest_backup(standby, available, "here").metadata.name == "incomplete"
+
+
 def test_a_backup_of_one_namespace_does_not_succeed_a_deleted_one_of_the_cluster() -> None:
     standby, part = Standby(spec={"repository": "main"}), backup("part", 3)
     standby.status.backup.cluster, standby.status.backup.startTime.seconds = "east", 2
