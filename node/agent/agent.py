@@ -28,7 +28,7 @@ from holdfast.api.objects.owners import is_stateful
 from holdfast.api.rpc.v1.sessions_pb2 import PolicyCheck, PolicyCheckResult, RefreshCredentials
 from holdfast.api.rpc.v1.usage_pb2 import Followed, NodeUsage
 from holdfast.node import admission, checkpoints, directories, host
-from holdfast.node.agent import allocatable, deleted_volumes, reclaim, shutdown
+from holdfast.node.agent import allocatable, deleted_volumes, disk_reserve, reclaim, shutdown
 from holdfast.node.agent._orphans import OrphanReaper
 from holdfast.node.agent.cni import CniConfigurator, PodNetwork
 from holdfast.node.agent.effects import EffectCallbacks, EffectChecker
@@ -206,6 +206,9 @@ class NodeAgent:
             self.pods.machines,
             reserved_disk_bytes=partial(settings.eviction.hard_minimum, EvictionSignal.NODE_DISK),
             expect_volumes=self._expect_volumes,
+            untouched_disk_bytes=partial(
+                disk_reserve.untouched_bytes, settings, deps.node_context.data
+            ),
         )
         parts = AgentParts(
             deps,
