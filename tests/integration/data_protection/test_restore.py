@@ -127,7 +127,8 @@ def restore_in_the_same_cluster(lab, disk):
     assert "--replace-data" in lab.refused(*one_claim.split())
     lab.holdfast("exec", "db-0", "-n", "shop", "--", "sh", "-c", "echo 43 > /data/rows")
     run(lab, f"{one_claim} --replace-data")
-    assert_application_is_back(lab, "shop")
+    run(lab, f"rollout status statefulset/db -n shop --timeout {WAIT_S}s")
+    assert run(lab, "exec db-0 -n shop -- cat /data/rows") == "42\n"
     disk.mkdir()
     run(lab, "apply -f -", STATIC_VOLUME.format(path=disk))
     run(lab, f"{one_claim} --to-claim old --storage-class standard=manual")
