@@ -97,8 +97,13 @@ def _saved_at(own_backups: Iterable[Backup]) -> dict[tuple[str, str], int]:
     times = {}
     for backup in sorted(filter(backups.is_usable, own_backups), key=backups.age_order):
         status, defective = backup.status, backups.defective_namespaces(backup)
-        excluded = (item for item in status.skipped if item.reason == BackupSkipReason.EXCLUDED)
-        for item in (*status.volumes, *excluded):
-            if defective.isdisjoint(("", item.namespace)):
-                times[item.namespace, item.claim] = backups.taken_at(backup)
+        keys = [(volume.namespace, volume.claim) for volume in status.volumes]
+        keys += [
+            (item.namespace, item.claim)
+            for item in status.skipped
+            if item.reason == BackupSkipReason.EXCLUDED
+        ]
+        for namespace, claim in keys:
+            if defective.isdisjoint(("", namespace)):
+                times[namespace, claim] = backups.taken_at(backup)
     return times

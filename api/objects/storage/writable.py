@@ -19,13 +19,9 @@ def is_read_only(spec: core.PodSpec, volume: core.Volume) -> bool:
     source = volume.volumeSource
     if source.persistentVolumeClaim.readOnly or source.nfs.readOnly:
         return True
-    debuggers = (container.ephemeralContainerCommon for container in spec.ephemeralContainers)
-    mounts = [
-        mount
-        for container in (*spec.containers, *spec.initContainers, *debuggers)
-        for mount in container.volumeMounts
-        if mount.name == volume.name
-    ]
+    lists = [container.volumeMounts for container in (*spec.containers, *spec.initContainers)]
+    lists += [item.ephemeralContainerCommon.volumeMounts for item in spec.ephemeralContainers]
+    mounts = [mount for listed in lists for mount in listed if mount.name == volume.name]
     return bool(mounts) and all(mount.readOnly for mount in mounts)
 
 

@@ -42,7 +42,7 @@ def backup_for(view: ClusterView, release: StoredRelease, now: float) -> Backup 
     return backup
 
 
-def is_complete(view: ClusterView, release: StoredRelease, _needed: object = ()) -> bool:
+def is_complete(view: ClusterView, release: StoredRelease) -> bool:
     """Return whether the release's backup has finished. Raises ApiError unless it is good."""
     name = release.state.backup
     if (entry := view.get(backups.BACKUPS, "", name)) is None:

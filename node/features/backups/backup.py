@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import os
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
@@ -32,15 +31,11 @@ from holdfast.api.rpc.v1.volume_tasks_pb2 import (
     VolumeTaskUpdate,
 )
 from holdfast.node.features.backups import repositories, supplement
-from holdfast.node.features.backups.staging import VolumeStage
+from holdfast.node.features.backups.staging import StageRoom, VolumeStage
 from holdfast.node.volumedata import capture, changes, directories, pause
 from holdfast.node.volumedata.context import ReportBytes, VolumeContext
 from holdfast.node.volumedata.threads import run_to_end
 
-HEADROOM_SHARE = 0.02
-"""The share of the disk that the stages leave free above the threshold for evictions."""
-INODES_FREE_SHARE = 0.1
-"""The share of the disk's inodes that the stages leave free. Pods are evicted at half of that."""
 ROOM_CHECK_EVERY_S = 0.25
 _CHANGED = "files changed while they were read"
 _UNLISTED = "the volume has too many sparse and special files to restore all of them exactly"
@@ -162,13 +157,10 @@ class _VolumeSaver:
         """Raises OSError if the stages cannot be used."""
         saved_ns = await asyncio.to_thread(changes.now_ns)
         async with self._context.temporary_directory() as directory:
+            room = await asyncio.to_thread(StageRoom, self._context, directory)
             stages = [
                 VolumeStage(
-                    path,
-                    directory / str(position),
-                    partial(self._require_room, directory),
-                    since_ns,
-                    survey.directories,
+                    path, directory / str(position), room.require, since_ns, survey.directories
                 )
                 for position, (path, survey) in enumerate(zip(self._paths, before, strict=True))
             ]
@@ -176,16 +168,9 @@ class _VolumeSaver:
             async with in_background(self._fill_and_save(stages, base, saved_ns)) as saving:
                 saving.add_done_callback(lambda _: ended.set())
                 while not saving.done():  # Pods go on filling the disk, and the stages give way.
-                    await asyncio.to_thread(self._require_room, directory, 0)
+                    await asyncio.to_thread(room.require, 0)
                     await wait_for_event(ended, ROOM_CHECK_EVERY_S)
                 return saving.result()
-
-    def _require_room(self, directory: Path, count_bytes: int) -> None:
-        disk = os.statvfs(directory)
-        if disk.f_favail < disk.f_files * INODES_FREE_SHARE:
-            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
-        headroom_bytes = int(disk.f_blocks * disk.f_frsize * HEADROOM_SHARE)
-        capture.require_room(self._context, directory, count_bytes + headroom_bytes)
 
     async def _fill_and_save(
         self, stages: Sequence[VolumeStage], base: Sequence[_Saved], saved_ns: int

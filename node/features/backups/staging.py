@@ -13,18 +13,45 @@ Everything here blocks, and raises OSError.
 
 from __future__ import annotations
 
+import errno
 import os
 import stat
 import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from holdfast.node.features.backups import supplement
 from holdfast.node.volumedata import changes
 from holdfast.node.volumedata.mirror import DirectoryMirror
 
+if TYPE_CHECKING:
+    from holdfast.node.volumedata.context import VolumeContext
+
+HEADROOM_SHARE = 0.02
+"""The share of the disk that stages leave free above the level at which the node reclaims space."""
+INODES_FREE_SHARE = 0.1
+"""The share of the disk's inodes that stages leave free. Pods are evicted at half of that."""
 _MTIME_STEPS_NS = (1, 10**9)
 """The smallest differences that file systems record."""
+
+
+class StageRoom:
+    """The space that stages may use on a directory's disk, without any harm to the node."""
+
+    def __init__(self, context: VolumeContext, directory: Path) -> None:
+        disk = os.statvfs(directory)
+        total_bytes = disk.f_blocks * disk.f_frsize
+        levels = context.reserved_disk_bytes(total_bytes), context.untouched_disk_bytes(total_bytes)
+        self._free_bytes_min = max(levels) + int(total_bytes * HEADROOM_SHARE)
+        self._directory = directory
+
+    def require(self, count_bytes: int) -> None:
+        """Raise ENOSPC unless that much more fits."""
+        disk = os.statvfs(self._directory)
+        has_inodes = disk.f_favail >= disk.f_files * INODES_FREE_SHARE
+        if not has_inodes or disk.f_bavail * disk.f_frsize - count_bytes < self._free_bytes_min:
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
 
 class VolumeStage(DirectoryMirror):

@@ -10,9 +10,9 @@ import pytest
 from holdfast.api.backups.v1.backups_pb2 import Backup, BackupRetention, BackupSpec
 from holdfast.api.features.backups import backup_retention, backups
 from holdfast.cli.features.backups import specs
-from holdfast.control.features.backups import hooks
+from holdfast.control.features.backups import hooks, team_rules
 from tests.control.controllers.world import World
-from tests.features.backups.backup_objects import SNAPSHOT, backup
+from tests.features.backups.backup_objects import SNAPSHOT, backup, finish
 
 CHANGED = "files changed while they were read"
 
@@ -68,6 +68,22 @@ def test_the_newest_good_backup_outlives_its_age_limit_beside_newer_ones() -> No
     history = [taken(0), taken(1), taken(2, "a"), taken(3, "a")]
     expired = backup_retention.apply(BackupRetention(maxAgeSeconds=10), history, 100).expired
     assert [item.metadata.name for item in expired] == ["0", "2"]
+
+
+async def test_a_teams_other_backups_displace_no_good_one() -> None:
+    def tear(item: Backup) -> None:
+        item.status.volumes.add(claim="db", warning=CHANGED)
+
+    world, labels = await World().boot(), {backups.TEAM_LABEL: "default"}
+    names = [f"old-{number}" for number in range(backups.TEAM_KEPT_MAX + 2)]
+    for name in names:
+        metadata = {"name": name, "labels": labels}
+        await world.create(backups.BACKUPS, {"metadata": metadata, "spec": {"repository": "main"}})
+    await finish(world)
+    for name in names[1:]:
+        await world.change(backups.BACKUPS, name, tear, "status")
+    displaced = team_rules.displaced_by(world.cache, Backup(metadata={"labels": labels}))
+    assert [entry.key.name for entry in displaced] == ["old-1"]
 
 
 @pytest.mark.parametrize(

@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
 import pytest
+import structlog.testing
 
 from holdfast.api.concurrency import shield
 from holdfast.api.core.v1 import core_pb2 as core
@@ -220,12 +221,12 @@ async def test_mapped_files_in_two_claims_of_a_pod_are_saved_as_of_one_moment(no
 
 
 async def test_without_room_for_a_stage_the_changes_are_saved_in_the_pause(node):
-    node.context.reserved_disk_bytes = lambda capacity: capacity
-    with node.writing_pod():
+    node.context.untouched_disk_bytes = lambda capacity: capacity
+    with node.writing_pod(), structlog.testing.capture_logs() as logged:
         await node.wait_for_writes()
         result = await node.back_up(max_pause_s=120)
     assert result.point_in_time
-    node.context.reserved_disk_bytes = lambda _capacity: 0
+    assert [line["why"] for line in logged] == ["No space left on device"]
     await node.restore(result.snapshot)
     assert int((node.target / "a").read_text()) - int((node.target / "z").read_text()) in (0, 1)
 
