@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api.objects.storage.deleted import SERVICE
 from holdfast.api.rpc.v1 import deleted_volumes_pb2 as wire
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
+
+SERVICE = "holdfast.api.rpc.v1.DeletedVolumes"
 
 
 async def list_all(client: Client, namespace: str = "", name: str = "") -> list[wire.DeletedVolume]:

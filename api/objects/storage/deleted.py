@@ -23,7 +23,6 @@ if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
 
-SERVICE = "holdfast.api.rpc.v1.DeletedVolumes"
 FEATURE = "DeletedVolumes"
 """The `status.declaredFeatures` entry of nodes that keep deleted volumes."""
 ANNOTATION = "holdfast.dev/deleted-volumes"

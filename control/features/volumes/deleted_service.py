@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import grpc
 
 from holdfast.api import identity
+from holdfast.api.client.deleted_volumes import SERVICE
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects.storage import claims, deleted
 from holdfast.api.objects.storage.deleted import DeletionState
@@ -54,7 +55,7 @@ class DeletedVolumeService:
                 ("Discard", wire.DiscardVolumeRequest, self.discard),
             )
         }
-        yield grpc.method_handlers_generic_handler(deleted.SERVICE, methods)
+        yield grpc.method_handlers_generic_handler(SERVICE, methods)
 
     async def list_volumes(
         self, request: wire.ListDeletedVolumesRequest, caller: Identity
