@@ -34,7 +34,7 @@ class ValueVersions(NamedTuple):
     stored: Any
 
 
-class EditConflict(NamedTuple):
+class ValueConflict(NamedTuple):
     """A value that both the user and someone else have changed."""
 
     path: str
@@ -43,7 +43,7 @@ class EditConflict(NamedTuple):
 
 
 def merge_edit(
-    versions: ValueVersions, schema: PatchSchema, conflicts: list[EditConflict], path: str = ""
+    versions: ValueVersions, schema: PatchSchema, conflicts: list[ValueConflict], path: str = ""
 ) -> Any:
     """Return the value with the changes of both sides, and add to `conflicts`."""
     original, edited, stored = versions
@@ -69,7 +69,7 @@ def merge_edit(
             for key in order
         )
         return [item for item in items if item is not ABSENT]
-    conflicts.append(EditConflict(path, versions))
+    conflicts.append(ValueConflict(path, versions))
     return stored
 
 

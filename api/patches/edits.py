@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from holdfast.api import codec
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kinds import Kind
-from holdfast.api.patches.concurrent_edits import ABSENT, EditConflict, ValueVersions, merge_edit
+from holdfast.api.patches.concurrent_edits import ABSENT, ValueConflict, ValueVersions, merge_edit
 from holdfast.api.patches.schema import schema_of
 from holdfast.api.patches.three_way import three_way
 from holdfast.api.phrases import join_first
@@ -40,7 +40,7 @@ class MergedEdit(NamedTuple):
     """The `editable_json` of the stored object."""
     merged: dict[str, Any]
     """That with the user's changes, except for the `conflicts`."""
-    conflicts: list[EditConflict]
+    conflicts: list[ValueConflict]
     changes: dict[str, Any]
     """The strategic merge patch between the two, or the merge patch for a custom resource."""
 
@@ -83,7 +83,7 @@ def rebase(
     # These change by themselves, so it is no conflict if the user has deleted them from the text.
     edited = _part(before, "status") | edited
     edited["metadata"] = edited["metadata"] | _part(before["metadata"], *_COUNTERS)
-    conflicts: list[EditConflict] = []
+    conflicts: list[ValueConflict] = []
     merged = merge_edit(ValueVersions(before, edited, current), schema_of(kind.message), conflicts)
     return MergedEdit(current, merged, conflicts, three_way(current, merged, current, kind.message))
 
@@ -92,7 +92,7 @@ def _part(tree: dict[str, Any], *keys: str) -> dict[str, Any]:
     return {key: tree[key] for key in keys if key in tree}
 
 
-def conflict_texts(conflict: EditConflict) -> list[str]:
+def conflict_texts(conflict: ValueConflict) -> list[str]:
     """Return the original, edited and stored value as people read them, or "" for an absent one."""
     return list(map(_value_text, conflict.versions))
 
