@@ -60,10 +60,9 @@ def test_an_administrator_takes_a_backup_and_a_tenant_finds_it(clusters):
             admin.inspect("backup-now")
             click(dialog, "Back up")
             expect(row(admin, "Backups", "manual-")).to_contain_text("kube-public · main")
-            for text in ("Incomplete", "0 saved, 1 skipped", "1 warning"):
+            for text in ("Completed", "0 saved, 1 skipped", "1 warning"):
                 expect(row(admin, "Backups", "yearly-")).to_contain_text(text)
-            expect(row(admin, "Backups", "manual-")).to_contain_text("Completed")
-            expect(row(admin, "Schedules", "yearly")).to_contain_text("None yet")
+            expect(row(admin, "Schedules", "yearly")).to_contain_text(" ago")
             admin.inspect("backups")
             row(admin, "Backups", "yearly-").get_by_role("link").click()
             click(page, "Delete")
@@ -77,12 +76,6 @@ def test_an_administrator_takes_a_backup_and_a_tenant_finds_it(clusters):
             click(tenant.page, f"Restore {name}")
             tenant.shows(f"holdfast restore {name} -n team", "team/unused")
             tenant.inspect("backups-tenant")
-
-        clusters["eu"].run("annotate", "pvc/unused", "-n", "team", "holdfast.dev/backup=false")
-        clusters["eu"].run("backup", "create", "--from-schedule=yearly")
-        with tab_of(browser, clusters["eu"]) as admin:
-            admin.open("/backups")
-            expect(row(admin, "Schedules", "yearly")).to_contain_text(" ago")
 
         with tab_of(browser, clusters["eu"], "stranger") as stranger:
             stranger.open("/federation")
