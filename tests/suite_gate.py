@@ -229,7 +229,7 @@ PROMISES = {
     "drills": (16, 17),
     "storage-faults": (5,),
     "year": (8, 12, 13, 14, 15),
-    "data-protection": (12, 13),
+    "data-protection": (12, 13, 21),
     "large-objects": (10, 18),
 }
 """The numbers of the promises in docs/ARCHITECTURE.md that each short form checks."""

@@ -11,7 +11,7 @@ sections:
       former-storage-classes: Claim | The classes from which it was [moved](../guides/storage.md#changing-the-class). An update that names one of them keeps the present class.
       adopted-by: NodePool | The ID of a restored cluster that takes over its [machines](../guides/node-pools.md#failures-and-restores).
       auto-rollback: Workload | `true` undoes a [rollout](../guides/rollouts.md) that fails.
-      backup: Claim, Namespace `kube-system` | `false` leaves a claim's data out of [backups](../guides/backup.md), or declares that the cluster needs none.
+      backup: Claim, Namespace | `false` leaves a claim's data out of [backups](../guides/backup.md), or declares that a namespace needs none. On `kube-system`, it covers the cluster.
       canary-steps: Workload | A [canary's](../guides/rollouts.md) shares of the requests and their durations, such as `5%:30s, 25%:manual`.
       certificate-issuer: Ingress, Gateway | The issuer of its [certificates](../guides/certificates.md).
       colocate-with: Claim | The claims whose volumes must be [on the same node](../guides/compose.md).
@@ -28,6 +28,9 @@ sections:
       dns-forward: Service `kube-system/kube-dns` | The [DNS servers](../guides/services.md#dns) for some domains.
       egress-domains: NetworkPolicy | The [DNS names](../guides/network-policy.md#egress-by-dns-name) that its pods may reach.
       external-ip-ranges: Namespace `kube-system` | The addresses that [Services](../guides/services.md) may use as external IPs.
+      erase-on-delete: Claim | `true` erases its built-in volume with it, instead of keeping a [deleted volume](../guides/storage.md#deleted-volumes).
+      backup-excluded-paths: Namespace, workload, pod template | The [host and NFS paths](../guides/backup.md#data-in-host-paths) that hold nothing to save, separated by commas.
+      tier: NetworkPolicy | `Baseline` makes it the namespace's [default](../guides/network-policy.md#baseline-policies).
       extra-create-metadata: CSIDriver | `false` keeps the claim's name out of the [driver's](../guides/storage.md) parameters.
       first-request: Pod | `CONTAINER=URL` keeps the container unready until it has [answered one request](../guides/workloads.md#the-first-request).
       gateway: Namespace `kube-system` | `off` [switches the gateway off](../guides/gateway.md#using-another-controller).
@@ -163,6 +166,11 @@ sections:
       described: An object of a Compose project | Its manifest in the description that was last [released](../guides/deploy.md#your-own-changes).
       release release-failure: Workload | The release that last changed it, and one that was rolled back.
       release-info release-state release-author: A release's Secret | Its number and commit, its progress, and who made it.
+      deleted-volumes: Node, StoragePool | Its [deleted volumes](../guides/storage.md#deleted-volumes).
+      namespace-uid claim-labels: PersistentVolume | The UID of its claim's namespace, whose users may take it back after its deletion, and the labels that the claim then gets.
+      was-suspended: BackupSchedule | Its original was suspended, so [`backup resume`](../guides/restore.md#resuming-the-backups) leaves it so.
+      replicas-before-restore: StatefulSet | Its replicas, while [`restore --replace-data`](../guides/restore.md#existing-objects) has scaled it down.
+      stands-for: Secret `kube-system/holdfast-cluster-ca` | The cluster CA whose rotation retires this root of the issuer `cluster-ca`.
       restored-from: Any object | The backup that it came from.
       restores-claim: A restore's helper | The claim that it works for.
       standby standby-data standby-incoming: A standby's objects | Their standby, and the data that a claim has or is receiving.
@@ -224,7 +232,7 @@ others: >
   holdfast.dev/dependencies holdfast.dev/federation holdfast.dev/gateway-for holdfast.dev/grpc
   holdfast.dev/has-available-replicas holdfast.dev/imported holdfast.dev/init-container
   holdfast.dev/delete-machines holdfast.dev/node-pool holdfast.dev/node-pool-uid
-  holdfast.dev/erase-disks
+  holdfast.dev/erase-disks holdfast.dev/site-copy holdfast.dev/cluster-ca
   holdfast.dev/lease-over holdfast.dev/leaving holdfast.dev/local holdfast.dev/on-node
   holdfast.dev/operation holdfast.dev/operation-result holdfast.dev/placed-from
   holdfast.dev/placed-revision holdfast.dev/pod-priority holdfast.dev/pod-routing
