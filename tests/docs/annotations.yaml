@@ -31,6 +31,7 @@ sections:
       erase-on-delete: Claim | `true` erases its built-in volume with it, instead of keeping a [deleted volume](../guides/storage.md#deleted-volumes).
       backup-excluded-paths: Namespace, workload, pod template | The [host and NFS paths](../guides/backup.md#data-in-host-paths) that hold nothing to save, separated by commas.
       tier: NetworkPolicy | `Baseline` makes it the namespace's [default](../guides/network-policy.md#baseline-policies).
+      ignore-annotations: Ingress, HTTPRoute, GRPCRoute | The [annotations of other controllers](../guides/ingress.md#other-controllers-annotations) that protect nothing, separated by commas.
       extra-create-metadata: CSIDriver | `false` keeps the claim's name out of the [driver's](../guides/storage.md) parameters.
       first-request: Pod | `CONTAINER=URL` keeps the container unready until it has [answered one request](../guides/workloads.md#the-first-request).
       gateway: Namespace `kube-system` | `off` [switches the gateway off](../guides/gateway.md#using-another-controller).
@@ -171,6 +172,8 @@ sections:
       was-suspended: BackupSchedule | Its original was suspended, so [`backup resume`](../guides/restore.md#resuming-the-backups) leaves it so.
       replicas-before-restore: StatefulSet | Its replicas, while [`restore --replace-data`](../guides/restore.md#existing-objects) has scaled it down.
       stands-for: Secret `kube-system/holdfast-cluster-ca` | The cluster CA whose rotation retires this root of the issuer `cluster-ca`.
+      served-unprotected: Ingress | The annotations without whose protection [it is still served](../guides/ingress.md#other-controllers-annotations) after an upgrade.
+      gateway-fails-closed: Service `kube-system/holdfast-ingress` | The upgrade has marked those Ingresses.
       restored-from: Any object | The backup that it came from.
       restores-claim: A restore's helper | The claim that it works for.
       standby standby-data standby-incoming: A standby's objects | Their standby, and the data that a claim has or is receiving.
