@@ -251,7 +251,7 @@ others: >
   kubernetes.io/legacy-unknown kubernetes.io/metadata.name kubernetes.io/name
   kubernetes.io/no-provisioner kubernetes.io/os kubernetes.io/portworx-volume kubernetes.io/role
   kubernetes.io/service-account-token kubernetes.io/service-name kubernetes.io/ssh-auth
-  kubernetes.io/tls kubernetes.io/vsphere-volume kubernetes.io/wss meta.k8s.io/
+  kubernetes.io/tls kubernetes.io/vsphere-volume kubernetes.io/wss meta.k8s.io/ meta.helm.sh/
   multicluster.kubernetes.io/service-name multicluster.kubernetes.io/source-cluster
   network.compose.holdfast.dev/ networking.k8s.io/service-cidr-finalizer
   nginx.ingress.kubernetes.io/ node-role.kubernetes.io/* node.cloudprovider.kubernetes.io/
