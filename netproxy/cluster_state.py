@@ -20,8 +20,7 @@ from holdfast.api import ip_families
 from holdfast.api.clusternetworks.v1.clusternetworks_pb2 import ClusterNetwork
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
-from holdfast.api.features.network import cluster_network
-from holdfast.api.objects import load_balancer_pool, topology, unreachable
+from holdfast.api.objects import load_balancer_pool, network_access, topology, unreachable
 from holdfast.api.objects.address_holder import holder_rank
 from holdfast.api.objects.network_probes import NetworkProbeKind
 from holdfast.api.objects.node_network import report_of
@@ -47,7 +46,7 @@ from holdfast.netproxy.wireguard.peers import MeshNode, encryption_of
 SERVICES = "services"
 ENDPOINT_SLICES = "endpointslices.discovery.k8s.io"
 NODES = "nodes"
-NETWORKS = cluster_network.RESOURCE
+NETWORKS = network_access.NETWORKS
 
 Key = tuple[str, str]
 """The namespace and name of an object."""
@@ -240,7 +239,7 @@ class ProxyState:
         """Return the objects for a snapshot in their wire format, by resource."""
         encoded = {resource: list(objects.values()) for resource, objects in self._objects.items()}
         # An upgrade that is rolled back needs a snapshot without kinds that it did not have.
-        if self.network is None or not cluster_network.is_closed(self.network):
+        if self.network is None or not network_access.is_closed(self.network):
             del encoded[NETWORKS]
         return encoded
 

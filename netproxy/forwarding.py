@@ -23,10 +23,10 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api import ip_families
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
-from holdfast.api.features.gateway import gateway
 from holdfast.api.ip_families import parse_address
 from holdfast.api.objects import backend_weights, topology
 from holdfast.api.objects.external_ips import is_externally_accessible
+from holdfast.api.objects.network_access import has_private_node_ports
 from holdfast.api.objects.service_proxy import HEADLESS_LABEL, PROXY_NAME_LABEL
 
 if TYPE_CHECKING:
@@ -285,7 +285,7 @@ def _service_port(
         external_ips=_addresses(spec.externalIPs, family),
         internal_targets=local if internal_local else None,
         distant=tuple(sorted(ready_endpoints.keys() - preferred)) if is_udp else (),
-        has_private_node_port=bool(port.nodePort) and gateway.has_private_node_ports(service),
+        has_private_node_port=bool(port.nodePort) and has_private_node_ports(service),
     )
     if is_udp and (backends := _weighted_backends(port, slices)):
         # The weights hold only if each node uses all endpoints, whatever the traffic policies are.

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from holdfast.api import ip_families, node_addresses
-from holdfast.api.features.network.cluster_network import allowed_ranges, is_closed
+from holdfast.api.objects.network_access import allowed_ranges, is_closed
 from holdfast.api.objects.node_network import OTHER_ADDRESSES_MAX, report_of
 
 if TYPE_CHECKING:

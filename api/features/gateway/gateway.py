@@ -8,16 +8,17 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from holdfast.api.objects.labels import GATEWAY_SWITCH_ANNOTATION
+from holdfast.api.objects.network_access import GATEWAY_SERVICE_LABEL
 
 if TYPE_CHECKING:
-    from holdfast.api.core.v1.core_pb2 import Namespace, Service
+    from holdfast.api.core.v1.core_pb2 import Namespace
 
 CONTROLLER_NAME = "holdfast.dev/gateway"
 """The controller of the IngressClasses and GatewayClasses that the built-in gateway serves."""
 CLASS_NAME = "holdfast"
 """The name of the IngressClass and of the GatewayClass that every cluster has."""
 
-SERVICE_LABEL = "holdfast.dev/gateway-for"
+SERVICE_LABEL = GATEWAY_SERVICE_LABEL
 """The label of the Services through which clients reach the gateway: "Ingress" or "Gateway"."""
 
 SETTINGS_NAMESPACE = "kube-system"
@@ -44,17 +45,6 @@ TCP_ROUTES = f"tcproutes.{GROUP}"
 UDP_ROUTES = f"udproutes.{GROUP}"
 BACKEND_TLS_POLICIES = f"backendtlspolicies.{GROUP}"
 REFERENCE_GRANTS = f"referencegrants.{GROUP}"
-
-
-def has_private_node_ports(service: Service) -> bool:
-    """Return whether a Service is the gateway's, and has its node ports only for the cluster.
-
-    They would publish its sites on every address of every node. Only a provider's load balancer
-    that is a proxy needs them, because it does not send its own address on.
-    """
-    ingress = service.status.loadBalancer.ingress
-    is_proxied = any(item.ipMode == "Proxy" or not item.ip for item in ingress)
-    return SERVICE_LABEL in service.metadata.labels and not is_proxied
 
 
 def is_switched_off(settings: Namespace) -> bool:

@@ -14,8 +14,8 @@ from holdfast.api.features.network.cluster_network import (
     NAME,
     RESOURCE,
     EncryptionMode,
-    NetworkAccess,
 )
+from holdfast.api.objects.network_access import NetworkAccess
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client

@@ -7,16 +7,16 @@ from __future__ import annotations
 
 import math
 from enum import StrEnum
-from ipaddress import IPv4Network, IPv6Network, collapse_addresses, ip_network
 from typing import TYPE_CHECKING
 
-from holdfast.api import ip_families, times
+from holdfast.api import times
+from holdfast.api.objects.network_access import NETWORKS, NetworkAccess, is_closed, parse_source
 
 if TYPE_CHECKING:
     from holdfast.api.clusternetworks.v1.clusternetworks_pb2 import ClusterNetwork
     from holdfast.api.objects.field_errors import FieldErrors
 
-RESOURCE = "clusternetworks.holdfast.dev"
+RESOURCE = NETWORKS
 NAME = "default"
 KEY = (RESOURCE, "", NAME)
 ROTATION_INTERVAL_S_MIN = 3600
@@ -27,13 +27,6 @@ OPEN_EFFECT = (
     "any machine that can send to a node reaches the gateway's node ports and, with a route, all "
     "pods and Services"
 )
-
-
-class NetworkAccess(StrEnum):
-    """The values of `spec.access`. A cluster that has only been upgraded has none, and is open."""
-
-    CLOSED = "Closed"
-    OPEN = "Open"
 
 
 class EncryptionMode(StrEnum):
@@ -60,11 +53,6 @@ class EncryptionPhase(StrEnum):
 CHANGING = (EncryptionPhase.ENABLING, EncryptionPhase.DISABLING)
 
 
-def is_closed(network: ClusterNetwork) -> bool:
-    """Return whether machines outside the cluster reach only what is published."""
-    return network.spec.access == NetworkAccess.CLOSED
-
-
 def access_summary(network: ClusterNetwork) -> str:
     """Return a sentence without a period that says who can reach what is not published."""
     if not is_closed(network):
@@ -72,23 +60,6 @@ def access_summary(network: ClusterNetwork) -> str:
     sources = ", ".join(network.spec.allowedSources)
     others = f"other machines, except for {sources}," if sources else "other machines"
     return f"the network is closed: {others} reach only what is published"
-
-
-def allowed_ranges(network: ClusterNetwork, family: str) -> list[ip_families.IpRange]:
-    """Return the allowed sources of an IP family as sorted, disjoint ranges."""
-    ranges = [_parse_source(text) for text in network.spec.allowedSources]
-    if family == ip_families.IPV4:
-        return list(collapse_addresses(cidr for cidr in ranges if isinstance(cidr, IPv4Network)))
-    return list(collapse_addresses(cidr for cidr in ranges if isinstance(cidr, IPv6Network)))
-
-
-def _parse_source(text: str) -> ip_families.IpRange | None:
-    try:
-        cidr = ip_network(text)
-    except ValueError:
-        return None
-    is_mapped = isinstance(cidr, IPv6Network) and cidr.network_address.ipv4_mapped is not None
-    return None if is_mapped or "%" in text else cidr
 
 
 def rotation_interval_s(network: ClusterNetwork) -> float:
@@ -135,6 +106,6 @@ def _validate_access(network: ClusterNetwork, errors: FieldErrors) -> None:
         errors.too_many("spec.allowedSources", len(spec.allowedSources), SOURCES_MAX)
         return
     for index, text in enumerate(spec.allowedSources):
-        if _parse_source(text) is None:
+        if parse_source(text) is None:
             rule = "must be an address, or a CIDR range without host bits, such as 192.0.2.0/24"
             errors.invalid(f"spec.allowedSources[{index}]", text, rule)

@@ -10,7 +10,8 @@ import click
 
 from holdfast.api.escapes import printable
 from holdfast.api.features.network import client as networks
-from holdfast.api.features.network.cluster_network import MODES, NAME, NetworkAccess, access_summary
+from holdfast.api.features.network.cluster_network import MODES, NAME, access_summary
+from holdfast.api.objects.network_access import NetworkAccess
 from holdfast.api.times import time_text
 from holdfast.cli import session
 from holdfast.cli.session import ClusterTarget

@@ -18,6 +18,7 @@ from holdfast.api.features.gateway.routing.keys import SETTINGS_KEY
 from holdfast.api.features.network import cluster_network
 from holdfast.api.ip_families import parse_address
 from holdfast.api.objects import gateway_settings as annotated
+from holdfast.api.objects.network_access import is_closed
 from holdfast.api.rpc.v1.gateways_pb2 import GatewaySettings, RoutingItem
 
 if TYPE_CHECKING:
@@ -48,7 +49,7 @@ def settings_items(view: ClusterView, pod_ranges: Sequence[_Network]) -> list[Ro
 
 def _closed_family(view: ClusterView, pod_ranges: Sequence[_Network]) -> str:
     network = view.get(*cluster_network.KEY)
-    if len(pod_ranges) != 1 or network is None or not cluster_network.is_closed(network.message):
+    if len(pod_ranges) != 1 or network is None or not is_closed(network.message):
         return ""
     return ip_families.other(ip_families.family_of(pod_ranges[0]))
 

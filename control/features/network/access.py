@@ -14,10 +14,9 @@ from holdfast.api.features.network.cluster_network import (
     CLOSE_COMMAND,
     KEY,
     OPEN_EFFECT,
-    allowed_ranges,
-    is_closed,
 )
 from holdfast.api.kinds.indexes import NODE
+from holdfast.api.objects.network_access import allowed_ranges, is_closed
 from holdfast.api.recovery_steps import RecoveryStep
 from holdfast.control.features.network import nodes
 

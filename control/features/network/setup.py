@@ -15,9 +15,9 @@ from holdfast.api.features.network.cluster_network import (
     NAME,
     RESOURCE,
     EncryptionMode,
-    NetworkAccess,
 )
 from holdfast.api.features.network.paths import SERVICE
+from holdfast.api.objects.network_access import NetworkAccess
 from holdfast.api.rpc.v1.network_pb2 import MeasureNetworkRequest
 from holdfast.control.cache import Cache
 from holdfast.control.cluster.leader import TRANSIENT
