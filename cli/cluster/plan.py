@@ -24,7 +24,10 @@ RESTART_DELAY_MIN_S = 0.1
 RESTART_DELAY_MAX_S = 5.0
 BRIDGE = "holdfast-pods"
 """The pod network's bridge in each node's namespace. This is the node agent's default."""
-EVICTION = "memory.available<100Mi,nodefs.available<256Mi,imagefs.available<256Mi"
+EVICTION = (
+    "memory.available<100Mi,nodefs.available<256Mi,imagefs.available<256Mi,"
+    "nodefs.inodesFree<5000,imagefs.inodesFree<5000"
+)
 """The nodes' hard eviction thresholds.
 
 They are absolute, because percentages of a disk that is shared with other software would be too
