@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from prometheus_client.metrics_core import Metric
 
 from holdfast.control.monitoring.families import counter, gauge, histogram
-from holdfast.control.raft.ready import RaftRole
+from holdfast.control.raft.core.role import RaftRole
 from holdfast.control.raft.shell.interfaces import MemberState
 from holdfast.control.store.raft_engine import RaftEngine
 

@@ -2,11 +2,10 @@
 
 These parts perform no I/O:
 
-- `node` is the entry point (`RawNode`).
-- `messages`, `changes`, `ready` and `progress` define its inputs and outputs.
+- `core` has the roles and their rules. Start with `core.raft`, whose class `Raft` is one member.
+- `messages` and `changes` define what members send to each other and store in their logs.
 - `storage` and `log` hold the log, and `window` limits the work that is in progress on it.
-- `core` has the roles and their rules. Start with `core.raft`.
 
-`shell` drives the node and processes each Ready (a batch of the node's pending work) in order:
-persist, then send, then apply. `wire` carries messages between members over gRPC.
+`shell` gives the core its inputs and performs its effects: it writes the log, applies entries and
+sends messages. `wire` carries messages between members over gRPC.
 """

@@ -1,7 +1,7 @@
 """Errors raised by the Raft core and its storage.
 
 - A `StorageError` means that the log cannot serve an index. The core or its caller handles it.
-- A `StepError` means that a proposal or message was rejected and nothing changed.
+- A `ProposalDroppedError` means that a proposal was rejected and nothing changed.
 - A `RaftPanic` means a state that no correct run reaches, such as a lost log, another cluster's log
   or a buggy caller. The process must exit, because continuing could lose acknowledged data.
 
@@ -45,26 +45,8 @@ class SnapshotOutOfDateError(StorageError):
         super().__init__("a newer snapshot is already in place")
 
 
-class StepError(Exception):
-    """A message or proposal was rejected. The node's state is unchanged."""
-
-
-class ProposalDroppedError(StepError):
-    """There is no leader, leadership is being transferred, or too much is uncommitted. Retry."""
+class ProposalDroppedError(Exception):
+    """The member does not lead, is transferring leadership, or has too much uncommitted. Retry."""
 
     def __init__(self) -> None:
         super().__init__("this member cannot take a proposal now")
-
-
-class StepLocalError(StepError):
-    """A local message type arrived from the network."""
-
-    def __init__(self) -> None:
-        super().__init__("a peer sent a message that only this member may create")
-
-
-class StepPeerNotFoundError(StepError):
-    """A response came from a node that is not in the configuration."""
-
-    def __init__(self) -> None:
-        super().__init__("the response comes from outside the group")

@@ -25,13 +25,8 @@ from holdfast.control.raft.changes import (
 )
 
 __all__ = [
-    "LOCAL_APPEND",
-    "LOCAL_APPLY",
-    "LOCAL_TARGETS",
-    "LOCAL_TYPES",
     "NONE",
     "NO_LIMIT",
-    "RESPONSE_TYPES",
     "ConfChange",
     "ConfChangeSingle",
     "ConfChangeTransition",
@@ -54,9 +49,6 @@ __all__ = [
 NONE: Final = 0  # the ID that means "no leader" or "no vote"
 NO_LIMIT: Final = 2**64 - 1
 """The value of a byte limit that never applies."""
-LOCAL_APPEND: Final = 2**64 - 1  # pseudo id of the local log writer (asynchronous mode)
-LOCAL_APPLY: Final = 2**64 - 2  # pseudo id of the local state machine (asynchronous mode)
-LOCAL_TARGETS: Final = frozenset((LOCAL_APPEND, LOCAL_APPLY))
 
 
 class EntryType(IntEnum):
@@ -147,12 +139,8 @@ class RaftSnapshot(NamedTuple):
 
 
 class MessageType(StrEnum):
-    """The type of a message. Local types are never accepted from the network."""
+    """The type of a message between members."""
 
-    HUP = auto()  # local: start an election
-    SEND_HEARTBEATS = auto()  # local: send heartbeats
-    PROP = auto()
-    """Propose new entries."""
     APP = auto()
     """Append entries to a follower's log (AppendEntries)."""
     APP_RESP = auto()
@@ -164,46 +152,11 @@ class MessageType(StrEnum):
     """Install a snapshot on a follower."""
     HEARTBEAT = auto()
     HEARTBEAT_RESP = auto()
-    UNREACHABLE = auto()  # local: the transport lost a peer
-    SNAP_STATUS = auto()  # local: the result of a snapshot transfer
-    CHECK_QUORUM = auto()  # local
     TRANSFER_LEADER = auto()
     TIMEOUT_NOW = auto()
     """Tell the target of a leadership transfer to campaign immediately."""
     READ_INDEX = auto()
     READ_INDEX_RESP = auto()
-    STORAGE_APPEND = auto()  # local: to LOCAL_APPEND
-    STORAGE_APPEND_RESP = auto()  # local: from LOCAL_APPEND
-    STORAGE_APPLY = auto()  # local: to LOCAL_APPLY
-    STORAGE_APPLY_RESP = auto()  # local: from LOCAL_APPLY
-    FORGET_LEADER = auto()
-
-
-LOCAL_TYPES: Final = frozenset(
-    (
-        MessageType.HUP,
-        MessageType.SEND_HEARTBEATS,
-        MessageType.UNREACHABLE,
-        MessageType.SNAP_STATUS,
-        MessageType.CHECK_QUORUM,
-        MessageType.STORAGE_APPEND,
-        MessageType.STORAGE_APPEND_RESP,
-        MessageType.STORAGE_APPLY,
-        MessageType.STORAGE_APPLY_RESP,
-    )
-)
-RESPONSE_TYPES: Final = frozenset(
-    (
-        MessageType.APP_RESP,
-        MessageType.VOTE_RESP,
-        MessageType.HEARTBEAT_RESP,
-        MessageType.UNREACHABLE,
-        MessageType.READ_INDEX_RESP,
-        MessageType.PRE_VOTE_RESP,
-        MessageType.STORAGE_APPEND_RESP,
-        MessageType.STORAGE_APPLY_RESP,
-    )
-)
 
 
 @dataclass(slots=True)
@@ -213,11 +166,6 @@ class RaftMessage:
     - APP: `entries` follow the entry identified by (`log_term`, `index`).
     - APP_RESP with `reject`: `index` is the rejected index, and (`log_term`, `reject_hint`) is a
       guess at where the logs match.
-    - STORAGE_APPEND: `term`, `vote` and `commit` are the hard state to write, or all 0 if it is
-      unchanged. `responses` are sent once the whole message is durable.
-    - STORAGE_APPEND_RESP: `index` is the number of the write that is durable.
-    - STORAGE_APPLY: `responses` are sent once the entries are applied.
-    - STORAGE_APPLY_RESP: `index` is that of the last applied entry.
     """
 
     type: MessageType
@@ -228,12 +176,10 @@ class RaftMessage:
     index: int = 0
     entries: Sequence[RaftEntry] = ()
     commit: int = 0
-    vote: int = NONE
     snapshot: RaftSnapshot | None = None
     reject: bool = False
     reject_hint: int = 0
     context: bytes = b""
-    responses: "Sequence[RaftMessage]" = ()
 
 
 def encode_conf_change(change: ConfChange | ConfChangeV2) -> RaftEntry:

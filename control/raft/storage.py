@@ -1,9 +1,9 @@
 """The interface through which the Raft core reads its log, and an in-memory implementation.
 
 The core only reads, and does so synchronously. It reads only entries that were reported as durable,
-and holds the rest itself while they are being written. The code that processes a Ready does the
+and holds the rest itself while they are being written. Whoever performs its effects does the
 writing. A control node keeps only the tail of its log in memory, in a subclass of `MemoryStorage`.
-Test scripts and the simulation keep the whole log in a `MemoryStorage`.
+Tests and the simulation keep the whole log in a `MemoryStorage`.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -139,24 +139,7 @@ class MemoryStorage:
         self._keep(range(index + 1, self._indexes.stop))
 
     def snapshot(self) -> RaftSnapshot:
-        """Return the latest created or applied snapshot, or an empty one if there is none."""
-        return self._snapshot
-
-    def create_snapshot(
-        self, index: int, conf_state: ConfState | None, data: bytes
-    ) -> RaftSnapshot:
-        """Create a snapshot of `data` at `index`, without compacting the log.
-
-        `conf_state` is the configuration at that index, or None if it has not changed.
-
-        Raises:
-            SnapshotOutOfDateError: The current snapshot is at least as new.
-        """
-        self._require_reached(index)
-        if index <= self._snapshot.index:
-            raise SnapshotOutOfDateError
-        members = self._snapshot.conf_state if conf_state is None else conf_state
-        self._snapshot = RaftSnapshot(index, self.term(index), members, data)
+        """Return the latest applied snapshot, or an empty one if there is none."""
         return self._snapshot
 
     def apply_snapshot(self, snapshot: RaftSnapshot) -> None:

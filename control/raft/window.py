@@ -40,9 +40,3 @@ class ByteWindow:
         batches = self.batches
         while batches and batches[0][0] <= index:
             self.used_bytes -= batches.popleft()[1]
-
-    def copy(self) -> "ByteWindow":
-        """Return an equal window that does not change with this one."""
-        window = ByteWindow(self.bytes_max, self.batches_max)
-        window.batches, window.used_bytes = self.batches.copy(), self.used_bytes
-        return window

@@ -11,10 +11,9 @@ from typing import ClassVar, Final
 from holdfast.control.raft.core.effects import RaftEffects, Redeliver, RoleEvent, SendAfterWrite
 from holdfast.control.raft.core.membership import is_voter
 from holdfast.control.raft.core.quorums import agreed
-from holdfast.control.raft.core.role import IN_EVERY_ROLE, MessageHandlers, RoleState
+from holdfast.control.raft.core.role import IN_EVERY_ROLE, MessageHandlers, RaftRole, RoleState
 from holdfast.control.raft.core.state import ServerState
 from holdfast.control.raft.messages import MessageType, RaftMessage
-from holdfast.control.raft.ready import RaftRole
 
 TRANSFER_CONTEXT: Final = b"transfer"
 """Marks the vote requests of a candidate that the leader has chosen as its successor."""

@@ -6,16 +6,19 @@ is durable.
 Pure module: no I/O, clock or randomness.
 """
 
-from collections.abc import Sequence
 from dataclasses import replace
 from typing import ClassVar
 
-from holdfast.control.raft.core.effects import LogLine, RaftEffects, RoleEvent, SendAfterWrite
+from holdfast.control.raft.core.effects import (
+    LogLine,
+    RaftEffects,
+    ReadConfirmed,
+    RoleEvent,
+    SendAfterWrite,
+)
 from holdfast.control.raft.core.membership import members_of
-from holdfast.control.raft.core.role import IN_EVERY_ROLE, MessageHandlers, RoleState
-from holdfast.control.raft.errors import ProposalDroppedError
-from holdfast.control.raft.messages import NONE, MessageType, RaftEntry, RaftMessage
-from holdfast.control.raft.ready import RaftRole, ReadState
+from holdfast.control.raft.core.role import IN_EVERY_ROLE, MessageHandlers, RaftRole, RoleState
+from holdfast.control.raft.messages import NONE, MessageType, RaftMessage
 
 
 class Follower(RoleState):
@@ -26,13 +29,11 @@ class Follower(RoleState):
     def has_live_leader(self) -> bool:
         """See RoleState."""
         state = self.state
-        return self.leader != NONE and state.timer.elapsed < state.config.election_tick
+        return self.leader != NONE and state.timer.elapsed < state.limits.election_ticks
 
-    def propose(self, entries: Sequence[RaftEntry], /) -> RaftEffects:
-        """Send the entries to the leader, or raise ProposalDroppedError."""
-        if self.leader == NONE or self.state.config.disable_proposal_forwarding:
-            raise ProposalDroppedError
-        return (RaftMessage(MessageType.PROP, self.leader, self.state.id, entries=entries),)
+    def forget_leader(self) -> None:
+        """See RoleState."""
+        self.leader = NONE
 
     def on_append(self, append: RaftMessage) -> RaftEffects:
         """Add the leader's entries if the log has their predecessor (dissertation 3.5)."""
@@ -87,13 +88,7 @@ class Follower(RoleState):
         """Answer a read that the leader has confirmed."""
         if len(response.entries) != 1:
             return ()
-        return (ReadState(response.index, response.entries[0].data),)
-
-    def on_forget_leader(self, _message: RaftMessage) -> RaftEffects:
-        """Stop protecting the leader from elections, unless its reads rely on that."""
-        if not self.state.config.reads_by_lease:
-            self.leader = NONE
-        return ()
+        return (ReadConfirmed(response.index, response.entries[0].data),)
 
     def _follow(self, leader: int) -> None:
         if leader == self.leader:
@@ -132,5 +127,4 @@ class Follower(RoleState):
         MessageType.TRANSFER_LEADER: on_request_for_leader,
         MessageType.READ_INDEX: on_request_for_leader,
         MessageType.READ_INDEX_RESP: on_read_response,
-        MessageType.FORGET_LEADER: on_forget_leader,
     }

@@ -9,19 +9,24 @@ retry of its own.
 Pure module: no I/O, clock or randomness.
 """
 
-from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import ClassVar
 
 from holdfast.control.raft.changes import ConfChangeV2
 from holdfast.control.raft.core import membership
-from holdfast.control.raft.core.effects import LogLine, RaftEffect, RaftEffects, RoleEvent
+from holdfast.control.raft.core.effects import (
+    LogLine,
+    RaftEffect,
+    RaftEffects,
+    ReadConfirmed,
+    RoleEvent,
+)
 from holdfast.control.raft.core.quorums import agreed
 from holdfast.control.raft.core.reads import ReadRounds
 from holdfast.control.raft.core.replica import Replica
-from holdfast.control.raft.core.role import IN_EVERY_ROLE, MessageHandlers, RoleState
+from holdfast.control.raft.core.role import IN_EVERY_ROLE, MessageHandlers, RaftRole, RoleState
 from holdfast.control.raft.core.state import ServerState
-from holdfast.control.raft.errors import ProposalDroppedError, StepError
+from holdfast.control.raft.errors import ProposalDroppedError
 from holdfast.control.raft.messages import (
     NONE,
     MessageType,
@@ -29,9 +34,7 @@ from holdfast.control.raft.messages import (
     RaftMessage,
     decode_conf_change,
     encode_conf_change,
-    payload_size,
 )
-from holdfast.control.raft.ready import RaftRole, ReadState
 from holdfast.control.raft.window import ByteWindow
 
 
@@ -56,7 +59,7 @@ class Leader(RoleState):
         self.term_start = state.log.last_index() + 1  # the index of this term's first entry
         # The last entry that may be a configuration change. Any inherited entry may be one.
         self.change_index = self.term_start - 1
-        self.backlog = ByteWindow(state.config.max_uncommitted_bytes)  # proposed, not applied
+        self.backlog = ByteWindow(state.limits.uncommitted_bytes)  # proposed, not applied
         self.reads = ReadRounds()
         self.transfer: LeadershipTransfer | None = None
         self.heartbeat_elapsed = 0
@@ -70,7 +73,7 @@ class Leader(RoleState):
     def begin(self) -> RaftEffects:
         """Append an empty entry, whose commit shows which earlier entries are committed."""
         self.state.timer.restart()  # It stands still until this member steps down.
-        self.append([RaftEntry()])
+        self.append(RaftEntry())
         return ()
 
     def campaign(self) -> RaftEffects:
@@ -87,17 +90,17 @@ class Leader(RoleState):
         """Count one tick for the heartbeats, the peers' silence and the transfer."""
         for peer in self._peers:
             peer.tick()
-        if self.state.config.check_quorum and (step_down := self.check_quorum()):
+        if step_down := self.check_quorum():
             return step_down
         self.heartbeat_elapsed += 1
-        if self.heartbeat_elapsed >= self.state.config.heartbeat_tick:
+        if self.heartbeat_elapsed >= self.state.limits.heartbeat_ticks:
             self.heartbeat_elapsed = 0
             self.request_heartbeats()
         return () if self.transfer is None else self._tick_transfer(self.transfer)
 
     def check_quorum(self) -> RaftEffects:
         """Step down after the average election timeout without a quorum (dissertation 6.2)."""
-        replicas, limit = self.replicas, self.state.config.election_tick * 3 // 2
+        replicas, limit = self.replicas, self.state.limits.election_ticks * 3 // 2
         for peer in self._peers:
             if peer.silent_ticks >= limit:
                 is_held = agreed(self.state.conf, lambda each: replicas[each].silent_ticks < limit)
@@ -117,50 +120,32 @@ class Leader(RoleState):
         """Make a heartbeat to every peer due."""
         self.is_heartbeat_due = self.needs_sync = True
 
-    def propose(self, entries: Sequence[RaftEntry], /) -> RaftEffects:
-        """Append entries to the log. An unacceptable configuration change becomes an empty entry.
+    def propose(self, entry: RaftEntry, /) -> RaftEffects:
+        """Append an entry to the log. An unacceptable configuration change becomes an empty entry.
 
         Raises:
             ProposalDroppedError: Leadership is being transferred, this member was removed, or too
                 much is waiting to be applied.
-            StepError: There is no entry, or a configuration change is malformed.
         """
-        if not entries:
-            raise StepError("a proposal needs at least one entry")
-        state, backlog, size_bytes = self.state, self.backlog, payload_size(entries)
+        state, backlog, size_bytes = self.state, self.backlog, len(entry.data)
         backlog.finish(state.log.applied)
         is_too_much = backlog.used_bytes and backlog.used_bytes + size_bytes > backlog.bytes_max
         if self.transfer or state.id not in self.replicas or (size_bytes and is_too_much):
             raise ProposalDroppedError
         lines: RaftEffects = ()
-        if any(entry.type for entry in entries):
-            entries, lines = self._admit_changes(entries)
-        self.append(entries)
+        if entry.type and (change := decode_conf_change(entry)) is not None:
+            if objection := self._objection_to(change.as_v2()):
+                entry, lines = RaftEntry(), (LogLine(f"drops a configuration change: {objection}"),)
+            else:
+                self.change_index = state.log.last_index() + 1
+        self.append(entry)
         if size_bytes:
             backlog.begin(state.log.last_index(), size_bytes)
         return lines
 
-    def _admit_changes(self, entries: Sequence[RaftEntry]) -> tuple[list[RaftEntry], RaftEffects]:
-        try:
-            changes = [decode_conf_change(entry) for entry in entries]
-        except ValueError as error:
-            raise StepError(f"a configuration change is malformed: {error}") from error
-        admitted, lines = list(entries), []
-        for position, change in enumerate(changes):
-            if change is None:
-                continue
-            if objection := self._objection_to(change.as_v2()):
-                admitted[position] = RaftEntry()
-                lines.append(LogLine(f"drops a configuration change: {objection}"))
-            else:
-                self.change_index = self.state.log.last_index() + 1 + position
-        return admitted, lines
-
     def _objection_to(self, change: ConfChangeV2) -> str:
         """Allow one change at a time (dissertation 4.1), and only one that can be applied."""
         state = self.state
-        if state.config.disable_conf_change_validation:
-            return ""
         if self.change_index > state.log.applied:
             return f"entry {self.change_index} must be applied first"
         try:
@@ -169,11 +154,10 @@ class Leader(RoleState):
             return str(error)
         return ""
 
-    def append(self, entries: Sequence[RaftEntry]) -> None:
-        """Give entries their indexes and this term, and add them to the log without any check."""
+    def append(self, entry: RaftEntry) -> None:
+        """Give an entry its index and this term, and add it to the log without any check."""
         term, log = self.state.term, self.state.log
-        numbered = enumerate(entries, log.last_index() + 1)
-        log.unstable.put([RaftEntry(index, term, each.type, each.data) for index, each in numbered])
+        log.unstable.put([RaftEntry(log.last_index() + 1, term, entry.type, entry.data)])
         self.needs_sync = True
 
     def on_written(self) -> RaftEffects:
@@ -242,7 +226,7 @@ class Leader(RoleState):
         if target == state.id:
             self.transfer = None
             return ()
-        self.transfer = LeadershipTransfer(target, state.config.election_tick)
+        self.transfer = LeadershipTransfer(target, state.limits.election_ticks)
         return (LogLine(f"transfers leadership of term {state.term} to {target:x}"),)
 
     def on_conf_changed(self) -> RaftEffects:
@@ -252,7 +236,7 @@ class Leader(RoleState):
         self.advance_commit()
         if self.transfer and not membership.is_voter(state.conf, self.transfer.target):
             self.transfer = None
-        if state.config.step_down_on_removal and not membership.is_voter(state.conf, state.id):
+        if not membership.is_voter(state.conf, state.id):
             return (*self.sync(), RoleEvent.REMOVED_AS_VOTER)
         return ()
 
@@ -284,7 +268,7 @@ class Leader(RoleState):
     def _sync_joint_configuration(self) -> None:
         log = self.state.log
         if self.change_index <= log.applied and self.transfer is None:
-            self.append([encode_conf_change(ConfChangeV2())])
+            self.append(encode_conf_change(ConfChangeV2()))
             self.change_index = log.last_index()
 
     def _sync_reads(self) -> RaftEffects:
@@ -295,8 +279,6 @@ class Leader(RoleState):
             reads.begin(state.log.committed)
             self._own.read_round = reads.latest
         confirmed = agreed(state.conf, lambda voter: replicas[voter].read_round)
-        if state.config.reads_by_lease and self._holds_lease():
-            confirmed = reads.latest
         if begins_round and confirmed < reads.latest:
             self.is_heartbeat_due = True
         if not reads.open or confirmed < reads.open[0].number:
@@ -307,15 +289,10 @@ class Leader(RoleState):
             for request in finished.requests
         ]
 
-    def _holds_lease(self) -> bool:
-        """Return whether a quorum still ignores candidates (dissertation 6.4.1)."""
-        is_active = agreed(self.state.conf, lambda voter: self.replicas[voter].recent_active)
-        return bool(is_active) and self.transfer is None
-
     def _read_answer(self, request: RaftMessage, index: int) -> RaftEffect:
         state = self.state
         if request.sender in (NONE, state.id):
-            return ReadState(index, request.entries[0].data)
+            return ReadConfirmed(index, request.entries[0].data)
         kind = MessageType.READ_INDEX_RESP
         return RaftMessage(
             kind, request.sender, state.id, state.term, index=index, entries=request.entries

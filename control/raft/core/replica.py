@@ -22,8 +22,7 @@ from dataclasses import dataclass
 
 from holdfast.control.raft.core.state import ServerState
 from holdfast.control.raft.errors import CompactedError, RaftPanic, SnapshotUnavailableError
-from holdfast.control.raft.messages import NO_LIMIT, MessageType, RaftMessage, payload_size
-from holdfast.control.raft.progress import Progress, ProgressState
+from holdfast.control.raft.messages import MessageType, RaftMessage, payload_size
 from holdfast.control.raft.window import ByteWindow
 
 
@@ -74,39 +73,19 @@ class Replica:
         self.recent_active = False  # the member has responded within an election timeout
 
     @property
-    def state(self) -> ProgressState:
-        """The name of the mode in a status."""
-        return _STATES[type(self.mode)]
+    def is_streaming(self) -> bool:
+        """Whether the member's log is known to match, so that it gets each new entry at once."""
+        return isinstance(self.mode, Streaming)
 
     @property
     def pending_snapshot(self) -> int:
         """The index of the snapshot that is on its way, or 0."""
         return self.mode.snapshot_index if isinstance(self.mode, Installing) else 0
 
-    def report(self) -> Progress:
-        """Return a copy for a status."""
-        server, mode = self._server, self.mode
-        report = Progress(
-            self._new_window(),
-            match=self.match,
-            state=self.state,
-            recent_active=self.recent_active,
-            is_learner=self.id in server.conf.learners,
-        )
-        if isinstance(mode, Streaming):
-            report.inflights, report.sent_commit = mode.window.copy(), mode.commit_sent
-            report.next = server.log.last_index() + 1 if self.id == server.id else mode.next
-            report.is_waiting = not (mode.window.has_room or mode.is_due)
-        elif isinstance(mode, Probing):
-            report.next, report.is_waiting = mode.next, not mode.is_due
-        else:
-            report.next, report.pending_snapshot = mode.snapshot_index + 1, mode.snapshot_index
-        return report
-
     def tick(self) -> None:
         """Count a tick of silence."""
         self.silent_ticks += 1
-        if self.silent_ticks >= self._server.config.election_tick:
+        if self.silent_ticks >= self._server.limits.election_ticks:
             self.recent_active = False
 
     def on_acknowledged(self, index: int) -> None:
@@ -126,11 +105,9 @@ class Replica:
 
     def start_streaming(self) -> None:
         """Send everything after `match`."""
-        self.mode = Streaming(self.match + 1, self._new_window())
-
-    def _new_window(self) -> ByteWindow:
-        config = self._server.config
-        return ByteWindow(config.max_inflight_bytes or NO_LIMIT, config.max_inflight_msgs)
+        limits = self._server.limits
+        window = ByteWindow(limits.inflight_bytes, limits.inflight_messages)
+        self.mode = Streaming(self.match + 1, window)
 
     def on_rejected(self, index: int, possible_match: int) -> None:
         """Record that the member lacks the entry at `index`, and all after `possible_match`."""
@@ -197,7 +174,7 @@ class Replica:
         log_term = log.term(first - 1)
         if log_term is None:
             return None
-        max_bytes = server.config.max_size_per_msg
+        max_bytes = server.limits.bytes_per_message
         try:
             entries = log.slice(first, last + 1, max_bytes) if first <= last else ()
         except CompactedError:
@@ -221,10 +198,3 @@ class Replica:
             raise RaftPanic(f"member {self.id:x} needs compacted entries, but there is no snapshot")
         self.mode = Installing(snapshot.index)
         return (RaftMessage(MessageType.SNAP, self.id, server.id, server.term, snapshot=snapshot),)
-
-
-_STATES = {
-    Probing: ProgressState.PROBE,
-    Streaming: ProgressState.REPLICATE,
-    Installing: ProgressState.SNAPSHOT,
-}

@@ -7,17 +7,26 @@ message is from the role's term, or is a pre-vote for a later one.
 Pure module: no I/O, clock or randomness.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
+from enum import StrEnum, auto
 from typing import Any, ClassVar, TypeAlias
 
 from holdfast.control.raft.core.effects import RaftEffects, RoleEvent, SendAfterWrite
 from holdfast.control.raft.core.state import ServerState
 from holdfast.control.raft.errors import ProposalDroppedError
 from holdfast.control.raft.messages import NONE, MessageType, RaftEntry, RaftMessage
-from holdfast.control.raft.ready import RaftRole
 
 MessageHandlers: TypeAlias = Mapping[MessageType, Callable[[Any, RaftMessage], RaftEffects]]
 """The method that a role has for each type of message. It ignores all other types."""
+
+
+class RaftRole(StrEnum):
+    """The name of a member's role in its current term."""
+
+    FOLLOWER = auto()
+    CANDIDATE = auto()
+    LEADER = auto()
+    PRE_CANDIDATE = auto()
 
 
 class RoleState:
@@ -52,9 +61,12 @@ class RoleState:
         """Start an election now, if this member may."""
         return (RoleEvent.ELECTION_BECAME_DUE,) if self.state.may_campaign() else ()
 
-    def propose(self, _entries: Sequence[RaftEntry], /) -> RaftEffects:
-        """Take entries for the log, or raise ProposalDroppedError."""
+    def propose(self, _entry: RaftEntry, /) -> RaftEffects:
+        """Take an entry for the log, or raise ProposalDroppedError."""
         raise ProposalDroppedError
+
+    def forget_leader(self) -> None:
+        """Stop protecting another member's leadership from elections."""
 
     def on_written(self) -> RaftEffects:
         """React to the end of a write to the disk."""
@@ -67,10 +79,6 @@ class RoleState:
     def has_live_leader(self) -> bool:
         """Return whether a leader is known to have worked within the shortest election timeout."""
         return False
-
-    def on_proposal(self, message: RaftMessage) -> RaftEffects:
-        """Take the entries that another member has forwarded."""
-        return self.propose(message.entries)
 
     def on_vote_request(self, request: RaftMessage) -> RaftEffects:
         """Grant or deny this term's vote (dissertation 3.4).
@@ -105,7 +113,6 @@ class RoleState:
 
 
 IN_EVERY_ROLE: MessageHandlers = {
-    MessageType.PROP: RoleState.on_proposal,
     MessageType.VOTE: RoleState.on_vote_request,
     MessageType.PRE_VOTE: RoleState.on_pre_vote_request,
 }

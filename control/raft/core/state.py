@@ -5,11 +5,14 @@ Everything else belongs to one role, and ends with it.
 Pure module: no I/O, clock or randomness.
 """
 
+from collections.abc import Callable
+
 from holdfast.control.raft.core import membership
-from holdfast.control.raft.core.config import RaftConfig
+from holdfast.control.raft.core.limits import RaftLimits
 from holdfast.control.raft.errors import RaftPanic
 from holdfast.control.raft.log.log import RaftLog
 from holdfast.control.raft.messages import NONE, ConfState
+from holdfast.control.raft.storage import LogStorage
 
 
 class ElectionTimer:
@@ -18,39 +21,48 @@ class ElectionTimer:
     A newer term alone is no such reason, so a candidate that cannot win delays nobody who can.
     """
 
-    __slots__ = ("_config", "elapsed", "timeout")
+    __slots__ = ("_randomness", "_shortest", "elapsed", "timeout")
 
-    def __init__(self, config: RaftConfig) -> None:
-        self._config = config
+    def __init__(self, shortest_ticks: int, randomness: Callable[[int], int]) -> None:
+        self._shortest = shortest_ticks
+        self._randomness = randomness
         self.restart()
 
     def restart(self) -> None:
         """Start from zero, with a new random timeout."""
-        shortest = self._config.election_tick
         self.elapsed = 0
-        self.timeout = shortest + self._config.randomness(shortest)
+        self.timeout = self._shortest + self._randomness(self._shortest)
 
 
 class ServerState:
     """A member's term, vote, log and configuration, and its election timer."""
 
-    __slots__ = ("conf", "config", "id", "log", "members", "term", "timer", "vote")
+    __slots__ = ("conf", "id", "limits", "log", "members", "term", "timer", "vote")
 
-    def __init__(self, config: RaftConfig) -> None:
-        """Load the state from `config.storage`. Raise RaftPanic if it is inconsistent."""
-        stored, conf = config.storage.initial_state()
-        self.config = config
-        self.id = config.id
+    def __init__(
+        self,
+        member: int,
+        storage: LogStorage,
+        applied: int,
+        limits: RaftLimits,
+        randomness: Callable[[int], int],
+    ) -> None:
+        """Load the state from `storage`. Raise RaftPanic if it is inconsistent."""
+        if member == NONE:
+            raise ValueError("a member's ID must not be 0, which stands for nobody")
+        stored, conf = storage.initial_state()
+        self.limits = limits
+        self.id = member
         self.term = stored.term
         self.vote = stored.vote
-        self.timer = ElectionTimer(config)
-        self.log = log = RaftLog(config.storage, config.max_applying_bytes)
+        self.timer = ElectionTimer(limits.election_ticks, randomness)
+        self.log = log = RaftLog(storage, limits.applying_bytes)
         if any(stored):
             _require_within("the stored commit index", stored.commit, log.applied, log.last_index())
             log.commit_to(stored.commit)
-        if config.applied > 0:
-            _require_within("the applied index", config.applied, log.applied, log.committed)
-            log.mark_applied(config.applied)
+        if applied > 0:
+            _require_within("the applied index", applied, log.applied, log.committed)
+            log.mark_applied(applied)
         self.restore_conf(conf)
 
     def enter_term(self, term: int, vote: int = NONE) -> None:

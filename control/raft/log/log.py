@@ -131,18 +131,18 @@ class RaftLog:
                 )
             self.committed = index
 
-    def dispatch_limit(self, durable_only: bool) -> int:
-        """Return the index up to which the state machine may be given entries now."""
+    def dispatch_limit(self) -> int:
+        """Return the index up to which the state machine may be given durable entries now."""
         buffer = self.unstable
         if self.is_dispatch_blocked or buffer.snapshot:
             return self.dispatched
-        return min(self.committed, buffer.start - 1) if durable_only else self.committed
+        return min(self.committed, buffer.start - 1)
 
-    def dispatch(self, durable_only: bool) -> Sequence[RaftEntry]:
+    def dispatch(self) -> Sequence[RaftEntry]:
         """Return the next committed entries for the state machine, as many as its window takes."""
         if self.dispatched >= self.committed:
             return ()
-        limit, window = self.dispatch_limit(durable_only), self.apply_window
+        limit, window = self.dispatch_limit(), self.apply_window
         if limit <= self.dispatched:
             return ()
         entries = self._read_committed(self.dispatched + 1, limit)

@@ -1,13 +1,13 @@
-"""Run one Raft member on asyncio, using the core's asynchronous storage writes.
+"""Run one Raft member on asyncio: give the core its inputs, and perform its effects.
 
-The core is the Raft state machine without I/O (`RawNode`), and to step it is to give it a message.
+The core is the Raft state machine without I/O (`Raft`), and to step it is to give it a message.
 The driver's owner runs the three `jobs` as tasks:
 
 - The step loop steps received messages, then ticks at most once, however late the tick is.
-- The write loop persists batches, and only then sends their responses.
+- The write loop persists batches, and only then sends their replies.
 - The apply loop feeds committed entries to the state machine.
 
-Any code that steps the core routes its output immediately. An error in any task is fatal, and the
+Any code that steps the core routes its effects immediately. An error in any task is fatal, and the
 owner must exit the process. When the disk is full, the driver discards all state that is not
 durable, as if the process had crashed and restarted. It does the same when a snapshot replaces a
 log that has diverged from the leader's, which the guard in `divergence` finds.
@@ -17,10 +17,13 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 
-from holdfast.control.raft.errors import ProposalDroppedError, StepError
+from holdfast.control.raft.core.raft import Raft
+from holdfast.control.raft.core.replica import Replica
+from holdfast.control.raft.core.role import RaftRole
+from holdfast.control.raft.errors import ProposalDroppedError
 from holdfast.control.raft.messages import (
     NONE,
     ConfChange,
@@ -31,8 +34,6 @@ from holdfast.control.raft.messages import (
     RaftMessage,
     decode_conf_change,
 )
-from holdfast.control.raft.node import RawNode
-from holdfast.control.raft.ready import RaftRole, RaftStatus
 from holdfast.control.raft.shell.appends import AppendQueue
 from holdfast.control.raft.shell.divergence import LogGuard
 from holdfast.control.raft.shell.interfaces import (
@@ -47,8 +48,7 @@ from holdfast.control.raft.shell.interfaces import (
 )
 from holdfast.control.raft.shell.reads import ReadIndexBatcher
 from holdfast.control.raft.shell.retention import compactable_index
-from holdfast.control.raft.shell.router import ReadyRouter
-from holdfast.control.raft.shell.settings import build_config
+from holdfast.control.raft.shell.router import EffectRouter
 from holdfast.control.raft.shell.timers import EarlyElection, TickTimer
 from holdfast.control.raft.shell.waiters import RaftWaiters
 from holdfast.control.raft.storage import LogStorage
@@ -95,14 +95,14 @@ class RaftDriver:
             setup.tuning.election_ticks, lambda _index, _term: None, lambda _description: None
         )
         self._refill: RaftMessage | None = None  # the snapshot that is to replace a diverged log
-        self._node = self._new_node()
+        self._raft = self._new_core()
         self._inbox: deque[RaftMessage] = deque()
         self._wake = asyncio.Event()  # wakes the step loop for a message or a tick
-        self._router = ReadyRouter(transport, self._new_appends())
         self._waiters = RaftWaiters()
         self._reads = ReadIndexBatcher(
-            setup.member, lambda context: self._node.read_index(context), setup.randomness
+            setup.member, lambda context: self._raft.read_index(context), setup.randomness
         )
+        self._router = EffectRouter(transport, self._guard, self._reads, self._new_appends())
         self._early_election = EarlyElection(setup, observer, self._campaign_early)
         self._flush_s = IDLE_FLUSH_S
         self._paused = False  # the disk is full or is being refilled, so nothing is stepped
@@ -113,7 +113,7 @@ class RaftDriver:
     def start(self) -> None:
         """Start the member. A sole voter campaigns immediately."""
         self._campaign_if_alone()
-        self._process_ready()
+        self._route_effects()
 
     def halt(self) -> None:
         """Stop stepping. The jobs finish their work, flush and exit."""
@@ -132,20 +132,21 @@ class RaftDriver:
 
         The core may still read later entries, even if the state machine has applied them.
         """
-        return self._node.raft.log.applied
+        return self._raft.log.applied
 
     @property
     def committed(self) -> int:
         """The highest index that is known to be committed."""
-        return self._node.raft.log.committed
+        return self._raft.log.committed
 
     def compactable_index(self) -> int:
         """Return the index up to which no active peer needs the log."""
-        return compactable_index(self._node.raft)
+        return compactable_index(self._raft)
 
-    def status(self) -> RaftStatus:
-        """Return the core's status."""
-        return self._node.status()
+    @property
+    def replicas(self) -> Mapping[int, Replica]:
+        """What this member knows about each member's log. It is empty unless this one leads."""
+        return self._raft.replicas
 
     def receive(self, message: RaftMessage) -> None:
         """Queue a message from a peer. Drop it if the inbox is full."""
@@ -156,11 +157,11 @@ class RaftDriver:
     @property
     def awaits_snapshot(self) -> bool:
         """Whether a snapshot has been accepted but is not installed yet."""
-        return self._refill is not None or self._node.raft.log.unstable.snapshot is not None
+        return self._refill is not None or self._raft.log.unstable.snapshot is not None
 
     def needs_snapshot(self, message: RaftMessage) -> bool:
         """Return whether the log has diverged, so that this SNAP message must replace it."""
-        raft = self._node.raft
+        raft = self._raft
         return self._guard.needs_snapshot(message, raft.log, raft.term)
 
     def deliver_snapshot(self, message: RaftMessage) -> bool:
@@ -172,9 +173,9 @@ class RaftDriver:
             self._router.to_write.set()
             return True
         was_awaiting = self.awaits_snapshot
-        self._step(message)
+        self._raft.receive(message)
         accepted = self.awaits_snapshot and not was_awaiting
-        self._process_ready()
+        self._route_effects()
         return accepted
 
     def propose(self, data: bytes) -> tuple[int, int]:
@@ -186,9 +187,9 @@ class RaftDriver:
             ProposalDroppedError: This node is not the leader, leadership is being transferred, or
                 too much is uncommitted.
         """
-        if self._paused or self._node.raft.role is not RaftRole.LEADER:
+        if self._paused or self._raft.role is not RaftRole.LEADER:
             raise ProposalDroppedError
-        self._node.propose(data)
+        self._raft.propose(data)
         return self._finish_proposal()
 
     def propose_change(self, change: ConfChange | ConfChangeV2) -> tuple[int, int]:
@@ -196,16 +197,16 @@ class RaftDriver:
 
         If another change is in progress, the entry at the returned index has type NORMAL.
         """
-        if self._paused or self._node.raft.role is not RaftRole.LEADER:
+        if self._paused or self._raft.role is not RaftRole.LEADER:
             raise ProposalDroppedError
-        self._node.propose_conf_change(change)
+        self._raft.propose_change(change)
         return self._finish_proposal()
 
     def _finish_proposal(self) -> tuple[int, int]:
-        """Route the core's output after a proposal, and return the new entry's index and term."""
-        raft = self._node.raft
+        """Route the core's effects after a proposal, and return the new entry's index and term."""
+        raft = self._raft
         position = raft.log.last_index(), raft.term
-        self._process_ready()
+        self._route_effects()
         return position
 
     async def read_index(self) -> int:
@@ -215,7 +216,7 @@ class RaftDriver:
         """
         reader: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         self._reads.add(reader)
-        self._process_ready()
+        self._route_effects()
         return await reader
 
     async def wait_applied(self, index: int) -> None:
@@ -228,17 +229,17 @@ class RaftDriver:
 
     def transfer(self, member: int) -> None:
         """Start a leadership transfer. Success shows as a state change; failure is not reported."""
-        self._node.transfer_leader(member)
-        self._process_ready()
+        self._raft.transfer_leader(member)
+        self._route_effects()
 
     def unreachable(self, member: int) -> None:
         """Report that messages to this peer were dropped."""
-        self._node.report_unreachable(member)
+        self._raft.on_unreachable(member)
 
     def snapshot_sent(self, member: int, done: bool) -> None:
         """Report the result of sending a snapshot to this peer. `done` is whether it succeeded."""
-        self._node.report_snapshot(member, done)
-        self._process_ready()
+        self._raft.on_snapshot_ended(member, done)
+        self._route_effects()
 
     def connection_refused(self, member: int) -> None:
         """Report that this peer refuses connections, which means that its process has exited.
@@ -247,22 +248,22 @@ class RaftDriver:
         """
         if self._paused or member != self.view.leader or self.view.role is RaftRole.LEADER:
             return
-        self._node.forget_leader()
-        self._process_ready()
-        self._early_election.begin(self._node)
+        self._raft.forget_leader()
+        self._route_effects()
+        self._early_election.begin(self._raft)
 
     def resume(self) -> None:
         """Resume immediately if the member was paused by a full disk."""
         if self._paused and self._refill is None and self._router.applied.is_set():
-            self._resume_with_new_node()
+            self._resume_with_new_core()
 
-    def _campaign_early(self, node: RawNode) -> bool:
-        """Campaign early if `node` is still in use and has no leader. Return False otherwise."""
-        if node is not self._node or self._paused or self._halted or self.view.leader != NONE:
+    def _campaign_early(self, raft: Raft) -> bool:
+        """Campaign early if `raft` is still in use and has no leader. Return False otherwise."""
+        if raft is not self._raft or self._paused or self._halted or self.view.leader != NONE:
             return False
         if self.view.role in (RaftRole.FOLLOWER, RaftRole.PRE_CANDIDATE):
-            node.campaign()
-            self._process_ready()
+            raft.campaign()
+            self._route_effects()
         return True
 
     async def step_loop(self) -> None:
@@ -277,7 +278,7 @@ class RaftDriver:
                 if timer.due:
                     self._tick(is_late=timer.is_late)
                     timer.reschedule(self._tick_intervals())
-                self._process_ready()
+                self._route_effects()
                 if self._inbox:
                     self._wake.set()
                     await asyncio.sleep(0)
@@ -292,46 +293,37 @@ class RaftDriver:
                 self._step_screened(message)
 
     def _step_screened(self, message: RaftMessage) -> None:
-        raft = self._node.raft
+        raft = self._raft
         screened, reply = self._guard.screen(
             message, raft.log, raft.term, leads=raft.role is RaftRole.LEADER
         )
         if screened is not None:
-            self._step(screened)
+            self._raft.receive(screened)
         if reply is not None:
             self._transport.send([reply])
 
     def _tick_intervals(self) -> int:
         """Return the number of intervals until the next tick. Elections are never slowed down."""
-        if self.view.leads and len(self._node.raft.tracker.progress) == 1:
+        if self.view.leads and len(self._raft.state.members) == 1:
             return SOLE_TICK_INTERVALS
         return 1 if self.view.leader == NONE else self._setup.timeout_factor()
 
     def _tick(self, *, is_late: bool) -> None:
         if self._paused:
             return
-        self._node.tick()
+        self._raft.tick()
         self._reads.tick()
         self._guard.tick()
-        if is_late and self._node.raft.heartbeat_elapsed:
+        if is_late and self._raft.heartbeat_elapsed:
             # A busy leader misses ticks, but its followers do not, and they would depose it.
-            self._node.send_heartbeats()
+            self._raft.send_heartbeats()
 
-    def _step(self, message: RaftMessage) -> None:
+    def _route_effects(self) -> None:
+        """Route all pending effects of the core. An error here is fatal, whatever the caller."""
         try:
-            self._node.step(message)
-        except StepError:
-            return  # the sender has left the group, or a proposal found no leader
-
-    def _process_ready(self) -> None:
-        """Route all pending output of the core. An error here is fatal, whatever the caller."""
-        try:
-            node = self._node
-            while node.has_ready():
-                ready = node.ready()
-                self._router.route(self._guard.stamp(ready.messages))
-                if ready.read_states:
-                    self._reads.resolve(ready.read_states)
+            raft = self._raft
+            while raft.has_effects():
+                self._router.route(raft.take_effects())
             self._publish_state()
         except BaseException as error:
             self._observer.failed(error)
@@ -339,7 +331,7 @@ class RaftDriver:
 
     def _publish_state(self) -> None:
         """Notify waiters and the observer if the member's state has changed."""
-        raft = self._node.raft
+        raft = self._raft
         is_leader = raft.role is RaftRole.LEADER and self._led_term == raft.term
         view = MemberState(raft.term, raft.leader, raft.role, is_leader)
         if view != self.view:
@@ -357,7 +349,7 @@ class RaftDriver:
             batch = self._router.appends.take()
             if batch.snapshot:
                 await self._router.applied.wait()
-            node = self._node
+            raft = self._raft
             try:
                 await self._writer.write(batch)
             except LogFullError as error:
@@ -366,15 +358,15 @@ class RaftDriver:
             self._flush_s = IDLE_FLUSH_S
             if batch.snapshot:
                 self._notify_applied()
-            if node is self._node:
-                self._respond(batch.responses)
+            if raft is self._raft:
+                self._finish_write(batch)
             self._end_if_drained()
 
     async def _replace_log(self, message: RaftMessage) -> None:
         """Install a snapshot over a diverged log, and go on with a new core."""
         await self._router.applied.wait()
         assert message.snapshot
-        raft = self._node.raft
+        raft = self._raft
         vote = raft.vote if raft.term == message.term else NONE
         state = HardState(message.term, vote, message.snapshot.index)
         with suppress(LogFullError):  # The leader sends another snapshot.
@@ -382,7 +374,7 @@ class RaftDriver:
             self._guard.refilled()
         self._refill, self._led_term = None, 0
         self._router.appends = self._new_appends()
-        self._resume_with_new_node()
+        self._resume_with_new_core()
         self._notify_applied()
 
     def _end_if_drained(self) -> None:
@@ -392,7 +384,7 @@ class RaftDriver:
 
     async def _on_disk_full(self, batch: LogBatch, error: LogFullError) -> None:
         self._flush_s = FULL_RETRY_S
-        if batch.entries or batch.responses or batch.snapshot:
+        if batch.is_awaited:
             await self._pause_and_reset(error)
         if self._halted:  # applied changes that are not on disk are replayed after a restart
             self._ended = True
@@ -419,12 +411,13 @@ class RaftDriver:
         """Apply committed entries to the state machine, until halted."""
         while not self._ended:
             while self._router.applies:
-                message, node = self._router.applies.popleft(), self._node
-                for entry in message.entries:
+                batch, raft = self._router.applies.popleft(), self._raft
+                for entry in batch.entries:
                     await self._apply_entry(entry)
                 self._notify_applied()
-                if node is self._node and not self._paused:
-                    self._respond(message.responses)
+                if raft is self._raft and not self._paused:
+                    raft.on_applied(batch.entries[-1].index)
+                    self._route_effects()
                 self._router.to_write.set()
             self._router.applied.set()
             self._router.to_write.set()
@@ -433,15 +426,15 @@ class RaftDriver:
                 await self._router.to_apply.wait()
 
     async def _apply_entry(self, entry: RaftEntry) -> None:
-        if entry.index <= self._node.apply_floor():
+        if entry.index <= self._raft.apply_floor():
             return  # a pending snapshot covers this entry and has a newer configuration
         if entry.type is EntryType.NORMAL:
             await self._machine.apply(entry)
         else:
             change = decode_conf_change(entry)
             assert change is not None
-            self._machine.configure(entry, self._node.apply_conf_change(change))
-        raft = self._node.raft
+            self._machine.configure(entry, self._raft.apply_change(change))
+        raft = self._raft
         if raft.role is RaftRole.LEADER and entry.term == raft.term != self._led_term:
             self._led_term = raft.term
             self._publish_state()
@@ -450,16 +443,13 @@ class RaftDriver:
         """Wake the tasks that wait for an index that is now applied."""
         self._waiters.notify_applied(self._machine.applied)
 
-    def _respond(self, responses: Sequence[RaftMessage]) -> None:
-        outgoing = []
-        for message in responses:
-            if message.to == self._setup.member:
-                self._step(message)
-            else:
-                outgoing.append(message)
-        if outgoing:
-            self._transport.send(outgoing)
-        self._process_ready()
+    def _finish_write(self, batch: LogBatch) -> None:
+        """Report a durable batch to the core, and send the replies that have waited for it."""
+        if batch.number:
+            self._raft.on_written(batch.number)
+        if batch.replies:
+            self._transport.send(batch.replies)
+        self._route_effects()
 
     async def _pause_and_reset(self, error: LogFullError) -> None:
         """Pause after a full disk, and discard all state that is not durable.
@@ -469,26 +459,27 @@ class RaftDriver:
         """
         self._paused = True
         await self._router.applied.wait()
-        self._node = self._new_node()
+        self._raft = self._new_core()
         self._router.appends = self._new_appends()
         self._led_term = 0
         self._observer.disk_full(error)
         self._publish_state()
 
-    def _resume_with_new_node(self) -> None:
+    def _resume_with_new_core(self) -> None:
         """Resume after a full disk, with a new core that starts from the durable state."""
         self._paused = False
-        self._node = self._new_node()
+        self._raft = self._new_core()
         self._campaign_if_alone()
-        self._process_ready()
+        self._route_effects()
 
     def _campaign_if_alone(self) -> None:
         conf = self._log.initial_state()[1]
         if conf.voters == (self._setup.member,) and not conf.voters_outgoing:
-            self._node.campaign()
+            self._raft.campaign()
 
-    def _new_node(self) -> RawNode:
-        return RawNode(build_config(self._setup, self._log, self._machine.applied))
+    def _new_core(self) -> Raft:
+        setup = self._setup
+        return Raft(setup.member, self._log, self._machine.applied, setup.tuning, setup.randomness)
 
     def _new_appends(self) -> AppendQueue:
-        return AppendQueue(self._setup.tuning.batch_bytes, self._log.initial_state()[0])
+        return AppendQueue(self._setup.tuning.batch_bytes)

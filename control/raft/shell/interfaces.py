@@ -12,6 +12,8 @@ from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
+from holdfast.control.raft.core.limits import RaftLimits
+from holdfast.control.raft.core.role import RaftRole
 from holdfast.control.raft.messages import (
     ConfState,
     HardState,
@@ -19,7 +21,6 @@ from holdfast.control.raft.messages import (
     RaftMessage,
     RaftSnapshot,
 )
-from holdfast.control.raft.ready import RaftRole
 
 if TYPE_CHECKING:
     from holdfast.api.release import Release
@@ -41,8 +42,15 @@ class LogBatch:
     """Consecutive entries, which overwrite the log from their first index on."""
     snapshot: RaftSnapshot | None = None
     """Replaces the whole log, before `entries` are appended."""
-    responses: list[RaftMessage] = field(default_factory=list)
+    replies: list[RaftMessage] = field(default_factory=list)
     """Messages to send once the batch is durable."""
+    number: int = 0
+    """The number of the core's last write in the batch, or 0 if none has a number."""
+
+    @property
+    def is_awaited(self) -> bool:
+        """Whether anything waits for it, as in `WriteLog`."""
+        return bool(self.number or self.replies)
 
 
 class RaftLogWriter(Protocol):
@@ -174,23 +182,13 @@ class RaftObserver(Protocol):
         """Handle a fatal error in the core. The process must exit."""
 
 
-@dataclass(frozen=True, slots=True)
-class RaftTuning:
-    """The timing and limits of a driver."""
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RaftTuning(RaftLimits):
+    """The limits of the core, and the timing and limits of its driver."""
 
     tick_s: float = 0.02
-    election_ticks: int = 25
-    """Ticks without a leader before an election. The timeout is randomized up to twice this."""
-    heartbeat_ticks: int = 5
-    bytes_per_message: int = 1 << 20
-    inflight_messages: int = 64
-    """The limit on appends in flight to one peer. `inflight_bytes` limits their size."""
-    inflight_bytes: int = 16 << 20
-    applying_bytes: int = 8 << 20
-    """The limit on committed entries that are handed to the state machine but not yet applied."""
-    uncommitted_bytes: int = 64 << 20
     batch_bytes: int = 4 << 20
-    """The size limit of one log write, which always includes at least one STORAGE_APPEND."""
+    """The size limit of one batch, which always includes at least one `WriteLog`."""
     inbox: int = 4_096
     """The limit on received messages that wait to be stepped. Further messages are dropped."""
     early_election_delay_s: float = 0.15

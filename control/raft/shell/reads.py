@@ -11,7 +11,7 @@ from __future__ import annotations
 from asyncio import Future
 from collections.abc import Callable, Sequence
 
-from holdfast.control.raft.ready import ReadState
+from holdfast.control.raft.core.effects import ReadConfirmed
 from holdfast.control.raft.shell.interfaces import Randomness
 
 RETRY_TICKS = 10
@@ -42,15 +42,15 @@ class ReadIndexBatcher:
         if not self._in_flight:
             self._begin()
 
-    def resolve(self, states: Sequence[ReadState]) -> None:
+    def resolve(self, confirmed: Sequence[ReadConfirmed]) -> None:
         """Resolve the reads that the core has confirmed."""
-        for state in states:
-            if state.context != self._context:
+        for read in confirmed:
+            if read.context != self._context:
                 continue  # belongs to a round that has since been retried
             waiters, self._in_flight = self._in_flight, []
             for reader in waiters:
                 if not reader.done():
-                    reader.set_result(state.index)
+                    reader.set_result(read.index)
             if self._waiting:
                 self._begin()
 

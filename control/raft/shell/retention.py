@@ -6,8 +6,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from holdfast.control.raft.core.raft import Raft
-from holdfast.control.raft.progress import ProgressState
-from holdfast.control.raft.ready import RaftRole
+from holdfast.control.raft.core.role import RaftRole
 
 
 def compactable_index(raft: Raft) -> int:
@@ -19,9 +18,9 @@ def compactable_index(raft: Raft) -> int:
     if raft.role is not RaftRole.LEADER:
         return 0
     lowest = raft.log.applied
-    for member, progress in raft.tracker.progress.items():
-        if progress.state is ProgressState.SNAPSHOT:
-            lowest = min(lowest, progress.pending_snapshot)
-        elif progress.recent_active and member != raft.id:
-            lowest = min(lowest, progress.match)
+    for member, replica in raft.replicas.items():
+        if replica.pending_snapshot:
+            lowest = min(lowest, replica.pending_snapshot)
+        elif replica.recent_active and member != raft.id:
+            lowest = min(lowest, replica.match)
     return lowest

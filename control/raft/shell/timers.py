@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
-from holdfast.control.raft.node import RawNode
+from holdfast.control.raft.core.raft import Raft
 from holdfast.control.raft.shell.interfaces import DriverConfig, RaftObserver
 
 
@@ -54,30 +54,30 @@ class EarlyElection:
 
     Each attempt follows a random delay, to avoid split votes. Attempts repeat because peers reject
     vote requests until they have noticed the exit too. The `campaign` callback starts an election
-    on a Raft node. It returns False, which ends the attempts, if the driver no longer runs that
-    node or there is a leader again.
+    on a Raft core. It returns False, which ends the attempts, if the driver no longer runs that
+    core or there is a leader again.
     """
 
     def __init__(
-        self, setup: DriverConfig, observer: RaftObserver, campaign: Callable[[RawNode], bool]
+        self, setup: DriverConfig, observer: RaftObserver, campaign: Callable[[Raft], bool]
     ) -> None:
         self._setup = setup
         self._observer = observer
         self._campaign = campaign
 
-    def begin(self, node: RawNode) -> None:
+    def begin(self, raft: Raft) -> None:
         """Schedule the first campaign, because the leader has exited."""
-        self._schedule(node, EARLY_CAMPAIGNS_MAX)
+        self._schedule(raft, EARLY_CAMPAIGNS_MAX)
 
-    def _schedule(self, node: RawNode, attempts_left: int) -> None:
+    def _schedule(self, raft: Raft, attempts_left: int) -> None:
         delay = self._setup.tuning.early_election_delay_s * self._setup.randomness(1_000) / 1_000
-        asyncio.get_running_loop().call_later(delay, self._attempt, node, attempts_left)
+        asyncio.get_running_loop().call_later(delay, self._attempt, raft, attempts_left)
 
-    def _attempt(self, node: RawNode, attempts_left: int) -> None:
+    def _attempt(self, raft: Raft, attempts_left: int) -> None:
         try:
-            retry = self._campaign(node)
+            retry = self._campaign(raft)
         except BaseException as error:
             self._observer.failed(error)
             raise
         if retry and attempts_left > 1:
-            self._schedule(node, attempts_left - 1)
+            self._schedule(raft, attempts_left - 1)

@@ -1,7 +1,7 @@
 """Encode and decode Raft messages as protobuf (api/raft/v1/raft.proto).
 
 Every transport uses this, including the simulated one, so a received message never shares memory
-with the sender's. Local message types cannot be encoded.
+with the sender's.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -95,7 +95,6 @@ def _fields(message: RaftMessage) -> raft_pb2.Message:
         log_term=message.log_term,
         index=message.index,
         commit=message.commit,
-        vote=message.vote,
         reject=message.reject,
         reject_hint=message.reject_hint,
         context=message.context,
@@ -132,7 +131,6 @@ def from_proto(proto: Any) -> RaftMessage:
         index=proto.index,
         entries=entries,
         commit=proto.commit,
-        vote=proto.vote,
         snapshot=_snapshot(proto.snapshot) if proto.HasField("snapshot") else None,
         reject=proto.reject,
         reject_hint=proto.reject_hint,

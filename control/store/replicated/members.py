@@ -21,7 +21,6 @@ from holdfast.api import build_info, release
 from holdfast.api.release import Release
 from holdfast.control.raft.errors import ProposalDroppedError
 from holdfast.control.raft.messages import ConfChange, ConfChangeType, ConfState
-from holdfast.control.raft.progress import ProgressState
 from holdfast.control.raft.shell.driver import RaftDriver
 from holdfast.control.store import formats, records
 from holdfast.control.store.commands import ABSENT, ANY, Commit, Key, StoreWrite
@@ -163,7 +162,7 @@ class RaftMembership:
     def statuses(self) -> list[MemberStatus]:
         """Return the status of each member, sorted by ID. Omit this member if it was removed."""
         conf, view = self._store.log.conf, self._driver.view
-        voters, progress = (*conf.voters, *conf.voters_outgoing), self._driver.status().progress
+        voters, replicas = (*conf.voters, *conf.voters_outgoing), self._driver.replicas
         return [
             MemberStatus(
                 self.known(member),
@@ -171,9 +170,9 @@ class RaftMembership:
                 member == view.leader,
                 self._match_fraction(member),
                 self._releases.get(member),
-                member not in progress or progress[member].state is ProgressState.REPLICATE,
-                progress[member].match if member in progress else 0,
-                member in progress and progress[member].state is ProgressState.SNAPSHOT,
+                member not in replicas or replicas[member].is_streaming,
+                replicas[member].match if member in replicas else 0,
+                member in replicas and replicas[member].pending_snapshot > 0,
             )
             for member in self.ids()
             if not (self._removed_by_peers and member == self._store.member)
@@ -181,11 +180,10 @@ class RaftMembership:
 
     def _match_fraction(self, member: int) -> float:
         """Return the fraction of the committed log that a member has, or -1 if that is unknown."""
-        status = self._driver.status()
-        progress = status.progress.get(member)
-        if progress is None:
+        replica = self._driver.replicas.get(member)
+        if replica is None:
             return -1.0
-        return min(1.0, progress.match / max(1, status.hard_state.commit))
+        return min(1.0, replica.match / max(1, self._driver.committed))
 
     async def add(self, member: RaftMember) -> None:
         """Add a member as a learner. Raises StoreError or NotLeaderError."""

@@ -12,9 +12,10 @@ from random import Random
 
 import pytest
 
+from holdfast.control.raft.core.effects import WriteLog
+from holdfast.control.raft.core.role import RaftRole
 from holdfast.control.raft.errors import ProposalDroppedError
 from holdfast.control.raft.messages import (
-    LOCAL_APPEND,
     ConfState,
     HardState,
     MessageType,
@@ -22,7 +23,6 @@ from holdfast.control.raft.messages import (
     RaftMessage,
     RaftSnapshot,
 )
-from holdfast.control.raft.ready import RaftRole
 from holdfast.control.raft.shell.appends import AppendQueue
 from holdfast.control.raft.shell.driver import RaftDriver
 from holdfast.control.raft.shell.interfaces import (
@@ -36,9 +36,11 @@ from holdfast.control.raft.shell.null_transport import NullTransport
 from holdfast.control.raft.storage import MemoryStorage
 
 
-def append(*indexes: int, term: int = 1, **fields: object) -> RaftMessage:
+def append(
+    *indexes: int, term: int = 1, number: int = 1, replies: Sequence[RaftMessage] = ()
+) -> WriteLog:
     entries = [RaftEntry(index, term, data=b"x" * 10) for index in indexes]
-    return RaftMessage(MessageType.STORAGE_APPEND, to=LOCAL_APPEND, entries=entries, **fields)  # type: ignore[arg-type]
+    return WriteLog(number, entries=entries, replies=replies)
 
 
 def append_response(to: int = 2) -> RaftMessage:
@@ -53,11 +55,11 @@ def indexes(batch: LogBatch) -> list[tuple[int, int]]:
 class TestAppends:
     """Tests for the queue of log writes that are waiting for the disk."""
 
-    def waiting(self, *messages: RaftMessage, size: int = 1 << 20) -> AppendQueue:
-        """Return a queue that holds `messages`. `size` limits the bytes of one batch."""
-        appends = AppendQueue(size, HardState(1, 0, 0))
-        for message in messages:
-            appends.add(message)
+    def waiting(self, *writes: WriteLog, size: int = 1 << 20) -> AppendQueue:
+        """Return a queue that holds `writes`. `size` limits the bytes of one batch."""
+        appends = AppendQueue(size)
+        for write in writes:
+            appends.add(write)
         return appends
 
     @pytest.mark.parametrize(
@@ -70,7 +72,7 @@ class TestAppends:
         ids=["appended", "replaces some", "replaces all"],
     )
     def test_later_entries_replace_earlier_ones(
-        self, later: RaftMessage, expected: list[tuple[int, int]]
+        self, later: WriteLog, expected: list[tuple[int, int]]
     ) -> None:
         assert indexes(self.waiting(append(1, 2, 3), later).take()) == expected
 
@@ -78,34 +80,40 @@ class TestAppends:
         batch = self.waiting(append(5, 6), append(3, 4, term=2)).take()
         assert indexes(batch) == [(3, 2), (4, 2)]
 
-    def test_responses_stay_in_order(self) -> None:
+    def test_replies_stay_in_order(self) -> None:
         first, second = append_response(2), append_response(3)
-        batch = self.waiting(append(1, responses=[first]), append(2, responses=[second])).take()
-        assert batch.responses == [first, second]
+        batch = self.waiting(append(1, replies=[first]), append(2, replies=[second])).take()
+        assert batch.replies == [first, second]
+
+    def test_a_batch_has_the_number_of_its_last_numbered_write(self) -> None:
+        commit = WriteLog(hard_state=HardState(1, 0, 2))
+        assert self.waiting(append(1, number=7), append(2, number=8), commit).take().number == 8
 
     def test_a_higher_commit_alone_is_not_urgent(self) -> None:
-        appends = self.waiting(RaftMessage(MessageType.STORAGE_APPEND, term=1, commit=5))
+        appends = self.waiting(WriteLog(hard_state=HardState(1, 0, 5)))
         assert not appends.urgent
-        appends.add(append(1, responses=[append_response()]))
+        appends.add(append(1, replies=[append_response()]))
         assert appends.urgent
         assert appends.take().hard_state == HardState(1, 0, 5)
         assert not appends.urgent
 
     @pytest.mark.parametrize(
-        "message",
+        "write",
         [
-            RaftMessage(MessageType.STORAGE_APPEND, term=2, commit=5),
-            RaftMessage(MessageType.STORAGE_APPEND, term=1, vote=3, commit=5),
-            RaftMessage(MessageType.STORAGE_APPEND, responses=[append_response()]),
-            RaftMessage(MessageType.STORAGE_APPEND, snapshot=RaftSnapshot(9, 1)),
+            WriteLog(1, HardState(2, 0, 5)),
+            WriteLog(1, HardState(1, 3, 5)),
+            WriteLog(replies=[append_response()]),
+            WriteLog(1, snapshot=RaftSnapshot(9, 1)),
         ],
         ids=["term", "vote", "response", "snapshot"],
     )
-    def test_write_that_blocks_progress_is_urgent(self, message: RaftMessage) -> None:
-        assert self.waiting(message).urgent
+    def test_write_that_blocks_progress_is_urgent(self, write: WriteLog) -> None:
+        appends = self.waiting(write)
+        assert appends.urgent
+        assert appends.take().is_awaited
 
     def test_a_snapshot_begins_a_batch(self) -> None:
-        snapshot = RaftMessage(MessageType.STORAGE_APPEND, snapshot=RaftSnapshot(9, 1))
+        snapshot = WriteLog(1, snapshot=RaftSnapshot(9, 1))
         appends = self.waiting(append(1, 2), snapshot, append(10))
         assert indexes(appends.take()) == [(1, 1), (2, 1)]
         second = appends.take()
@@ -267,6 +275,18 @@ async def test_full_disk_discards_unpersisted_entries(single_member: IsolatedDri
     assert term > 2
 
 
+async def test_full_disk_discards_a_term_that_no_message_waits_for() -> None:
+    isolated = IsolatedDriver(voters=(1, 2, 3), pace=RaftTuning(election_ticks=10_000))
+    isolated.disk.is_full = True
+    isolated.driver.start()
+    isolated.driver.receive(RaftMessage(MessageType.HEARTBEAT, to=1, sender=2, term=5))
+    async with asyncio.timeout(5):
+        await isolated.driver.wait_for_state(lambda _view: isolated.state_machine.fulls > 0)
+    assert [view.term for view in isolated.state_machine.views] == [1, 5, 1]
+    isolated.driver.halt()
+    await asyncio.gather(*isolated.tasks)
+
+
 async def test_missed_ticks_are_not_replayed() -> None:
     """Stalling the event loop for many ticks causes one tick, not an election."""
     isolated = IsolatedDriver(
@@ -281,7 +301,7 @@ async def test_missed_ticks_are_not_replayed() -> None:
     await asyncio.sleep(0)
     await asyncio.sleep(0)
     assert isolated.driver.view.role is RaftRole.FOLLOWER
-    assert isolated.driver.status().hard_state.term == 1
+    assert isolated.driver.view.term == 1
     isolated.driver.halt()
     await asyncio.gather(*isolated.tasks)
 

@@ -7,16 +7,13 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from holdfast.control.raft.messages import (
-    LOCAL_TYPES,
     NO_LIMIT,
-    RESPONSE_TYPES,
     ConfChange,
     ConfChangeSingle,
     ConfChangeTransition,
     ConfChangeType,
     ConfChangeV2,
     EntryType,
-    MessageType,
     RaftEntry,
     decode_conf_change,
     encode_conf_change,
@@ -124,9 +121,3 @@ def test_joint_transition_properties(
 
 def test_leave_joint_encodes_to_empty_data() -> None:
     assert encode_conf_change(ConfChangeV2()) == RaftEntry(type=EntryType.CONF_CHANGE_V2)
-
-
-def test_response_and_local_type_sets_match_the_type_names() -> None:
-    responses = {kind for kind in MessageType if kind.name.endswith("_RESP")}
-    assert {*responses, MessageType.UNREACHABLE} == RESPONSE_TYPES
-    assert {kind for kind in MessageType if kind.name.startswith("STORAGE_")} <= LOCAL_TYPES

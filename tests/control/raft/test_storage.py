@@ -114,18 +114,6 @@ def test_compacting_keeps_the_term_before_the_first_entry() -> None:
             store.compact(index)
 
 
-def test_creating_snapshots() -> None:
-    store = storage(4, 5)
-    assert store.create_snapshot(4, None, b"a") == RaftSnapshot(4, 4, CONF, b"a")
-    assert store.create_snapshot(5, ConfState((9,)), b"b") == store.snapshot()
-    assert store.initial_state()[1] == ConfState((9,))
-    assert terms(store) == [4, 5]
-    with pytest.raises(SnapshotOutOfDateError):
-        store.create_snapshot(5, None, b"")
-    with pytest.raises(RaftPanic):
-        store.create_snapshot(6, None, b"")
-
-
 def test_applying_snapshots() -> None:
     store = storage(4, 5)
     for index in (2, 3):

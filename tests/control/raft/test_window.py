@@ -37,11 +37,3 @@ def test_a_batch_is_finished_with_its_last_entry(index: int, used_bytes: int) ->
         window.begin(last, last)
     window.finish(index)
     assert window.used_bytes == used_bytes
-
-
-def test_a_copy_shares_nothing() -> None:
-    window = ByteWindow(30, 3)
-    window.begin(1, 10)
-    copy = window.copy()
-    window.finish(1)
-    assert ([*copy.batches], copy.used_bytes, copy.bytes_max) == ([(1, 10)], 10, 30)

@@ -10,8 +10,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from holdfast.control.raft.core.role import RaftRole
 from holdfast.control.raft.errors import ProposalDroppedError
-from holdfast.control.raft.ready import RaftRole
 from holdfast.control.store import records
 from holdfast.control.store.commands import ABSENT, ANY, Commit, Compact, Compare, Key, StoreWrite
 from tests.sim.core.cluster import Cluster
@@ -98,7 +98,7 @@ class Clients:
         if rng.random() < 0.3:
             term = self._cluster.term
             if member.role == RaftRole.LEADER and member.node:
-                term = member.node.status().hard_state.term
+                term = member.node.term
         return Commit(self._sequence.to_bytes(16, "big"), writes, compares, atomic, term)
 
     def _draw_write(self, member: Member, key: Key, index: int) -> StoreWrite:

@@ -15,14 +15,13 @@ from collections import Counter
 from collections.abc import Sequence
 from heapq import heappop, heappush
 
+from holdfast.control.raft.core.raft import Raft
+from holdfast.control.raft.core.role import RaftRole
 from holdfast.control.raft.messages import ConfState, MessageType, RaftEntry, RaftMessage
-from holdfast.control.raft.node import RaftConfig, RawNode
-from holdfast.control.raft.ready import RaftRole
 from holdfast.control.store import records
 from holdfast.control.store.commands import Commit
 from holdfast.control.store.state import AppliedCommit
 from tests.sim.core import cores
-from tests.sim.core.cores import conf_of
 from tests.sim.core.disk import Disk
 from tests.sim.core.ledger import Ledger
 from tests.sim.core.member import Member
@@ -79,11 +78,13 @@ class Cluster:
         """Count an event. A run of many seeds fails if a required event never occurs."""
         self.counts[event] += 1
 
-    def new_node(self, config: RaftConfig) -> RawNode:
+    def new_node(self, ident: int, disk: Disk) -> Raft:
         """Return the core for a member that starts."""
-        if self._is_mixed and self.streams["cores"].random() < 0.5:
-            return cores.released_node(config)
-        return RawNode(config)
+        is_released = self._is_mixed and self.streams["cores"].random() < 0.5
+        core = cores.ReleasedRaft if is_released else Raft
+        return core(
+            ident, disk, disk.image.applied, self.plan.limits, self.streams["timeouts"].below
+        )
 
     def _add(self, ident: int, disk: Disk) -> Member:
         member = self.members[ident] = Member(self, ident, disk)
@@ -129,10 +130,10 @@ class Cluster:
         elected.
         """
         leader = self.members[message.to].node
-        if not member.node or member.node.raft.term != message.term:
+        if not member.node or member.node.term != message.term:
             return
-        if leader and leader.raft.role is RaftRole.LEADER and leader.raft.term == message.term:
-            leader_term = leader.raft.log.term(message.index)
+        if leader and leader.role is RaftRole.LEADER and leader.term == message.term:
+            leader_term = leader.log.term(message.index)
             if leader_term and message.index >= member.disk.first_index():
                 own_term = member.disk.term_or_none(message.index)
                 self.ledger.logs.acknowledged(member.id, message.index, own_term, leader_term)
@@ -140,7 +141,7 @@ class Cluster:
     def led(self, member: Member) -> None:
         """Record that a member became leader."""
         assert member.node
-        term = member.node.status().hard_state.term
+        term = member.node.term
         self.term = max(self.term, term)
         self.count("leader elected")
         if term > 1 + max(self._last_term, BASE_TERM):
@@ -153,7 +154,7 @@ class Cluster:
             self.count("single-member group")
         self.trace.note(f"{member.id} leads {term}")
         self.milestones.append(("became leader", member))
-        log, conf = member.node.raft.log, conf_of(member.node)
+        log, conf = member.node.log, member.node.state.conf
         self.ledger.led(member.id, term, log, conf, member.applied)
 
     def send(self, member: Member, message: RaftMessage) -> None:
@@ -228,7 +229,7 @@ class Cluster:
         """Return whether a leader receives an ack for an uncommitted entry of an older term."""
         if message.reject or not receiver.node:
             return False
-        raft = receiver.node.raft
+        raft = receiver.node
         if raft.role is not RaftRole.LEADER or message.index <= raft.log.committed:
             return False
         return (raft.log.term(message.index) or raft.term) < raft.term
@@ -237,7 +238,7 @@ class Cluster:
         """Record the milestone "learner caught up" if a learner has reached the commit index."""
         if receiver.node is None or receiver.role is not RaftRole.LEADER or message.reject:
             return
-        if message.index >= receiver.node.raft.log.committed:
+        if message.index >= receiver.node.log.committed:
             self.milestones.append(("learner caught up", receiver))
 
     def answered(

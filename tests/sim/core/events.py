@@ -20,14 +20,14 @@ MUST_HAPPEN = (
     "joint configuration entered",
     "joint configuration left",
     "leader elected",
-    "leader forgotten",  # `RawNode.forget_leader` was called
+    "leader forgotten",  # `Raft.forget_leader` was called
     "leader removed",
     "leadership transferred",
     "learner promoted",
     "log compacted",
     "message duplicated",
     "message lost",
-    "message rejected",  # Raft raised StepError for it
+    "response from outside the group",
     "one-way partition",
     "partition",
     "pause",

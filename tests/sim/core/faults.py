@@ -10,8 +10,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from holdfast.control.raft.core.role import RaftRole
 from holdfast.control.raft.errors import ProposalDroppedError
-from holdfast.control.raft.ready import RaftRole
 from tests.sim.core import partitions
 from tests.sim.core.changes import Changes
 from tests.sim.core.cluster import Cluster
@@ -173,7 +173,7 @@ class Faults:
         member = self._random_running_member()
         if member:
             peer = self._rng.choice([*self._cluster.members])
-            member.ask(lambda node: node.report_unreachable(peer))
+            member.ask(lambda node: node.on_unreachable(peer))
 
     def _reconfigure_with_isolated_voter(self) -> None:
         """Change the configuration while one of the voters is isolated."""
@@ -197,7 +197,7 @@ class Faults:
             return  # the leader would reject it
         change = self._changes.draw(leader.conf)
         try:
-            leader.ask(lambda node: node.propose_conf_change(change))
+            leader.ask(lambda node: node.propose_change(change))
             self._cluster.count("configuration change proposed")
         except ProposalDroppedError:
             self._cluster.count("proposal dropped")

@@ -49,7 +49,7 @@ class Logs:
     def answered(self, member: int, index: int, before: int | None, after: int | None) -> None:
         """Check that the completion of a disk write left the term at `index` unchanged.
 
-        `before` and `after` are that term before and after the member handled STORAGE_APPEND_RESP.
+        `before` and `after` are that term before and after the core learned of the write.
         """
         if before != after:
             self._add_violation(

@@ -1,9 +1,8 @@
-"""A member in the simulation of the Raft core: a `RawNode` with queues, state machine and disk.
+"""A member in the simulation of the Raft core: a `Raft` with queues, state machine and disk.
 
-A member works in small units: it takes a Ready, writes a batch, applies a batch or delivers a local
-response. The run picks at random who works next, so anything can happen between two units,
-including a crash. With asynchronous storage, the queues hold storage messages. Otherwise they hold
-the steps of one Ready (persist, send, apply, advance).
+A member works in small units: it takes the core's effects, writes a batch, applies a batch or
+reports one as done. The run picks at random who works next, so anything can happen between two
+units, including a crash.
 
 An image is the copy of the state machine on disk; `freeze` makes one and `thaw` loads one. The
 cluster's `ledger` checks Raft's safety properties, and its `step` is the simulation's clock.
@@ -23,11 +22,12 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
+from holdfast.control.raft.core.effects import ApplyEntries, WriteLog
 from holdfast.control.raft.core.membership import is_voter
-from holdfast.control.raft.errors import CompactedError, RaftPanic, StepError
+from holdfast.control.raft.core.raft import Raft
+from holdfast.control.raft.core.role import RaftRole
+from holdfast.control.raft.errors import CompactedError, RaftPanic
 from holdfast.control.raft.messages import (
-    LOCAL_APPEND,
-    LOCAL_APPLY,
     EntryType,
     HardState,
     MessageType,
@@ -36,13 +36,10 @@ from holdfast.control.raft.messages import (
     RaftSnapshot,
     decode_conf_change,
 )
-from holdfast.control.raft.node import RawNode
-from holdfast.control.raft.ready import RaftRole
 from holdfast.control.store import records
 from holdfast.control.store.commands import Compact
 from holdfast.control.store.state import AppliedCommit
-from tests.sim.core.configuration import config
-from tests.sim.core.cores import conf_of, is_changing
+from tests.sim.core.cores import is_changing
 from tests.sim.core.disk import Disk, Image, freeze, thaw
 from tests.sim.core.plan import Plan
 
@@ -64,8 +61,7 @@ class Member:
         self._plan: Plan = cluster.plan
         self._rng = cluster.streams["disk"]
         self._work_rng = cluster.streams["work"]
-        self._timeouts = cluster.streams["timeouts"]
-        self.node: RawNode | None = None
+        self.node: Raft | None = None
         self.role = RaftRole.FOLLOWER
 
     @property
@@ -90,8 +86,7 @@ class Member:
         """Return whether the member may campaign."""
         if self.node is None:
             return False
-        raft = self.node.raft
-        return is_voter(conf_of(self.node), self.id) and raft.log.unstable.snapshot is None
+        return is_voter(self.node.state.conf, self.id) and self.node.log.unstable.snapshot is None
 
     @property
     def changing(self) -> bool:
@@ -111,23 +106,20 @@ class Member:
 
         `waiting` holds the clients' unanswered writes, `asked` the reads that await a read index,
         and `reads` those that wait until that index is applied. Each stores the highest index
-        that had been acknowledged when the request began. `writes` and `applies` queue Raft's
-        storage messages, `inbox` the local responses, and `pending` the steps of one Ready.
+        that had been acknowledged when the request began. `writes` and `applies` queue the
+        core's effects, and `inbox` the reports that they are done.
         """
         image = self.disk.image
         self.starts += 1
         self._load_image(image)
-        self.writes: deque[RaftMessage] = deque()
-        self.applies: deque[RaftMessage] = deque()
-        self.inbox: deque[Callable[[RawNode], None]] = deque()
-        self.pending: deque[Callable[[], None]] = deque()
+        self.writes: deque[WriteLog] = deque()
+        self.applies: deque[ApplyEntries] = deque()
+        self.inbox: deque[Callable[[Raft], None]] = deque()
         self.waiting: dict[bytes, tuple[int, int]] = {}
         self.asked: dict[bytes, int] = {}
         self.reads: list[tuple[int, int]] = []
         self.role = RaftRole.FOLLOWER
-        timeouts = self._timeouts
-        settings = config(self._plan, self.id, self.disk, image.applied, timeouts.below)
-        self.node = self._cluster.new_node(settings)
+        self.node = self._cluster.new_node(self.id, self.disk)
 
     def _load_image(self, image: Image) -> None:
         self.state = thaw(image)
@@ -137,7 +129,7 @@ class Member:
     def compact(self) -> None:
         """Drop entries that are applied and in the image, except for the last `log_kept`."""
         assert self.node
-        applied = min(self.disk.image.applied, self.node.raft.log.applied)
+        applied = min(self.disk.image.applied, self.node.log.applied)
         with suppress(CompactedError):  # nothing to drop
             self.disk.compact(applied - self._plan.log_kept)
             self._cluster.count("log compacted")
@@ -145,11 +137,11 @@ class Member:
     @property
     def unsynced(self) -> bool:
         """Return whether the member has writes that are not on disk yet."""
-        return self.node is not None and bool(self.writes or self.pending)
+        return self.node is not None and bool(self.writes)
 
     def log_end(self) -> tuple[int, int]:
         """Return the term and index of the last entry, in the order that elections compare."""
-        index, term = self.node.raft.log.last_id() if self.node else (0, 0)
+        index, term = self.node.log.last_id() if self.node else (0, 0)
         return term, index
 
     def crash(self) -> None:
@@ -165,9 +157,9 @@ class Member:
             return False
         if self.inbox or (self.applies and self._machine_works):
             return True
-        if not self.pending and node.has_ready():
+        if self._has_news(node):
             return True
-        if self.writes or self.pending or self.applied > self.disk.image.applied:
+        if self.writes or self.applied > self.disk.image.applied:
             return self._disk_works
         return False
 
@@ -183,20 +175,18 @@ class Member:
             except RaftPanic as error:
                 self._cluster.panicked(self, error)
 
-    def _units(self, node: RawNode) -> list[Callable[[], None]]:
+    def _units(self, node: Raft) -> list[Callable[[], None]]:
         """Return the units of work that can run next."""
         units: list[Callable[[], None]] = []
         rng, plan, disk_works = self._rng, self._plan, self._disk_works
         if self.inbox:
-            units.append(self._deliver_local_response)
+            units.append(self._report)
         if self.writes and disk_works and rng.random() < plan.sync:
             units.append(self._write)
         if self.applies and self._machine_works and rng.random() < plan.apply:
             units.append(self._apply_next)
-        if self.pending and disk_works and rng.random() < plan.sync:
-            units.append(self._next_step)
-        elif not self.pending and node.has_ready():
-            units.append(self._ready)
+        if self._has_news(node):
+            units.append(self._take_effects)
         if not units and not self.writes and disk_works:
             units.append(self._flush)
         return units
@@ -206,7 +196,7 @@ class Member:
         self._plan = replace(self._plan, sync=1.0, apply=1.0)
         self.paused_until = self._disk_until = self._machine_until = 0
 
-    def ask(self, action: Callable[[RawNode], None]) -> None:
+    def ask(self, action: Callable[[Raft], None]) -> None:
         """Call a function on the node if it is up. A panic stops the member."""
         if self.node is None:
             return
@@ -216,87 +206,63 @@ class Member:
             self._cluster.panicked(self, error)
 
     def step(self, message: RaftMessage) -> None:
-        """Process a message. Like the real driver, drop it if Raft rejects it."""
+        """Give a peer's message to the core."""
+        if self.node is None:
+            return
+        if message.type.endswith("_resp") and message.sender not in self.node.state.members:
+            self._cluster.count("response from outside the group")
         try:
-            if self.node is not None:
-                self.node.step(message)
+            self.node.receive(message)
         except RaftPanic as error:
             self._cluster.panicked(self, error)
-        except StepError:
-            self._cluster.count("message rejected")
 
-    def _step_local(self, message: RaftMessage, index: int, node: RawNode) -> None:
-        """Process a local message. `index` is the last one of the write that it responds to."""
-        log = node.raft.log
-        before = log.term(index)
-        node.step(message)
-        if message.type == MessageType.STORAGE_APPEND_RESP and index:
-            self._cluster.ledger.logs.answered(self.id, index, before, log.term(index))
-
-    def _deliver_local_response(self) -> None:
-        response = self.inbox.popleft()
+    def _report(self) -> None:
         assert self.node
-        try:
-            response(self.node)
-        except StepError:
-            self._cluster.count("message rejected")
+        self.inbox.popleft()(self.node)
 
-    def _ready(self) -> None:
+    def _has_news(self, node: Raft) -> bool:
+        return node.has_effects() or node.role is not self.role
+
+    def _take_effects(self) -> None:
         assert self.node
-        ready = self.node.ready()
-        if ready.soft_state:
-            self.role = ready.soft_state.role
-            if self.role == RaftRole.LEADER:
+        effects = self.node.take_effects()
+        if self.node.role is not self.role:
+            self.role = self.node.role
+            if self.role is RaftRole.LEADER:
                 self._cluster.led(self)
-        for state in ready.read_states:
-            min_index = self.asked.pop(state.context, None)
-            if min_index is not None:
-                self.reads.append((state.index, min_index))
+        for effect in effects:
+            if isinstance(effect, RaftMessage):
+                self._send(effect)
+            elif isinstance(effect, WriteLog):
+                self.writes.append(effect)
+            elif isinstance(effect, ApplyEntries):
+                self.applies.append(effect)
+            elif (min_index := self.asked.pop(effect.context, None)) is not None:
+                self.reads.append((effect.index, min_index))
         self._serve_reads()
-        if self._plan.asynchronous:
-            self._send(ready.messages)
-            return
-        self.pending += (
-            lambda: self._persist(ready.hard_state, ready.entries, ready.snapshot),
-            lambda: self._check_acknowledgements(ready.messages),
-            lambda: self._send(ready.messages),
-            lambda: self._apply(ready.committed_entries),
-            self._advance,
-        )
 
-    def _next_step(self) -> None:
-        self.pending.popleft()()
-
-    def _advance(self) -> None:
-        assert self.node
-        self.node.advance()
-
-    def _send(self, messages: Sequence[RaftMessage], written: int = 0) -> None:
-        for message in messages:
-            target = message.to
-            if message.type is MessageType.VOTE_RESP and not message.reject:
-                self._cluster.ledger.elections.voted(self.id, message.term, target)
-            if target == LOCAL_APPEND:
-                self.writes.append(message)
-            elif target == LOCAL_APPLY:
-                self.applies.append(message)
-            elif target == self.id:
-                self.inbox.append(partial(self._step_local, message, written))
-            else:
-                self._cluster.send(self, message)
+    def _send(self, message: RaftMessage) -> None:
+        if message.type is MessageType.VOTE_RESP and not message.reject:
+            self._cluster.ledger.elections.voted(self.id, message.term, message.to)
+        self._cluster.send(self, message)
 
     def _write(self) -> None:
-        """Sync the next batch, then send its responses."""
-        message = self.writes.popleft()
-        hard = HardState(message.term, message.vote, message.commit)
-        self._persist(hard if any(hard) else None, message.entries, message.snapshot)
-        self._check_acknowledgements(message.responses)
-        self._send(message.responses, message.entries[-1].index if message.entries else 0)
+        """Sync the next write, then send its replies."""
+        write = self.writes.popleft()
+        self._persist(write.hard_state, write.entries, write.snapshot)
+        for reply in write.replies:
+            if reply.type is MessageType.APP_RESP and not reply.reject:
+                self._cluster.acknowledged(self, reply)
+            self._send(reply)
+        if write.number:
+            self.inbox.append(partial(self._report_write, write))
 
-    def _check_acknowledgements(self, messages: Sequence[RaftMessage]) -> None:
-        for message in messages:
-            if message.type is MessageType.APP_RESP and not message.reject:
-                self._cluster.acknowledged(self, message)
+    def _report_write(self, write: WriteLog, node: Raft) -> None:
+        index = write.entries[-1].index if write.entries else 0
+        before = node.log.term(index)
+        node.on_written(write.number)
+        if index:
+            self._cluster.ledger.logs.answered(self.id, index, before, node.log.term(index))
 
     def _persist(
         self, hard: HardState | None, entries: Sequence[RaftEntry], snapshot: RaftSnapshot | None
@@ -343,9 +309,9 @@ class Member:
         return freeze(self.state, self.applied, self.conf)
 
     def _apply_next(self) -> None:
-        message = self.applies.popleft()
-        self._apply(message.entries)
-        self._send(message.responses)
+        entries = self.applies.popleft().entries
+        self._apply(entries)
+        self.inbox.append(lambda node: node.on_applied(entries[-1].index))
 
     def _apply(self, entries: Sequence[RaftEntry]) -> None:
         assert self.node
@@ -373,9 +339,7 @@ class Member:
             cluster.count("entry applied again after a restart")
         self.newest = max(self.newest, entry.index)
         assert self.node
-        cluster.ledger.applied(
-            self.id, self.node.raft.term, entry, commands, state, self.conf, results
-        )
+        cluster.ledger.applied(self.id, self.node.term, entry, commands, state, self.conf, results)
         for command in commands:
             if isinstance(command, Compact):
                 continue
@@ -390,7 +354,7 @@ class Member:
         change = decode_conf_change(entry)
         assert change is not None
         before = self.conf
-        self.conf = self.node.apply_conf_change(change)
+        self.conf = self.node.apply_change(change)
         self._cluster.changed(self, before)
 
     def _serve_reads(self) -> None:
@@ -405,4 +369,4 @@ class Member:
     def transfer_ended(self, target: int, ok: bool) -> None:
         """Report the outcome of a snapshot transfer to the node."""
         if self.node is not None:
-            self.inbox.append(lambda node: node.report_snapshot(target, ok))
+            self.inbox.append(lambda node: node.on_snapshot_ended(target, ok))

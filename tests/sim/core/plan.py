@@ -1,4 +1,4 @@
-"""Draw the settings for one seed of the Raft core simulation: sizes, Raft options and faults.
+"""Draw the settings for one seed of the Raft core simulation: sizes, limits and faults.
 
 Each seed enables only a subset of the faults (swarm testing). With all of them, a run would do
 nothing but hold elections, and would miss bugs that need a long quiet period. Most seeds also have
@@ -11,6 +11,7 @@ import random
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from holdfast.control.raft.core.limits import RaftLimits
 from holdfast.control.raft.messages import NO_LIMIT
 
 STEPS = 6_000
@@ -101,19 +102,7 @@ class Plan:
     """The settings of one seed. Probabilities are per step or per message."""
 
     members: int
-    asynchronous: bool
-    """Whether Raft uses asynchronous storage writes."""
-    pre_vote: bool
-    check_quorum: bool
-    forwarding: bool
-    """Whether followers forward proposals to the leader."""
-    step_down_on_removal: bool
-    election_tick: int
-    max_size_per_msg: int
-    max_committed_size: int
-    max_uncommitted_size: int
-    max_inflight_msgs: int
-    max_inflight_bytes: int
+    limits: RaftLimits
     log_kept: int
     """The number of applied entries that log compaction keeps."""
     compact_each: int
@@ -158,20 +147,17 @@ def draw(rng: random.Random, steps: int = STEPS) -> Plan:
     """Return a random plan."""
     pick = rng.choice
     theme = pick(THEMES)
-    pre_vote = rng.random() < 0.6
     return Plan(
         members=pick(theme.members),
-        asynchronous=rng.random() < 0.8,
-        pre_vote=pre_vote,
-        check_quorum=rng.random() < (0.85 if pre_vote else 0.4),
-        forwarding=rng.random() < 0.25,
-        step_down_on_removal=rng.random() < 0.5,
-        election_tick=pick((3, 3, 4, 6)),
-        max_size_per_msg=pick((0, 0, 80, 400, NO_LIMIT)),
-        max_committed_size=pick((1, 150, 800, NO_LIMIT)),
-        max_uncommitted_size=pick((NO_LIMIT, NO_LIMIT, 1_200)),
-        max_inflight_msgs=pick((1, 2, 4, 64)),
-        max_inflight_bytes=pick((NO_LIMIT, NO_LIMIT, 500)),
+        limits=RaftLimits(
+            election_ticks=pick((3, 3, 4, 6)),
+            heartbeat_ticks=1,
+            bytes_per_message=pick((0, 0, 80, 400, NO_LIMIT)),
+            applying_bytes=pick((1, 150, 800, NO_LIMIT)),
+            uncommitted_bytes=pick((NO_LIMIT, NO_LIMIT, 1_200)),
+            inflight_messages=pick((1, 2, 4, 64)),
+            inflight_bytes=pick((NO_LIMIT, NO_LIMIT, 500)),
+        ),
         log_kept=pick((0, 1, 5) if theme.compact else (0, 1, 5, 12, 50)),
         compact_each=pick(theme.compact or (0, 0, 5, 20)),
         steps=steps,

@@ -16,9 +16,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 
+from holdfast.control.raft.core.raft import Raft
 from holdfast.control.raft.errors import ProposalDroppedError
 from holdfast.control.raft.messages import ConfChangeV2, ConfState
-from holdfast.control.raft.node import RawNode
 from holdfast.control.store import records
 from holdfast.control.store.commands import ANY, Commit, Key, StoreWrite
 from tests.sim.core.clients import Clients
@@ -34,8 +34,6 @@ from tests.sim.violations import Checker
 
 TIMEOUTS = 10
 """The number of election timeouts within which the group must recover."""
-TIMEOUTS_WITHOUT_PRE_VOTE = 40
-"""The same limit without pre-vote, where members that cannot win still disrupt elections."""
 UNITS_PER_TICK_MAX = 3_000
 """The most units of work and message deliveries after one tick of the liveness phase."""
 
@@ -135,8 +133,7 @@ class Liveness:
         cluster = self._cluster
         self._heal()
         problem = "no round was run"
-        timeouts = TIMEOUTS if cluster.plan.pre_vote else TIMEOUTS_WITHOUT_PRE_VOTE
-        for _ in range(timeouts * cluster.plan.election_tick):
+        for _ in range(TIMEOUTS * cluster.plan.limits.election_ticks):
             self._round()
             if cluster.ledger.violations:
                 return
@@ -150,7 +147,7 @@ class Liveness:
             )
         elif problem:
             ledger.add_violation(
-                Checker.LIVENESS, f"{timeouts} election timeouts after the faults ended, {problem}"
+                Checker.LIVENESS, f"{TIMEOUTS} election timeouts after the faults ended, {problem}"
             )
 
     def _heal(self) -> None:
@@ -213,7 +210,7 @@ class Liveness:
             # retries it.
             self._write(leader)
             if not leader.conf.auto_leave:
-                self._propose(leader, lambda node: node.propose_conf_change(ConfChangeV2()))
+                self._propose(leader, lambda node: node.propose_change(ConfChangeV2()))
             return "the configuration is joint"
         conf = ledger.conf
         lagging = [i for i in (*conf.voters, *conf.learners) if not self._caught_up(i)]
@@ -238,7 +235,7 @@ class Liveness:
             self._written = before
 
     @staticmethod
-    def _propose(leader: Member, action: Callable[[RawNode], None]) -> bool:
+    def _propose(leader: Member, action: Callable[[Raft], None]) -> bool:
         try:
             leader.ask(action)
         except ProposalDroppedError:

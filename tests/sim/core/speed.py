@@ -5,7 +5,7 @@
 Three members run with the production settings on a simulated clock, network and disk. Failovers
 are measured in simulated time, from the fault until a new leader has applied an entry of its term.
 Both cores get the same election timeouts. Commits and reads are measured in CPU time, which
-includes this module's share.
+includes this module's share. Each core is driven through its own interface.
 """
 
 from __future__ import annotations
@@ -16,25 +16,20 @@ import statistics
 import sys
 import time
 from collections.abc import Callable, Sequence
+from functools import partial
 from heapq import heappop, heappush
 from itertools import count
+from typing import Any
 
-from holdfast.control.raft.messages import (
-    LOCAL_APPEND,
-    LOCAL_APPLY,
-    ConfState,
-    RaftMessage,
-    RaftSnapshot,
-)
-from holdfast.control.raft.node import RaftConfig, RaftRole, RawNode
-from holdfast.control.raft.shell.interfaces import DriverConfig, RaftTuning
-from holdfast.control.raft.shell.settings import build_config
+from holdfast.control.raft.core.effects import ApplyEntries, WriteLog
+from holdfast.control.raft.core.raft import Raft
+from holdfast.control.raft.core.role import RaftRole
+from holdfast.control.raft.messages import ConfState, RaftMessage, RaftSnapshot
+from holdfast.control.raft.shell.interfaces import RaftTuning
 from holdfast.control.raft.shell.timers import EARLY_CAMPAIGNS_MAX
 from holdfast.control.raft.storage import MemoryStorage
-from tests.sim.core.cores import RELEASE, released_node
+from tests.sim.core.cores import RELEASE, released, released_node
 
-Core = Callable[[RaftConfig], RawNode]
-CORES: dict[str, Core] = {"current": RawNode, RELEASE: released_node}
 FAULTS = ("power cut", "process exit", "deaf leader", "transfer")
 MEMBERS = (1, 2, 3)
 TUNING = RaftTuning()
@@ -45,25 +40,30 @@ DISK_S = 0.002
 class TimedGroup:
     """A group that member 1 leads, and a queue of events by simulated time."""
 
-    def __init__(self, core: Core, seed: int) -> None:
+    _new_node: Callable[..., Any] = Raft
+
+    def __init__(self, seed: int) -> None:
         self.now = 0.0
         self.deaf: set[int] = set()
         self.down: set[int] = set()
-        self.nodes: dict[int, RawNode] = {}
+        self.nodes: dict[int, Any] = {}
         self._seed = seed
         self._events: list[tuple[float, int, int, Callable[..., None], tuple[object, ...]]] = []
         self._order = count()
         self._logs = {member: MemoryStorage() for member in MEMBERS}
         for member, log in self._logs.items():
             log.apply_snapshot(RaftSnapshot(conf_state=ConfState(MEMBERS)))
-            setup = DriverConfig(member, lambda limit, each=member: self._draw(each, limit))
-            self.nodes[member] = core(build_config(setup, log, 0))
+            self.nodes[member] = self._new_node(member, log, 0, TUNING, partial(self._draw, member))
         self.after(0, 1, self.nodes[1].campaign)
         self.settle()
 
+    def core(self, member: int) -> Raft:
+        """Return what has a member's term, role and log."""
+        return self.nodes[member]
+
     def _draw(self, member: int, limit: int) -> int:
         """Return a number that does not depend on how often a core asks."""
-        term = self.nodes[member].raft.term if member in self.nodes else 0
+        term = self.core(member).term if member in self.nodes else 0
         return random.Random(f"{self._seed}/{member}/{term}").randrange(limit)
 
     def after(
@@ -78,9 +78,7 @@ class TimedGroup:
             self.now, _, member, action, args = heappop(self._events)
             if member not in self.down:
                 action(*args)
-                node = self.nodes[member]
-                while node.has_ready():
-                    self._route(member, node.ready().messages)
+                self._drain(member)
 
     def settle(self) -> None:
         """Perform all events. The members must not be ticking."""
@@ -91,25 +89,70 @@ class TimedGroup:
         self.nodes[member].tick()
         self.after(TUNING.tick_s, member, self.tick, member)
 
-    def _route(self, member: int, messages: Sequence[RaftMessage]) -> None:
+    def _drain(self, member: int) -> None:
+        node = self.nodes[member]
+        while node.has_effects():
+            for effect in node.take_effects():
+                if isinstance(effect, RaftMessage):
+                    self._send(effect)
+                elif isinstance(effect, WriteLog):
+                    self.after(DISK_S, member, self._write, member, effect)
+                elif isinstance(effect, ApplyEntries):
+                    self.after(0, member, node.on_applied, effect.entries[-1].index)
+
+    def _send(self, message: RaftMessage) -> None:
+        if message.to not in self.deaf:
+            self.after(NETWORK_S, message.to, self.nodes[message.to].receive, message)
+
+    def _write(self, member: int, write: WriteLog) -> None:
+        self._logs[member].append(write.entries)
+        for reply in write.replies:
+            self._send(reply)
+        if write.number:
+            self.nodes[member].on_written(write.number)
+
+
+class ReleasedGroup(TimedGroup):
+    """A group of the release's nodes, which request writes and applies with messages."""
+
+    _new_node = staticmethod(released_node)
+
+    def __init__(self, seed: int) -> None:
+        self._writer = released("messages").LOCAL_APPEND
+        self._machine = released("messages").LOCAL_APPLY
+        super().__init__(seed)
+
+    def core(self, member: int) -> Raft:
+        return self.nodes[member].raft
+
+    def _drain(self, member: int) -> None:
+        node = self.nodes[member]
+        while node.has_ready():
+            self._route(member, node.ready().messages)
+
+    def _route(self, member: int, messages: Sequence[Any]) -> None:
         for message in messages:
-            if message.to == LOCAL_APPEND:
+            if message.to == self._writer:
                 self.after(DISK_S, member, self._write, member, message)
-            elif message.to == LOCAL_APPLY:
+            elif message.to == self._machine:
                 self.after(0, member, self._route, member, message.responses)
             elif message.to == member:
                 self.nodes[member].step(message)
             elif message.to not in self.deaf:
                 self.after(NETWORK_S, message.to, self.nodes[message.to].step, message)
 
-    def _write(self, member: int, request: RaftMessage) -> None:
-        self._logs[member].append(request.entries)
-        self._route(member, request.responses)
+    def _write(self, member: int, write: Any) -> None:
+        self._logs[member].append(write.entries)
+        self._route(member, write.responses)
+
+
+Core = type[TimedGroup]
+CORES: dict[str, Core] = {"current": TimedGroup, RELEASE: ReleasedGroup}
 
 
 def failover_s(core: Core, fault: str, seed: int) -> float:
     """Return the simulated time from a fault of the leader until another member leads."""
-    group, rng = TimedGroup(core, seed), random.Random(seed)
+    group, rng = core(seed), random.Random(seed)
     group.now = 1.0
     for member in MEMBERS:
         group.after(rng.random() * TUNING.tick_s, member, group.tick, member)
@@ -126,26 +169,26 @@ def failover_s(core: Core, fault: str, seed: int) -> float:
         delay_s = NETWORK_S
         for _ in range(EARLY_CAMPAIGNS_MAX):
             delay_s += rng.random() * TUNING.early_election_delay_s
-            group.after(delay_s, member, _campaign_early, group.nodes[member])
-    group.run_until(lambda: _leads(group.nodes[2]) or _leads(group.nodes[3]))
+            group.after(delay_s, member, _campaign_early, group, member)
+    group.run_until(lambda: _leads(group.core(2)) or _leads(group.core(3)))
     return group.now - fault_at
 
 
-def _campaign_early(node: RawNode) -> None:
-    if not node.raft.leader and node.raft.role is not RaftRole.CANDIDATE:
-        node.campaign()
+def _campaign_early(group: TimedGroup, member: int) -> None:
+    raft = group.core(member)
+    if not raft.leader and raft.role != RaftRole.CANDIDATE:
+        group.nodes[member].campaign()
 
 
-def _leads(node: RawNode) -> bool:
-    raft = node.raft
-    return raft.role is RaftRole.LEADER and raft.log.term(raft.log.applied) == raft.term
+def _leads(raft: Raft) -> bool:
+    return raft.role == RaftRole.LEADER and raft.log.term(raft.log.applied) == raft.term
 
 
-def _propose(node: RawNode) -> None:
+def _propose(node: Raft) -> None:
     node.propose(bytes(256))
 
 
-def _read(node: RawNode) -> None:
+def _read(node: Raft) -> None:
     node.read_index(b"read")
 
 
@@ -154,7 +197,7 @@ LOADS = {"commit": (_propose, 1), "commit, 8 at a time": (_propose, 8), "read": 
 
 def cpu_s(core: Core, load: str, operations: int = 40) -> float:
     """Return the CPU time that all three members spend on one operation."""
-    group, (operation, concurrency) = TimedGroup(core, 0), LOADS[load]
+    group, (operation, concurrency) = core(0), LOADS[load]
     started_at = time.process_time()
     for _ in range(operations // concurrency):
         for _ in range(concurrency):

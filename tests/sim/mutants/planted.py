@@ -86,8 +86,8 @@ MUTANTS = (
         (
             Edit(
                 LEADER,
-                "        if state.config.reads_by_lease and self._holds_lease():\n",
-                "        if begins_round:\n",
+                "agreed(state.conf, lambda voter: replicas[voter].read_round)\n",
+                "reads.latest\n",
             ),
         ),
     ),

@@ -15,7 +15,7 @@ from typing import Any
 
 from holdfast.api.identity import Identity
 from holdfast.control.cache import Cache, WatchHub
-from holdfast.control.raft.ready import RaftRole
+from holdfast.control.raft.core.role import RaftRole
 from holdfast.control.raft.shell.interfaces import MemberState, RaftTuning
 from holdfast.control.readiness import ReadinessGate
 from holdfast.control.store.commands import Change, StoreRow

@@ -1,8 +1,8 @@
 """A five-node Raft group driven by a random schedule, for property tests.
 
-This is a small version of tests/sim. Storage writes are asynchronous. Messages are reordered,
-duplicated or dropped, and a crash loses unwritten data. As in the real store, the applied state
-and the membership configuration are saved together, and survive a crash.
+This is a small version of tests/sim. Messages are reordered, duplicated or dropped, and a crash
+loses unwritten data. As in the real store, the applied state and the membership configuration are
+saved together, and survive a crash.
 
 Three properties are checked at every step: a term has at most one leader, a leader has every
 committed entry, and all members apply the same entry at the same index. `check_logs` compares whole
@@ -12,12 +12,15 @@ logs.
 from __future__ import annotations
 
 import random
+from collections.abc import Sequence
 from contextlib import suppress
 
+from holdfast.control.raft.core.effects import ApplyEntries, WriteLog
 from holdfast.control.raft.core.raft import Raft
+from holdfast.control.raft.core.replica import Installing
+from holdfast.control.raft.core.role import RaftRole
+from holdfast.control.raft.errors import ProposalDroppedError
 from holdfast.control.raft.messages import (
-    LOCAL_APPEND,
-    LOCAL_APPLY,
     ConfChangeSingle,
     ConfChangeTransition,
     ConfChangeType,
@@ -29,9 +32,11 @@ from holdfast.control.raft.messages import (
     RaftSnapshot,
     decode_conf_change,
 )
-from holdfast.control.raft.node import RaftRole, RawNode, StepError
-from holdfast.control.raft.progress import ProgressState
-from tests.control.raft.core.groups import LatestStorage, node_with
+from tests.control.raft.core.groups import (
+    LatestStorage,
+    node_with,
+    store,
+)
 
 MEMBERS = (1, 2, 3, 4, 5)
 FIRST = ConfState((1, 2, 3))
@@ -54,60 +59,55 @@ class Disk(LatestStorage):
 
 
 class Member:
-    """A node with its disk and its pending append and apply messages."""
+    """A node with its disk and its pending writes and applies."""
 
-    def __init__(self, member: int, rng: random.Random, flags: dict[str, bool]) -> None:
+    def __init__(self, member: int, rng: random.Random) -> None:
         self.id, self._rng = member, rng
         self.disk = Disk(RaftSnapshot(BASE, 1, FIRST) if member in FIRST.voters else RaftSnapshot())
-        self._flags = flags
         self.node = self._start()
 
-    def _start(self) -> RawNode:
-        self.appends: list[RaftMessage] = []
-        self.applies: list[RaftMessage] = []
+    def _start(self) -> Raft:
+        self.appends: list[WriteLog] = []
+        self.applies: list[ApplyEntries] = []
         return node_with(
             self.disk,
             self.id,
             randomness=self._rng.randrange,
-            election_tick=5,
+            election_ticks=5,
             applied=self.disk.latest.index,
-            async_storage_writes=True,
-            step_down_on_removal=True,
-            max_size_per_msg=self._rng.choice((0, 40, 1000)),
-            max_committed_size_per_ready=self._rng.choice((1, 60, 1000)),
-            max_inflight_msgs=self._rng.choice((1, 4)),
-            **self._flags,
+            bytes_per_message=self._rng.choice((0, 40, 1000)),
+            applying_bytes=self._rng.choice((1, 60, 1000)),
+            inflight_messages=self._rng.choice((1, 4)),
         )
 
     def crash(self) -> None:
         """Discard unwritten data and restart the node."""
         self.node = self._start()
 
-    def write(self) -> list[RaftMessage]:
-        """Process the oldest append message and return its responses."""
-        message = self.appends.pop(0)
-        if message.term:
-            self.disk.set_hard_state(HardState(message.term, message.vote, message.commit))
-        if message.snapshot is not None:
-            self.disk.apply_snapshot(message.snapshot)
-            self.disk.latest = message.snapshot
-        self.disk.append(message.entries)
-        return list(message.responses)
+    def write(self) -> Sequence[RaftMessage]:
+        """Finish the oldest write and return its replies."""
+        write = self.appends.pop(0)
+        store(self.disk, write)
+        self.disk.latest = write.snapshot or self.disk.latest
+        if write.number:
+            self.node.on_written(write.number)
+        return write.replies
 
-    def apply(self) -> tuple[list[RaftEntry], list[RaftMessage]]:
-        """Process the oldest apply message and return the applied entries and the responses."""
-        message = self.applies.pop(0)
+    def apply(self) -> list[RaftEntry]:
+        """Apply the oldest batch and return the entries that were not skipped."""
+        entries = self.applies.pop(0).entries
         applied = []
-        for entry in message.entries:
+        for entry in entries:
             if entry.index <= max(self.node.apply_floor(), self.disk.latest.index):
                 continue
             applied.append(entry)
             change = decode_conf_change(entry)
             conf = self.disk.latest.conf_state
             if change is not None:
-                conf = self.node.apply_conf_change(change)
+                conf = self.node.apply_change(change)
             self.disk.latest = RaftSnapshot(entry.index, entry.term, conf)
-        return applied, list(message.responses)
+        self.node.on_applied(entries[-1].index)
+        return applied
 
 
 class Chaos:
@@ -115,8 +115,7 @@ class Chaos:
 
     def __init__(self, seed: int) -> None:
         self.rng = random.Random(seed)
-        flags = {name: self.rng.random() < 0.7 for name in ("pre_vote", "check_quorum")}
-        self.members = {member: Member(member, self.rng, flags) for member in MEMBERS}
+        self.members = {member: Member(member, self.rng) for member in MEMBERS}
         self.network: list[RaftMessage] = []
         self.leaders: dict[int, int] = {}  # The leader's ID, by term.
         self.committed: dict[int, RaftEntry] = {}  # By log index.
@@ -136,7 +135,7 @@ class Chaos:
         for _ in range(ticks):
             for member in self.members.values():
                 self._fail_pending_snapshots(member)
-                # Removed members are not ticked: without pre-vote they would depose every leader.
+                # An operator stops removed members.
                 if member.id in self._newest().state.members:
                     self._tick(member)
             while self.network or any(m.appends or m.applies for m in self.members.values()):
@@ -151,30 +150,30 @@ class Chaos:
 
     def _fail_pending_snapshots(self, member: Member) -> None:
         """Report lost snapshots as failed, because a real sender always learns the outcome."""
-        for other, progress in member.node.status().progress.items():
-            if progress.state is ProgressState.SNAPSHOT:
-                member.node.report_snapshot(other, ok=False)
+        for other, progress in member.node.replicas.items():
+            if isinstance(progress.mode, Installing):
+                member.node.on_snapshot_ended(other, has_arrived=False)
 
     def leader(self) -> Member | None:
         """Return the leader with the highest term, or None."""
-        leaders = [m for m in self.members.values() if m.node.raft.role is RaftRole.LEADER]
-        return max(leaders, key=lambda m: m.node.raft.term, default=None)
+        leaders = [m for m in self.members.values() if m.node.role is RaftRole.LEADER]
+        return max(leaders, key=lambda m: m.node.term, default=None)
 
-    def _process_ready(self, member: Member) -> None:
-        raft = member.node.raft
+    def _collect(self, member: Member) -> None:
+        raft = member.node
         if raft.role is RaftRole.LEADER:
             self._check_leader(member)
-        while member.node.has_ready():
-            for message in member.node.ready().messages:
-                if message.to == LOCAL_APPEND:
-                    member.appends.append(message)
-                elif message.to == LOCAL_APPLY:
-                    member.applies.append(message)
-                else:
-                    self.network.append(message)
+        while member.node.has_effects():
+            for effect in member.node.take_effects():
+                if isinstance(effect, RaftMessage):
+                    self.network.append(effect)
+                elif isinstance(effect, WriteLog):
+                    member.appends.append(effect)
+                elif isinstance(effect, ApplyEntries):
+                    member.applies.append(effect)
 
     def _check_leader(self, member: Member) -> None:
-        raft = member.node.raft
+        raft = member.node
         known_leader = self.leaders.setdefault(raft.term, member.id)
         assert known_leader == member.id, (
             f"term {raft.term} is led by {known_leader} and {member.id}"
@@ -185,7 +184,7 @@ class Chaos:
 
     def _tick(self, member: Member) -> None:
         member.node.tick()
-        self._process_ready(member)
+        self._collect(member)
 
     def _pop_message(self) -> RaftMessage | None:
         if not self.network:
@@ -196,9 +195,8 @@ class Chaos:
 
     def _step_message(self, message: RaftMessage) -> None:
         member = self.members[message.to]
-        with suppress(StepError):
-            member.node.step(message)
-        self._process_ready(member)
+        member.node.receive(message)
+        self._collect(member)
 
     def _deliver(self, _member: Member) -> None:
         message = self._pop_message()
@@ -214,36 +212,27 @@ class Chaos:
             self.network.append(message)
             self._step_message(message)
 
-    def _send_responses(self, member: Member, responses: list[RaftMessage]) -> None:
-        for message in responses:
-            if message.to == member.id:
-                with suppress(StepError):
-                    member.node.step(message)
-            else:
-                self.network.append(message)
-        self._process_ready(member)
-
     def _write(self, member: Member) -> None:
         if member.appends:
-            self._send_responses(member, member.write())
+            self.network += member.write()
+            self._collect(member)
 
     def _apply(self, member: Member) -> None:
         if member.applies:
-            entries, responses = member.apply()
-            for entry in entries:
+            for entry in member.apply():
                 committed = self.committed.setdefault(entry.index, entry)
                 assert committed == entry, (
                     f"{member.id} applies {entry} where others have {committed}"
                 )
-            self._send_responses(member, responses)
+            self._collect(member)
 
     def propose(self, member: Member) -> bytes:
         """Propose a unique value at `member` and return it."""
         self.proposed += 1
         data = b"%d" % self.proposed
-        with suppress(StepError):
+        with suppress(ProposalDroppedError):
             member.node.propose(data)
-        self._process_ready(member)
+        self._collect(member)
         return data
 
     def _propose(self, member: Member) -> None:
@@ -260,17 +249,17 @@ class Chaos:
         if not changes:
             conf_change = ConfChangeV2()  # leaves a joint configuration
         leader = self.leader() or member
-        with suppress(StepError):
-            leader.node.propose_conf_change(conf_change)
-        self._process_ready(leader)
+        with suppress(ProposalDroppedError):
+            leader.node.propose_change(conf_change)
+        self._collect(leader)
 
     def _crash(self, member: Member) -> None:
         member.crash()
-        self._process_ready(member)
+        self._collect(member)
 
     def _compact(self, member: Member) -> None:
         if member.disk.first_index() < member.disk.latest.index <= member.disk.last_index():
-            applied = member.node.raft.log.applied
+            applied = member.node.log.applied
             if applied >= member.disk.first_index():
                 member.disk.compact(applied)
 
@@ -278,16 +267,16 @@ class Chaos:
         """Report a peer as unreachable, or a snapshot's outcome. Sometimes request a transfer."""
         other = self.rng.choice(MEMBERS)
         if self.rng.random() < 0.5:
-            member.node.report_unreachable(other)
+            member.node.on_unreachable(other)
         else:
-            member.node.report_snapshot(other, ok=self.rng.random() < 0.5)
+            member.node.on_snapshot_ended(other, has_arrived=self.rng.random() < 0.5)
         if self.rng.random() < 0.2:
             member.node.transfer_leader(other)
-        self._process_ready(member)
+        self._collect(member)
 
     def _newest(self) -> Raft:
         """Return the node that has applied the most entries, and so has the newest membership."""
-        return max(self.members.values(), key=lambda m: m.node.raft.log.applied).node.raft
+        return max(self.members.values(), key=lambda m: m.node.log.applied).node
 
     def stranded(self) -> bool:
         """Return whether a former voter has a newer log than every present voter.
@@ -300,9 +289,9 @@ class Chaos:
         conf = self._newest().state.conf
         voters = (*conf.voters, *conf.voters_outgoing)
         # `last_id` returns (index, term). Reversed, it compares by term first, as voters do.
-        newest_voter_entry = max(self.members[v].node.raft.log.last_id()[::-1] for v in voters)
+        newest_voter_entry = max(self.members[v].node.log.last_id()[::-1] for v in voters)
         return any(
-            m.node.raft.log.last_id()[::-1] > newest_voter_entry
+            m.node.log.last_id()[::-1] > newest_voter_entry
             for m in self.members.values()
             if m.id not in voters
         )
@@ -311,7 +300,7 @@ class Chaos:
         """Check log matching: if two logs share an entry, all earlier entries are equal too."""
         logs = [
             {i: log.term(i) for i in range(log.first_index(), log.last_index() + 1)}
-            for log in (member.node.raft.log for member in self.members.values())
+            for log in (member.node.log for member in self.members.values())
         ]
         for first_log in logs:
             for other_log in logs:

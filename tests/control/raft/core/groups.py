@@ -1,17 +1,20 @@
 """An in-memory group of real Raft nodes, with links that a test can cut.
 
-A `Ready` is a node's batch of pending work. Storage writes are synchronous:
-each `Ready` is written, sent and applied before the next one. `run()` continues until the group is
-idle. `round_of(id)` processes one `Ready` of one node and returns the messages that it sent.
+A node's effects are performed together, so its writes and applies are done before its next input.
+`run()` continues until the group is idle. `round_of(id)` performs the pending effects of one node,
+and returns the messages that it sent.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import suppress
+from dataclasses import dataclass, field
 from typing import Any
 
-from holdfast.control.raft.core.config import RaftConfig
+from holdfast.control.raft.core.effects import ApplyEntries, ReadConfirmed, WriteLog
+from holdfast.control.raft.core.limits import RaftLimits
+from holdfast.control.raft.core.raft import Raft
+from holdfast.control.raft.core.role import RaftRole
 from holdfast.control.raft.messages import (
     ConfState,
     EntryType,
@@ -22,11 +25,21 @@ from holdfast.control.raft.messages import (
     RaftSnapshot,
     decode_conf_change,
 )
-from holdfast.control.raft.node import RaftRole, RawNode, ReadState, StepPeerNotFoundError
+from holdfast.control.raft.shell.interfaces import Randomness
 from holdfast.control.raft.storage import MemoryStorage
 
 ROUNDS_MAX = 10_000
-SETTINGS = {"election_tick": 10, "heartbeat_tick": 1}
+LIMITS = {"election_ticks": 10, "heartbeat_ticks": 1}
+
+
+class OfferingStorage(MemoryStorage):
+    """A log for which a test can choose the snapshot to send."""
+
+    offer: RaftSnapshot | None = None
+
+    def snapshot(self) -> RaftSnapshot:
+        """Return the offered snapshot, or else the one that was installed."""
+        return self.offer or super().snapshot()
 
 
 class LatestStorage(MemoryStorage):
@@ -45,21 +58,32 @@ class LatestStorage(MemoryStorage):
         return self.latest
 
 
-def comparable_status(node: RawNode) -> object:
-    """Return the node's status as a comparable value."""
-    status = node.status()
-    progress = {
-        member: (peer.state, peer.match, peer.next, peer.is_paused(), peer.recent_active)
-        for member, peer in status.progress.items()
+def comparable_status(node: Raft) -> object:
+    """Return what a node knows, as a value that does not change with it."""
+    replicas = {
+        member: (peer.match, peer.recent_active, type(peer.mode), peer.pending_snapshot)
+        for member, peer in node.replicas.items()
     }
-    return (*status[:6], progress)
+    cursors = [
+        (peer.mode.next, peer.mode.is_due)
+        for peer in node.replicas.values()
+        if not peer.pending_snapshot
+    ]
+    known = node.hard_state, node.role, node.leader, node.log.applied, node.state.conf
+    return *known, transferee(node), replicas, cursors
+
+
+def transferee(node: Raft) -> int:
+    """Return the member to which a node is transferring leadership, or 0."""
+    transfer = getattr(node.current, "transfer", None)
+    return transfer.target if transfer else 0
 
 
 def storage_with(
     conf: ConfState, terms: Iterable[int] = (), hard_state: HardState | None = None
-) -> MemoryStorage:
+) -> OfferingStorage:
     """Return a log with the configuration `conf`, in which entry i+1 has the term `terms[i]`."""
-    storage = MemoryStorage()
+    storage = OfferingStorage()
     storage.apply_snapshot(RaftSnapshot(conf_state=conf))
     storage.append([RaftEntry(i, term, data=b"%d" % i) for i, term in enumerate(terms, 1)])
     if hard_state is not None:
@@ -67,31 +91,90 @@ def storage_with(
     return storage
 
 
-def node_with(storage: MemoryStorage, id: int = 1, **settings: Any) -> RawNode:  # noqa: A002
-    """Return a node on `storage`. Its election timeout is the minimum plus its ID."""
-    chosen = {**SETTINGS, "randomness": lambda n: id % n, **settings}
-    return RawNode(RaftConfig(id=id, storage=storage, **chosen))
+def node_with(
+    storage: MemoryStorage,
+    member: int = 1,
+    *,
+    applied: int = 0,
+    randomness: Randomness | None = None,
+    logger: Callable[[str], None] | None = None,
+    **limits: int,
+) -> Raft:
+    """Return a node on `storage`. By default, its election timeout is the minimum plus its ID."""
+    chosen = RaftLimits(**{**LIMITS, **limits})
+    return Raft(member, storage, applied, chosen, randomness or (lambda n: member % n), logger)
 
 
-def process_ready(
-    node: RawNode, storage: MemoryStorage
-) -> tuple[list[RaftMessage], list[RaftEntry]]:
-    """Process one `Ready` and return the messages to send and the applied entries."""
-    ready = node.ready()
-    if ready.hard_state is not None:
-        storage.set_hard_state(ready.hard_state)
-    if ready.snapshot is not None:
-        storage.apply_snapshot(ready.snapshot)
-    storage.append(ready.entries)
-    for entry in ready.committed_entries:
+def grant_pre_votes(node: Raft) -> None:
+    """Give a pre-candidate the pre-vote of every peer, which makes it a candidate."""
+    term = node.term + 1
+    for peer in node.state.members:
+        if peer != node.id:
+            node.receive(RaftMessage(MessageType.PRE_VOTE_RESP, node.id, peer, term))
+    assert node.role is RaftRole.CANDIDATE
+
+
+def stand(node: Raft) -> Raft:
+    """Make a node a candidate, whatever its peers would answer to its pre-vote."""
+    node.campaign()
+    grant_pre_votes(node)
+    return node
+
+
+@dataclass
+class Taken:
+    """The result of one `take_effects`, by kind."""
+
+    messages: list[RaftMessage] = field(default_factory=list)
+    """The messages that do not wait for the write."""
+    write: WriteLog = field(default_factory=WriteLog)
+    committed: Sequence[RaftEntry] = ()
+    reads: list[ReadConfirmed] = field(default_factory=list)
+
+    @property
+    def sent(self) -> list[RaftMessage]:
+        """All messages that are sent by the end of the write."""
+        return [*self.messages, *self.write.replies]
+
+
+def take(node: Raft) -> Taken:
+    """Take a node's effects without performing them."""
+    taken = Taken()
+    for effect in node.take_effects():
+        if isinstance(effect, RaftMessage):
+            taken.messages.append(effect)
+        elif isinstance(effect, WriteLog):
+            taken.write = effect
+        elif isinstance(effect, ApplyEntries):
+            taken.committed = effect.entries
+        else:
+            taken.reads.append(effect)
+    return taken
+
+
+def store(storage: MemoryStorage, write: WriteLog) -> None:
+    """Make a write durable, without reporting it."""
+    if write.hard_state:
+        storage.set_hard_state(write.hard_state)
+    if write.snapshot:
+        storage.apply_snapshot(write.snapshot)
+    storage.append(write.entries)
+
+
+def perform(node: Raft, storage: MemoryStorage) -> Taken:
+    """Take a node's effects, then write and apply them. The caller delivers the messages."""
+    taken = take(node)
+    store(storage, taken.write)
+    if taken.write.number:
+        node.on_written(taken.write.number)
+    for entry in taken.committed:
         change = decode_conf_change(entry)
-        conf = node.raft.state.conf
-        if change is not None:
-            conf = node.apply_conf_change(change)
+        conf = node.state.conf if change is None else node.apply_change(change)
         if isinstance(storage, LatestStorage):
             storage.latest = RaftSnapshot(entry.index, entry.term, conf, b"latest")
-    node.advance()
-    return list(ready.messages), list(ready.committed_entries)
+    if taken.committed:
+        node.on_applied(taken.committed[-1].index)
+    return taken
 
 
 class Group:
@@ -109,7 +192,7 @@ class Group:
         """Start members 1 to `size`.
 
         `learners` lists the members that do not vote. `logs` gives the terms of each member's
-        initial entries. `settings` go into every node's `RaftConfig`.
+        initial entries. `settings` are passed to `node_with`.
 
         If `base` is not 0, all logs start after that index, so that a member added later receives a
         snapshot. It needs one, because no log entry holds the initial configuration.
@@ -118,9 +201,9 @@ class Group:
         self.conf = ConfState(tuple(i for i in ids if i not in learners), tuple(learners))
         self.settings = settings
         self.storages: dict[int, MemoryStorage] = {}
-        self.nodes: dict[int, RawNode] = {}
+        self.nodes: dict[int, Raft] = {}
         self.applied: dict[int, list[RaftEntry]] = {}
-        self.reads: dict[int, list[ReadState]] = {}
+        self.reads: dict[int, list[ReadConfirmed]] = {}
         self.cut: list[tuple[int, int]] = []  # Links (from, to) that drop all messages.
         self.should_drop: Callable[[RaftMessage], bool] = lambda _message: False
         self.sent: list[RaftMessage] = []  # All messages in order, including dropped ones.
@@ -133,7 +216,7 @@ class Group:
                 storage = storage_with(self.conf, terms, hard_state)
             self.join(member, storage, applied=base)
 
-    def join(self, member: int, storage: MemoryStorage, **settings: Any) -> RawNode:
+    def join(self, member: int, storage: MemoryStorage, **settings: Any) -> Raft:
         """Start (or restart) a member over `storage`."""
         self.storages[member] = storage
         self.applied.setdefault(member, [])
@@ -141,7 +224,7 @@ class Group:
         self.nodes[member] = node_with(storage, member, **{**self.settings, **settings})
         return self.nodes[member]
 
-    def join_empty(self, member: int) -> RawNode:
+    def join_empty(self, member: int) -> Raft:
         """Start a new member with an empty log."""
         return self.join(member, LatestStorage(RaftSnapshot()))
 
@@ -158,14 +241,12 @@ class Group:
         self.should_drop = lambda _message: False
 
     def round_of(self, member: int) -> list[RaftMessage]:
-        """Process one `Ready` of one node and return its messages without delivering them."""
-        node = self.nodes[member]
-        if node.has_ready():
-            self.reads[member] += node.raft.read_states
-        messages, applied = process_ready(node, self.storages[member])
-        self.applied[member] += applied
-        self.sent += messages
-        return messages
+        """Perform one node's pending effects, and return its messages without delivering them."""
+        taken = perform(self.nodes[member], self.storages[member])
+        self.reads[member] += taken.reads
+        self.applied[member] += taken.committed
+        self.sent += taken.sent
+        return taken.sent
 
     def deliver(self, messages: Iterable[RaftMessage]) -> None:
         """Deliver the messages that are not dropped."""
@@ -173,24 +254,33 @@ class Group:
             if (message.sender, message.to) in self.cut or self.should_drop(message):
                 continue
             if message.to in self.nodes:
-                with suppress(StepPeerNotFoundError):  # From a removed member.
-                    self.nodes[message.to].step(message)
+                self.nodes[message.to].receive(message)
 
     def run(self) -> Group:
-        """Process `Ready`s and deliver messages until the group is idle."""
+        """Perform effects and deliver messages until the group is idle."""
         for _ in range(ROUNDS_MAX):
-            busy = [member for member, node in self.nodes.items() if node.has_ready()]
+            busy = [member for member, node in self.nodes.items() if node.has_effects()]
             if not busy:
                 return self
             for member in busy:
                 self.deliver(self.round_of(member))
         raise AssertionError("the group did not become idle")
 
-    def elect(self, member: int = 1) -> Group:
+    def campaign(self, member: int) -> Group:
         """Make `member` campaign, then run the group."""
         self.nodes[member].campaign()
-        self.run()
-        return self
+        return self.run()
+
+    def elect(self, member: int = 1) -> Group:
+        """Make `member` campaign after all followers have given up on their leader."""
+        for node in self.nodes.values():
+            node.forget_leader()
+        return self.campaign(member)
+
+    def stand(self, member: int = 1) -> Group:
+        """Make `member` a candidate as `stand` does, then run the group."""
+        stand(self.nodes[member])
+        return self.run()
 
     def propose(self, member: int, *data: bytes) -> Group:
         """Propose `data` at `member`, then run the group."""
@@ -208,11 +298,11 @@ class Group:
 
     def role(self, member: int) -> RaftRole:
         """Return the member's role."""
-        return self.nodes[member].raft.role
+        return self.nodes[member].role
 
     def log(self, member: int) -> list[tuple[int, int]]:
         """Return (index, term) for each of the member's entries."""
-        log = self.nodes[member].raft.log
+        log = self.nodes[member].log
         return [(i, log.term(i) or 0) for i in range(log.first_index(), log.last_index() + 1)]
 
     def data(self, member: int) -> list[bytes]:

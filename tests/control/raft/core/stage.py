@@ -1,21 +1,19 @@
 """A Raft group in which a test decides when each member writes, applies, receives and crashes.
 
-The members use asynchronous storage writes, as in production. A member's state machine
-concatenates the data that it applies. It keeps each past state as a snapshot, so that it can
-restart from any of them.
+A member's state machine concatenates the data that it applies. It keeps each past state as a
+snapshot, so that it can restart from any of them.
 """
 
 from __future__ import annotations
 
 from collections import deque
 from collections.abc import Sequence
-from contextlib import suppress
 from typing import Any
 
-from holdfast.control.raft.errors import SnapshotUnavailableError, StepPeerNotFoundError
+from holdfast.control.raft.core.effects import ApplyEntries, ReadConfirmed, WriteLog
+from holdfast.control.raft.core.role import RaftRole
+from holdfast.control.raft.errors import SnapshotUnavailableError
 from holdfast.control.raft.messages import (
-    LOCAL_APPEND,
-    LOCAL_APPLY,
     NO_LIMIT,
     ConfState,
     HardState,
@@ -25,9 +23,12 @@ from holdfast.control.raft.messages import (
     RaftSnapshot,
     decode_conf_change,
 )
-from holdfast.control.raft.node import RaftRole, ReadState
 from tests.control.raft.core.disks import Logs
-from tests.control.raft.core.groups import ROUNDS_MAX, node_with
+from tests.control.raft.core.groups import (
+    ROUNDS_MAX,
+    grant_pre_votes,
+    node_with,
+)
 
 BASE = 10
 """The index of the snapshot from which the first members start."""
@@ -40,7 +41,7 @@ class StagedMember:
         self._stage, self.id = stage, member
         self.states = [first]
         self.has_snapshots = True
-        self.reads: list[ReadState] = []
+        self.reads: list[ReadConfirmed] = []
         if first.index:
             stage.logs.open(member).save(HardState(), (), first)
         self.restart()
@@ -53,10 +54,10 @@ class StagedMember:
         self.first_index, self.last_index = log.first_index, log.last_index
         applied = applied or max(log.initial_state()[0].commit, log.first_index() - 1)
         self.states = [state for state in self.states if state.index <= applied]
-        self.writes: deque[RaftMessage] = deque()
-        self.applies: deque[RaftMessage] = deque()
+        self.writes: deque[WriteLog] = deque()
+        self.applies: deque[ApplyEntries] = deque()
         settings = {**self._stage.settings, "applied": self.states[-1].index}
-        self.node = node_with(self, self.id, async_storage_writes=True, **settings)
+        self.node = node_with(self, self.id, **settings)
 
     def initial_state(self) -> tuple[HardState, ConfState]:
         """See LogStorage."""
@@ -83,20 +84,33 @@ class StagedMember:
     @property
     def leads(self) -> bool:
         """Whether the node is a leader."""
-        return self.node.raft.role is RaftRole.LEADER
+        return self.node.role is RaftRole.LEADER
 
     def collect(self) -> None:
         """Send the node's messages, and queue its writes and applies."""
-        while self.node.has_ready():
-            ready = self.node.ready()
-            self.reads += ready.read_states
-            self._route(ready.messages)
+        while self.node.has_effects():
+            for effect in self.node.take_effects():
+                if isinstance(effect, RaftMessage):
+                    self._send([effect])
+                elif isinstance(effect, WriteLog):
+                    self.writes.append(effect)
+                elif isinstance(effect, ApplyEntries):
+                    self.applies.append(effect)
+                else:
+                    self.reads.append(effect)
+
+    def stand(self) -> None:
+        """Become a candidate, as if every peer had granted its pre-vote."""
+        self.node.campaign()
+        self.collect()
+        network = self._stage.network
+        network[:] = [message for message in network if message.type is not MessageType.PRE_VOTE]
+        grant_pre_votes(self.node)
 
     def receive(self, kind: MessageType | None = None) -> None:
         """Step the waiting messages, or those of one type."""
         for message in self._stage.take(self.id, kind):
-            with suppress(StepPeerNotFoundError):
-                self.node.step(message)
+            self.node.receive(message)
         self.collect()
 
     def write(self) -> None:
@@ -104,12 +118,14 @@ class StagedMember:
         self.collect()
         while self.writes:
             request = self.writes.popleft()
-            state = HardState(request.term, request.vote, request.commit)
+            state = request.hard_state or HardState()
             if request.snapshot:
                 self.disk.save(state, (), request.snapshot)
                 self.states.append(request.snapshot)
             self.disk.save(state, request.entries, None)
-            self._route(request.responses)
+            self._send(request.replies)
+            if request.number:
+                self.node.on_written(request.number)
             self.collect()
 
     def apply(self) -> None:
@@ -119,7 +135,7 @@ class StagedMember:
             for entry in request.entries:
                 if entry.index > self.node.apply_floor():
                     self._apply(entry)
-            self._route(request.responses)
+            self.node.on_applied(request.entries[-1].index)
             self.collect()
 
     def _apply(self, entry: RaftEntry) -> None:
@@ -127,20 +143,12 @@ class StagedMember:
         if (change := decode_conf_change(entry)) is None:
             data += entry.data
         else:
-            conf = self.node.apply_conf_change(change)
+            conf = self.node.apply_change(change)
         self.states.append(RaftSnapshot(entry.index, entry.term, conf, data))
 
-    def _route(self, messages: Sequence[RaftMessage]) -> None:
-        for message in messages:
-            if message.to == LOCAL_APPEND:
-                self.writes.append(message)
-            elif message.to == LOCAL_APPLY:
-                self.applies.append(message)
-            elif message.to == self.id:
-                self.node.step(message)
-            else:
-                self._stage.network.append(message)
-                self._stage.sent.append(message)
+    def _send(self, messages: Sequence[RaftMessage]) -> None:
+        self._stage.network += messages
+        self._stage.sent += messages
 
 
 class Stage:
@@ -187,7 +195,9 @@ class Stage:
         raise AssertionError("the members did not become idle")
 
     def elect(self, member: StagedMember) -> None:
-        """Let a member campaign, and settle."""
+        """Let a member campaign after all followers have given up on their leader, and settle."""
+        for each in self.members:
+            each.node.forget_leader()
         member.node.campaign()
         self.settle()
 

@@ -12,6 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from holdfast.control.raft.core.effects import RoleEvent
+from holdfast.control.raft.core.role import RaftRole
 from holdfast.control.raft.errors import RaftPanic
 from holdfast.control.raft.messages import (
     ConfState,
@@ -21,8 +22,14 @@ from holdfast.control.raft.messages import (
     RaftMessage,
     RaftSnapshot,
 )
-from holdfast.control.raft.node import RaftRole
-from tests.control.raft.core.groups import Group, node_with, storage_with
+from tests.control.raft.core.groups import (
+    Group,
+    grant_pre_votes,
+    node_with,
+    stand,
+    storage_with,
+    take,
+)
 
 
 @pytest.mark.parametrize("role", [RaftRole.FOLLOWER, RaftRole.CANDIDATE])
@@ -31,13 +38,15 @@ def test_election_timeout_starts_a_campaign_in_the_next_term(role: RaftRole) -> 
     group.isolate(1)
     node = group.nodes[1]
     if role is RaftRole.CANDIDATE:
-        group.elect(1)
-    term = node.raft.term
-    for _ in range(node.raft.state.timer.timeout - 1):
+        group.stand(1)
+    term = node.term
+    for _ in range(node.state.timer.timeout - 1):
         node.tick()
-        assert node.raft.term == term
+        assert (node.role, node.term) == (role, term)
     node.tick()
-    assert (node.raft.role, node.raft.term, node.raft.vote) == (RaftRole.CANDIDATE, term + 1, 1)
+    assert (node.role, node.term) == (RaftRole.PRE_CANDIDATE, term)
+    grant_pre_votes(node)
+    assert (node.role, node.term, node.vote) == (RaftRole.CANDIDATE, term + 1, 1)
     requests = [m for m in group.round_of(1) if m.type is MessageType.VOTE]
     assert [(m.to, m.term) for m in requests] == [(2, term + 1), (3, term + 1)]
 
@@ -64,33 +73,34 @@ def test_a_majority_of_votes_elects_a_leader(
 ) -> None:
     group = Group(size)
     group.isolate(1)
-    node = group.elect(1).nodes[1]
+    node = group.stand(1).nodes[1]
     for voter, granted in votes.items():
         kind = MessageType.VOTE_RESP
-        node.step(RaftMessage(kind, to=1, sender=voter, term=1, reject=not granted))
-        node.step(RaftMessage(kind, to=1, sender=voter, term=1, reject=not granted))  # Counts once.
-    assert (node.raft.role, node.raft.term) == (role, 1)
+        node.receive(RaftMessage(kind, to=1, sender=voter, term=1, reject=not granted))
+        node.receive(
+            RaftMessage(kind, to=1, sender=voter, term=1, reject=not granted)
+        )  # Counts once.
+    assert (node.role, node.term) == (role, 1)
 
 
 def test_only_the_first_answer_of_each_voter_counts() -> None:
     node = node_with(storage_with(ConfState((1, 2, 3), (4,))))
-    node.campaign()
+    stand(node)
     for sender, reject in (2, True), (2, False), (4, False), (7, False), (3, False), (1, False):
-        assert node.raft.role is RaftRole.CANDIDATE
-        node.raft.receive(RaftMessage(MessageType.VOTE_RESP, sender=sender, term=1, reject=reject))
-    assert node.raft.role is RaftRole.LEADER
+        assert node.role is RaftRole.CANDIDATE
+        node.receive(RaftMessage(MessageType.VOTE_RESP, sender=sender, term=1, reject=reject))
+    assert node.role is RaftRole.LEADER
 
 
 def test_own_vote_counts_once_it_is_durable() -> None:
     storage = storage_with(ConfState((1,)))
     node = node_with(storage)
     node.campaign()
-    assert node.raft.role is RaftRole.CANDIDATE
-    ready = node.ready()
-    assert ready.hard_state == HardState(1, 1, 0)
-    assert ready.must_sync
-    node.advance()
-    assert node.raft.role is RaftRole.LEADER
+    assert node.role is RaftRole.CANDIDATE
+    write = take(node).write
+    assert write.hard_state == HardState(1, 1, 0)
+    node.on_written(write.number)
+    assert node.role is RaftRole.LEADER
 
 
 @pytest.mark.parametrize(
@@ -101,11 +111,11 @@ def test_one_vote_per_term_goes_to_the_first_candidate(
     previous_vote: int, candidate: int, granted: bool
 ) -> None:
     node = node_with(storage_with(ConfState((1, 2, 3)), (), HardState(1, previous_vote, 0)))
-    node.step(RaftMessage(MessageType.VOTE, to=1, sender=candidate, term=1))
-    (response,) = node.ready().messages
+    node.receive(RaftMessage(MessageType.VOTE, to=1, sender=candidate, term=1))
+    (response,) = take(node).sent
     assert (response.type, response.to, response.term) == (MessageType.VOTE_RESP, candidate, 1)
     assert response.reject is not granted
-    assert node.raft.vote == (candidate if granted else previous_vote)
+    assert node.vote == (candidate if granted else previous_vote)
 
 
 @pytest.mark.parametrize(
@@ -118,15 +128,15 @@ def test_granting_a_vote_resets_the_election_timer_but_pre_vote_does_not(
     node = node_with(storage_with(ConfState((1, 2, 3)), (), HardState(1, 0, 0)))
     for _ in range(7):
         node.tick()
-    node.step(RaftMessage(kind, to=1, sender=2, term=1))
-    assert node.raft.state.timer.elapsed == elapsed_ticks
+    node.receive(RaftMessage(kind, to=1, sender=2, term=1))
+    assert node.state.timer.elapsed == elapsed_ticks
 
 
 def test_a_follower_of_a_leader_votes_for_nobody_else_in_that_term() -> None:
     node = node_with(storage_with(ConfState((1, 2, 3))))
-    node.step(RaftMessage(MessageType.HEARTBEAT, to=1, sender=2, term=1))
-    node.step(RaftMessage(MessageType.VOTE, to=1, sender=3, term=1))
-    assert [m.reject for m in node.ready().messages if m.type is MessageType.VOTE_RESP] == [True]
+    node.receive(RaftMessage(MessageType.HEARTBEAT, to=1, sender=2, term=1))
+    node.receive(RaftMessage(MessageType.VOTE, to=1, sender=3, term=1))
+    assert [m.reject for m in take(node).sent if m.type is MessageType.VOTE_RESP] == [True]
 
 
 @pytest.mark.parametrize(
@@ -151,8 +161,8 @@ def test_votes_go_to_logs_that_are_up_to_date(
 ) -> None:
     """`voter_terms` describes the voter's log. The candidate's log ends at (`index`, `term`)."""
     node = node_with(storage_with(ConfState((1, 2)), voter_terms, HardState(term=2)))
-    node.step(RaftMessage(kind, to=1, sender=2, term=3, index=index, log_term=term))
-    (response,) = node.ready().messages
+    node.receive(RaftMessage(kind, to=1, sender=2, term=3, index=index, log_term=term))
+    (response,) = take(node).sent
     assert response.reject is not granted
     # A rejected pre-vote carries the voter's term, and a granted one the requested term.
     assert response.term == (3 if granted or kind is MessageType.VOTE else 2)
@@ -163,46 +173,46 @@ def test_votes_go_to_logs_that_are_up_to_date(
 def test_a_candidate_steps_down_for_a_leader(kind: MessageType, term: int) -> None:
     group = Group(3)
     group.isolate(1)
-    node = group.elect(1).nodes[1]
-    node.step(RaftMessage(kind, to=1, sender=2, term=term))
-    assert (node.raft.role, node.raft.term, node.raft.leader) == (RaftRole.FOLLOWER, term, 2)
+    node = group.stand(1).nodes[1]
+    node.receive(RaftMessage(kind, to=1, sender=2, term=term))
+    assert (node.role, node.term, node.leader) == (RaftRole.FOLLOWER, term, 2)
 
 
 def test_a_candidate_steps_down_on_a_snapshot_from_a_leader() -> None:
     group = Group(3)
     group.isolate(1)
-    node = group.elect(1).nodes[1]
+    node = group.stand(1).nodes[1]
     snapshot = RaftSnapshot(5, 1, group.conf)
-    node.step(RaftMessage(MessageType.SNAP, to=1, sender=2, term=1, snapshot=snapshot))
-    assert node.raft.role is RaftRole.FOLLOWER
-    assert node.raft.log.committed == 5
+    node.receive(RaftMessage(MessageType.SNAP, to=1, sender=2, term=1, snapshot=snapshot))
+    assert node.role is RaftRole.FOLLOWER
+    assert node.log.committed == 5
 
 
 def test_pre_candidate_ignores_vote_responses() -> None:
-    group = Group(3, pre_vote=True)
+    group = Group(3)
     group.isolate(1)
-    node = group.elect(1).nodes[1]
-    assert node.raft.role is RaftRole.PRE_CANDIDATE
-    node.step(RaftMessage(MessageType.VOTE_RESP, to=1, sender=2, term=node.raft.term or 0))
-    assert node.raft.role is RaftRole.PRE_CANDIDATE
+    node = group.campaign(1).nodes[1]
+    assert node.role is RaftRole.PRE_CANDIDATE
+    node.receive(RaftMessage(MessageType.VOTE_RESP, to=1, sender=2, term=node.term or 0))
+    assert node.role is RaftRole.PRE_CANDIDATE
 
 
 @given(st.integers(3, 40), st.randoms(use_true_random=False))
 def test_timeouts_are_drawn_between_one_and_two_election_ticks(ticks: int, random: object) -> None:
     node = node_with(
         storage_with(ConfState((1, 2, 3))),
-        election_tick=ticks,
+        election_ticks=ticks,
         randomness=random.randrange,  # type: ignore[attr-defined]
     )
     for _ in range(5):
-        assert ticks <= node.raft.state.timer.timeout < 2 * ticks
-        for _ in range(node.raft.state.timer.timeout):
+        assert ticks <= node.state.timer.timeout < 2 * ticks
+        for _ in range(node.state.timer.timeout):
             node.tick()
-        assert node.raft.role is RaftRole.CANDIDATE
+        grant_pre_votes(node)
 
 
 def test_leader_sends_heartbeats_at_its_interval() -> None:
-    group = Group(3, heartbeat_tick=3).elect(1)
+    group = Group(3, heartbeat_ticks=3).elect(1)
     group.sent.clear()
     for _ in range(6):
         group.tick(1)
@@ -218,24 +228,24 @@ def test_heartbeats_prevent_elections() -> None:
         RaftRole.FOLLOWER,
         RaftRole.FOLLOWER,
     ]
-    assert group.nodes[2].raft.term == group.nodes[1].raft.term
+    assert group.nodes[2].term == group.nodes[1].term
 
 
 def test_a_split_vote_is_settled_by_a_later_timeout() -> None:
     group = Group(4)
     for member in (1, 2):
-        group.nodes[member].campaign()
+        stand(group.nodes[member])
     first, second = group.round_of(1), group.round_of(2)
     group.deliver([m for m in first if m.to == 3])
     group.deliver([m for m in second if m.to == 4])
     group.deliver([m for m in (*first, *second) if m.to in (1, 2)])
     group.run()
     assert RaftRole.LEADER not in [group.role(member) for member in group.nodes]
-    for _ in range(group.nodes[1].raft.state.timer.timeout):
+    for _ in range(group.nodes[1].state.timer.timeout):
         group.nodes[1].tick()
     group.run()
     assert group.role(1) is RaftRole.LEADER
-    assert group.nodes[1].raft.term == 2
+    assert group.nodes[1].term == 2
 
 
 @pytest.mark.parametrize("role", [RaftRole.FOLLOWER, RaftRole.LEADER])
@@ -245,32 +255,32 @@ def test_learners_and_leaders_do_not_campaign(role: RaftRole) -> None:
     if role is RaftRole.LEADER:
         group.elect(1)
         member = 1
-    term = group.nodes[member].raft.term
+    term = group.nodes[member].term
     group.nodes[member].campaign()
-    assert group.nodes[member].raft.term == term
+    assert (group.role(member), group.nodes[member].term) == (role, term)
 
 
 def test_a_learner_votes_since_it_may_have_been_promoted_unknowingly() -> None:
     node = node_with(storage_with(ConfState((1, 2), (3,))), 3)
-    node.step(RaftMessage(MessageType.VOTE, to=3, sender=2, term=1))
-    (response,) = node.ready().messages
+    node.receive(RaftMessage(MessageType.VOTE, to=3, sender=2, term=1))
+    (response,) = take(node).sent
     assert not response.reject
 
 
 def test_node_with_a_pending_snapshot_does_not_campaign() -> None:
     node = node_with(storage_with(ConfState((1, 2, 3))))
     snapshot = RaftSnapshot(5, 1, ConfState((1, 2, 3)))
-    node.step(RaftMessage(MessageType.SNAP, to=1, sender=2, term=1, snapshot=snapshot))
+    node.receive(RaftMessage(MessageType.SNAP, to=1, sender=2, term=1, snapshot=snapshot))
     node.campaign()
-    assert node.raft.role is RaftRole.FOLLOWER
+    assert node.role is RaftRole.FOLLOWER
 
 
 @pytest.mark.parametrize("event", list(RoleEvent))
 def test_a_leader_can_only_become_a_follower(event: RoleEvent) -> None:
-    raft = Group(3).elect(1).nodes[1].raft
+    raft = Group(3).elect(1).nodes[1]
     if event in (RoleEvent.QUORUM_LOST, RoleEvent.REMOVED_AS_VOTER, RoleEvent.TERM_ENDED):
         raft.perform([event])
-        assert raft.soft_state == (0, RaftRole.FOLLOWER)
+        assert (raft.leader, raft.role) == (0, RaftRole.FOLLOWER)
     else:
         with pytest.raises(RaftPanic, match="cannot happen to a leader"):
             raft.perform([event])
@@ -278,19 +288,19 @@ def test_a_leader_can_only_become_a_follower(event: RoleEvent) -> None:
 
 def test_a_candidate_that_cannot_win_does_not_delay_the_next_election() -> None:
     node = node_with(storage_with(ConfState((1, 2, 3)), (1,), HardState(1, 0, 0)))
-    for term in range(2, 2 + node.raft.state.timer.timeout):
-        node.step(RaftMessage(MessageType.VOTE, to=1, sender=2, term=term))
+    for term in range(2, 2 + node.state.timer.timeout):
+        node.receive(RaftMessage(MessageType.VOTE, to=1, sender=2, term=term))
         node.tick()
-    assert node.raft.role is RaftRole.CANDIDATE
+    assert node.role is RaftRole.PRE_CANDIDATE
 
 
 def test_a_pre_vote_for_an_earlier_term_is_not_counted() -> None:
-    node = node_with(storage_with(ConfState((1, 2, 3)), (), HardState(4, 0, 0)), pre_vote=True)
+    node = node_with(storage_with(ConfState((1, 2, 3)), (), HardState(4, 0, 0)))
     node.campaign()
-    node.step(RaftMessage(MessageType.PRE_VOTE_RESP, to=1, sender=2, term=4))
-    assert node.raft.role is RaftRole.PRE_CANDIDATE
-    node.step(RaftMessage(MessageType.PRE_VOTE_RESP, to=1, sender=2, term=5))
-    assert node.raft.role is RaftRole.CANDIDATE
+    node.receive(RaftMessage(MessageType.PRE_VOTE_RESP, to=1, sender=2, term=4))
+    assert node.role is RaftRole.PRE_CANDIDATE
+    node.receive(RaftMessage(MessageType.PRE_VOTE_RESP, to=1, sender=2, term=5))
+    assert node.role is RaftRole.CANDIDATE
 
 
 def test_the_first_entry_of_a_term_is_empty() -> None:

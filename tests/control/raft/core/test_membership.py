@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import pytest
 
-from holdfast.control.raft.errors import RaftPanic
+from holdfast.control.raft.core.role import RaftRole
+from holdfast.control.raft.errors import ProposalDroppedError, RaftPanic
 from holdfast.control.raft.messages import (
     ConfChange,
     ConfChangeSingle,
@@ -23,8 +24,12 @@ from holdfast.control.raft.messages import (
     RaftEntry,
     RaftMessage,
 )
-from holdfast.control.raft.node import ProposalDroppedError, RaftRole, StepError
-from tests.control.raft.core.groups import Group, comparable_status, node_with, storage_with
+from tests.control.raft.core.groups import (
+    Group,
+    comparable_status,
+    node_with,
+    storage_with,
+)
 
 ADD, REMOVE, ADD_LEARNER = (
     ConfChangeType.ADD_NODE,
@@ -43,12 +48,12 @@ def joint(
 
 
 def conf(group: Group, member: int = 1) -> ConfState:
-    return group.nodes[member].raft.state.conf
+    return group.nodes[member].state.conf
 
 
 def change(group: Group, conf_change: ConfChange | ConfChangeV2) -> Group:
     """Propose the configuration change at member 1, and run the group until it is idle."""
-    group.nodes[1].propose_conf_change(conf_change)
+    group.nodes[1].propose_change(conf_change)
     return group.run()
 
 
@@ -61,7 +66,7 @@ def test_a_new_member_catches_up_and_votes() -> None:
     group.join_empty(2)
     change(group, ConfChange(ADD, 2, b"address"))
     assert conf(group) == conf(group, 2) == ConfState((1, 2))
-    assert group.nodes[2].raft.log.last_index() == group.nodes[1].raft.log.last_index()
+    assert group.nodes[2].log.last_index() == group.nodes[1].log.last_index()
     group.isolate(2)
     group.propose(1, b"b")
     assert group.data(1) == [b"a"]  # One of two voters is not a majority.
@@ -80,12 +85,12 @@ def test_a_learner_gets_the_log_and_no_vote_until_it_is_promoted() -> None:
     change(group, ConfChange(ADD, 2))
     assert conf(group, 2) == ConfState((1, 2))
     assert group.data(2) == [b"a"]
-    assert group.nodes[2].raft.state.may_campaign()
+    assert group.nodes[2].state.may_campaign()
 
 
 def test_removing_a_member_can_commit_pending_entries() -> None:
     group = Group(2).elect(1)
-    group.nodes[1].propose_conf_change(ConfChange(REMOVE, 2))
+    group.nodes[1].propose_change(ConfChange(REMOVE, 2))
     removal = group.round_of(1)
     group.nodes[1].propose(b"a")
     group.deliver(removal)
@@ -95,17 +100,16 @@ def test_removing_a_member_can_commit_pending_entries() -> None:
     assert group.data(1) == [b"a"]
 
 
-@pytest.mark.parametrize("steps_down", [False, True])
-def test_a_removed_leader_stays_or_steps_down(steps_down: bool) -> None:
-    group = Group(3, step_down_on_removal=steps_down).elect(1)
+def test_a_removed_leader_steps_down() -> None:
+    group = Group(3).elect(1)
     change(group, ConfChange(REMOVE, 1))
     assert conf(group, 2) == ConfState((2, 3))
-    assert group.role(1) is (RaftRole.FOLLOWER if steps_down else RaftRole.LEADER)
+    assert group.role(1) is RaftRole.FOLLOWER
     with pytest.raises(ProposalDroppedError):
         group.nodes[1].propose(b"x")
     group.elect(2)
     assert group.role(2) is RaftRole.LEADER
-    assert group.role(1) is not RaftRole.CANDIDATE
+    assert group.role(1) is RaftRole.FOLLOWER
 
 
 @pytest.mark.parametrize("transition", [ConfChangeTransition.AUTO, *ConfChangeTransition])
@@ -150,8 +154,8 @@ def test_elections_in_a_joint_configuration_need_both_majorities() -> None:
         group.join_empty(member)
     change(group, joint((ADD, 4), (ADD, 5), (REMOVE, 2), (REMOVE, 3), transition=EXPLICIT))
     group.isolate(1, 2)
-    group.elect(4)
-    assert group.role(4) is RaftRole.CANDIDATE
+    assert group.elect(4).role(4) is RaftRole.PRE_CANDIDATE
+    assert group.stand(4).role(4) is RaftRole.CANDIDATE
     group.heal()
     group.isolate(1)
     group.elect(4)
@@ -159,8 +163,8 @@ def test_elections_in_a_joint_configuration_need_both_majorities() -> None:
 
 
 def test_an_automatic_leave_is_proposed_once() -> None:
-    group = Group(3, max_committed_size_per_ready=1).elect(1)
-    group.nodes[1].propose_conf_change(joint((ADD_LEARNER, 3), (ADD_LEARNER, 2)))
+    group = Group(3, applying_bytes=1).elect(1)
+    group.nodes[1].propose_change(joint((ADD_LEARNER, 3), (ADD_LEARNER, 2)))
     group.propose(1, b"a", b"b", b"c")
     assert conf(group) == ConfState((1,), (2, 3))
     assert applied_types(group) == [
@@ -175,7 +179,7 @@ def test_blocked_automatic_leave_is_retried() -> None:
     group = Group(3).elect(1)
     conf_change = joint((ADD_LEARNER, 3), transition=ConfChangeTransition.JOINT_IMPLICIT)
     group.isolate(2, 3)
-    group.nodes[1].propose_conf_change(conf_change)
+    group.nodes[1].propose_change(conf_change)
     group.nodes[1].transfer_leader(3)  # Proposals are dropped during the transfer.
     group.run()
     group.heal()
@@ -195,29 +199,11 @@ class TestRejectedChanges:
 
     def test_second_change_while_one_is_unapplied(self) -> None:
         group = Group(3).elect(1)
-        group.nodes[1].propose_conf_change(ConfChange(ADD, 4))
-        group.nodes[1].propose_conf_change(ConfChange(ADD, 5))
+        group.nodes[1].propose_change(ConfChange(ADD, 4))
+        group.nodes[1].propose_change(ConfChange(ADD, 5))
         group.run()
         assert conf(group).voters == (1, 2, 3, 4)
         assert self._last_entry_is_empty(group)
-
-    def test_second_change_in_one_message(self) -> None:
-        group = Group(3).elect(1)
-        entries = [
-            RaftEntry(type=EntryType.CONF_CHANGE, data=ConfChange(ADD, member).encode())
-            for member in (4, 5)
-        ]
-        group.nodes[1].step(
-            RaftMessage(MessageType.PROP, to=1, sender=2, entries=[RaftEntry(data=b"a"), *entries])
-        )
-        group.run()
-        assert conf(group).voters == (1, 2, 3, 4)
-        assert [entry.type for entry in entries] == [EntryType.CONF_CHANGE] * 2
-        assert applied_types(group)[-3:] == [
-            EntryType.NORMAL,
-            EntryType.CONF_CHANGE,
-            EntryType.NORMAL,
-        ]
 
     def test_change_before_the_first_entry_of_a_term_is_applied(self) -> None:
         group = Group(3, logs={1: (1,)})
@@ -241,31 +227,20 @@ class TestRejectedChanges:
         assert conf(group) == before
         assert self._last_entry_is_empty(group)
 
-    def test_changes_are_accepted_if_validation_is_disabled(self) -> None:
-        group = Group(3, disable_conf_change_validation=True).elect(1)
-        group.nodes[1].propose_conf_change(ConfChange(ADD, 4))
-        group.nodes[1].propose_conf_change(ConfChange(ADD, 5))
-        group.run()
-        assert conf(group).voters == (1, 2, 3, 4, 5)
-        with pytest.raises(RaftPanic, match="joint"):
-            change(group, ConfChangeV2())
-
-    def test_malformed_change_raises_an_error(self) -> None:
-        group = Group(3).elect(1)
-        entry = RaftEntry(type=EntryType.CONF_CHANGE_V2, data=b"\xff")
-        with pytest.raises(StepError, match="version"):
-            group.nodes[1].step(RaftMessage(MessageType.PROP, to=1, sender=2, entries=[entry]))
-        assert group.run().log(1) == [(1, 1)]
-
     def test_removal_of_the_last_voter(self) -> None:
         group = change(Group(1).elect(1), ConfChange(REMOVE, 1))
         assert conf(group) == ConfState((1,))
         assert self._last_entry_is_empty(group)
 
-    def test_removing_the_last_voter_without_validation_panics_when_applied(self) -> None:
-        group = Group(1, disable_conf_change_validation=True).elect(1)
-        with pytest.raises(RaftPanic, match="cannot be applied"):
-            change(group, ConfChange(REMOVE, 1))
+
+@pytest.mark.parametrize(
+    ("conf_change", "reason"), [(ConfChangeV2(), "joint"), (ConfChange(REMOVE, 1), "no voter")]
+)
+def test_a_committed_change_that_does_not_fit_panics(
+    conf_change: ConfChange | ConfChangeV2, reason: str
+) -> None:
+    with pytest.raises(RaftPanic, match=f"cannot be applied.*{reason}"):
+        Group(1).nodes[1].apply_change(conf_change)
 
 
 @pytest.mark.parametrize("committed", [False, True])
@@ -274,26 +249,26 @@ def test_committed_unapplied_change_prevents_campaigning(committed: bool) -> Non
     data = ConfChange(REMOVE, 2).encode()
     storage.append([RaftEntry(2, 1, EntryType.CONF_CHANGE, data), RaftEntry(3, 1)])
     storage.set_hard_state(HardState(1, 0, 3 if committed else 1))
-    node = node_with(storage, applied=1, max_committed_size_per_ready=1)
+    node = node_with(storage, applied=1, applying_bytes=1)
     node.campaign()
-    assert node.raft.role is (RaftRole.FOLLOWER if committed else RaftRole.CANDIDATE)
+    assert node.role is (RaftRole.FOLLOWER if committed else RaftRole.PRE_CANDIDATE)
 
 
 def test_scan_for_unapplied_changes_is_paginated() -> None:
     storage = storage_with(ConfState((1, 2, 3)), (1,) * 50, HardState(1, 0, 51))
     storage.append([RaftEntry(51, 1, EntryType.CONF_CHANGE, ConfChange(ADD, 4).encode())])
-    node = node_with(storage, applied=1, max_size_per_msg=30)
+    node = node_with(storage, applied=1, applying_bytes=30)
     node.campaign()
-    assert node.raft.role is RaftRole.FOLLOWER
+    assert node.role is RaftRole.FOLLOWER
 
 
 def test_votes_of_non_members_are_not_counted() -> None:
     group = Group(3)
     group.isolate(1)
-    node = group.elect(1).nodes[1]
-    node.raft.receive(RaftMessage(MessageType.VOTE_RESP, to=1, sender=9, term=1))
-    node.raft.receive(RaftMessage(MessageType.VOTE_RESP, to=1, sender=8, term=1))
-    assert node.raft.role is RaftRole.CANDIDATE
+    node = group.stand(1).nodes[1]
+    node.receive(RaftMessage(MessageType.VOTE_RESP, to=1, sender=9, term=1))
+    node.receive(RaftMessage(MessageType.VOTE_RESP, to=1, sender=8, term=1))
+    assert node.role is RaftRole.CANDIDATE
 
 
 def test_responses_from_removed_members_are_ignored() -> None:
@@ -301,5 +276,5 @@ def test_responses_from_removed_members_are_ignored() -> None:
     change(group, ConfChange(REMOVE, 3))
     before = comparable_status(group.nodes[1])
     for kind in (MessageType.APP_RESP, MessageType.HEARTBEAT_RESP):
-        group.nodes[1].raft.receive(RaftMessage(kind, to=1, sender=3, term=1, index=1))
+        group.nodes[1].receive(RaftMessage(kind, to=1, sender=3, term=1, index=1))
     assert comparable_status(group.nodes[1]) == before

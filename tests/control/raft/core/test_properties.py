@@ -37,8 +37,8 @@ def test_safety_always_and_progress_once_faults_end(seed: int) -> None:
     leader = chaos.leader()
     assert leader is not None, "no leader was elected"
     assert data in [entry.data for entry in chaos.committed.values()], "the proposal was lost"
-    conf = leader.node.raft.state.conf
+    conf = leader.node.state.conf
     assert not (conf.voters_outgoing and conf.auto_leave), "a joint configuration remains"
-    applied = {leader.node.raft.log.applied}
-    applied |= {chaos.members[member].node.raft.log.applied for member in conf.voters}
+    applied = {leader.node.log.applied}
+    applied |= {chaos.members[member].node.log.applied for member in conf.voters}
     assert len(applied) == 1, f"the voters' applied indexes differ: {sorted(applied)}"

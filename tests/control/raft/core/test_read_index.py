@@ -3,7 +3,7 @@
 A quorum must confirm each read, and the leader must first commit an entry in its own term.
 
 `Group(n)` is an in-memory group of Raft nodes 1 to n. Its `run`, `elect`, `propose` and `tick`
-deliver messages until the group is idle. `round_of` processes one `Ready` of a node, and returns
+deliver messages until the group is idle. `round_of` performs a node's effects, and returns
 its messages without delivering them.
 """
 
@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import pytest
 
+from holdfast.control.raft.core.effects import ReadConfirmed
 from holdfast.control.raft.core.reads import READS_MAX
 from holdfast.control.raft.messages import (
     ConfChange,
@@ -19,21 +20,17 @@ from holdfast.control.raft.messages import (
     RaftEntry,
     RaftMessage,
 )
-from holdfast.control.raft.node import ReadOnlyOption, ReadState
 from tests.control.raft.core.groups import Group
 
-LEASE = {"read_only_option": ReadOnlyOption.LEASE_BASED, "check_quorum": True}
 
-
-@pytest.mark.parametrize("settings", [{}, LEASE])
 @pytest.mark.parametrize("reader", [1, 2])
 @pytest.mark.parametrize("size", [1, 3, 5])
-def test_a_read_gets_the_commit_index(settings: dict[str, object], reader: int, size: int) -> None:
-    group = Group(size, **settings).elect(1).propose(1, b"a", b"b")
+def test_a_read_gets_the_commit_index(reader: int, size: int) -> None:
+    group = Group(size).elect(1).propose(1, b"a", b"b")
     reader = min(reader, size)
     group.nodes[reader].read_index(b"r")
     group.run()
-    assert group.reads[reader] == [ReadState(3, b"r")]
+    assert group.reads[reader] == [ReadConfirmed(3, b"r")]
 
 
 def test_one_heartbeat_round_confirms_all_pending_reads() -> None:
@@ -82,8 +79,8 @@ def test_a_new_leader_serves_reads_only_after_a_commit_in_its_term() -> None:
     assert not group.reads[2]
     group.should_drop = lambda _m: False
     group.tick(2)
-    assert group.reads[2] == [ReadState(3, b"mine")]
-    assert group.reads[3] == [ReadState(3, b"theirs")]
+    assert group.reads[2] == [ReadConfirmed(3, b"mine")]
+    assert group.reads[3] == [ReadConfirmed(3, b"theirs")]
 
 
 def test_a_single_member_serves_reads_only_after_a_commit_in_its_term() -> None:
@@ -92,10 +89,11 @@ def test_a_single_member_serves_reads_only_after_a_commit_in_its_term() -> None:
     node.campaign()
     group.round_of(1)  # Elected, but its first entry is not durable yet.
     node.read_index(b"r")
-    assert node.has_ready()
-    assert not node.raft.read_states
+    assert node.has_effects()
+    group.round_of(1)
+    assert not group.reads[1]
     group.run()
-    assert group.reads[1] == [ReadState(3, b"r")]
+    assert group.reads[1] == [ReadConfirmed(3, b"r")]
 
 
 def test_a_deposed_leader_serves_no_reads() -> None:
@@ -129,7 +127,7 @@ def test_pending_reads_are_dropped_when_the_term_ends() -> None:
 def test_without_a_leader_reads_are_dropped() -> None:
     group = Group(3)
     group.nodes[1].read_index(b"r")
-    assert not group.nodes[1].has_ready()
+    assert not group.nodes[1].has_effects()
 
 
 def test_reads_that_waited_for_a_removed_voter_are_answered() -> None:
@@ -137,19 +135,19 @@ def test_reads_that_waited_for_a_removed_voter_are_answered() -> None:
     group.should_drop = lambda m: m.type is MessageType.HEARTBEAT_RESP
     group.nodes[1].read_index(b"r")
     group.run()
-    group.nodes[1].propose_conf_change(ConfChange(ConfChangeType.REMOVE_NODE, 2))
+    group.nodes[1].propose_change(ConfChange(ConfChangeType.REMOVE_NODE, 2))
     group.run()
-    assert group.reads[1] == [ReadState(1, b"r")]
+    assert group.reads[1] == [ReadConfirmed(1, b"r")]
 
 
 def test_malformed_reads_are_ignored() -> None:
     group = Group(3).elect(1)
     for entries in ([], [RaftEntry(), RaftEntry()]):
-        group.nodes[1].step(RaftMessage(MessageType.READ_INDEX, to=1, sender=2, entries=entries))
+        group.nodes[1].receive(RaftMessage(MessageType.READ_INDEX, to=1, sender=2, entries=entries))
         response = RaftMessage(MessageType.READ_INDEX_RESP, to=2, sender=1, term=1, entries=entries)
-        group.nodes[2].step(response)
-    assert not group.nodes[1].has_ready()
-    assert not group.nodes[2].has_ready()
+        group.nodes[2].receive(response)
+    assert not group.nodes[1].has_effects()
+    assert not group.nodes[2].has_effects()
 
 
 @pytest.mark.parametrize("context", [b"", b"?", (2).to_bytes(8, "little")])
@@ -159,7 +157,7 @@ def test_a_response_that_names_no_known_round_confirms_nothing(context: bytes) -
     group.nodes[1].read_index(b"r")
     group.run()
     kind = MessageType.HEARTBEAT_RESP
-    group.nodes[1].step(RaftMessage(kind, to=1, sender=2, term=1, context=context))
+    group.nodes[1].receive(RaftMessage(kind, to=1, sender=2, term=1, context=context))
     assert not group.run().reads[1]
 
 
@@ -170,12 +168,3 @@ def test_the_waiting_reads_are_bounded() -> None:
     assert len(group.run().reads[1]) == READS_MAX
     group.nodes[1].read_index(b"later")
     assert group.run().reads[1][-1].context == b"later"
-
-
-def test_a_lease_needs_no_messages_and_ends_without_a_quorum() -> None:
-    group = Group(3, **LEASE).elect(1)
-    group.isolate(1)
-    group.nodes[1].read_index(b"early")
-    group.tick(1, 10)
-    group.nodes[1].read_index(b"late")
-    assert group.run().reads[1] == [ReadState(1, b"early")]

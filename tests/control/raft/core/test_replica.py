@@ -9,26 +9,28 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from holdfast.control.raft.core.replica import Installing, Probing, Replica, Streaming
-from holdfast.control.raft.messages import ConfState, HardState, MessageType
+from holdfast.control.raft.messages import ConfState, HardState, MessageType, RaftSnapshot
 from holdfast.control.raft.window import ByteWindow
-from tests.control.raft.core.groups import node_with, storage_with
+from tests.control.raft.core.groups import (
+    node_with,
+    storage_with,
+)
 
-PROBING, STREAMING, INSTALLING = "probe", "replicate", "snapshot"
 COMPACTED, SNAPSHOT, LAST = 30, 60, 70
 
 
-def member(state: str, match: int = 35) -> Replica:
+def member(state: type, match: int = 35) -> Replica:
     """Return a member that has the log up to `match`, and has been sent all that it can take."""
     storage = storage_with(ConfState((1, 2)), [1] * LAST, HardState(1, 1, SNAPSHOT))
-    storage.create_snapshot(SNAPSHOT, None, b"")
+    storage.offer = RaftSnapshot(SNAPSHOT, 1, ConfState((1, 2)))
     storage.compact(COMPACTED)
-    node = node_with(storage, max_size_per_msg=0, max_inflight_msgs=2)
-    replica = Replica(node.raft.state, 2)
+    node = node_with(storage, bytes_per_message=0, inflight_messages=2)
+    replica = Replica(node.state, 2)
     replica.match, replica.recent_active = match, True
     window = ByteWindow(100, 2)
     window.begin(38, 1)
     window.begin(40, 1)
-    modes = {PROBING: Probing(41, False), STREAMING: Streaming(41, window)}
+    modes = {Probing: Probing(41, False), Streaming: Streaming(41, window)}
     replica.mode = modes.get(state, Installing(SNAPSHOT))
     assert not replica.sync()
     return replica
@@ -53,27 +55,27 @@ def happen(replica: Replica, event: str, *numbers: int) -> None:
 @pytest.mark.parametrize(
     ("before", "match", "event", "after", "sent"),
     [
-        (PROBING, 35, ("accepted", 41), STREAMING, [(41, 1), (42, 1)]),
-        (PROBING, 35, ("accepted", 37), PROBING, []),
-        (PROBING, 35, ("rejected", 40, 37), PROBING, [(37, 1)]),
-        (PROBING, 35, ("rejected", 40, 77), PROBING, [(39, 1)]),
-        (PROBING, 35, ("rejected", 40, 3), PROBING, [(35, 1)]),
-        (PROBING, 20, ("rejected", 40, 25), INSTALLING, ["snapshot"]),
-        (PROBING, 35, ("heartbeat",), PROBING, [(40, 1)]),
-        (STREAMING, 35, ("accepted", 38), STREAMING, [(40, 1)]),
-        (STREAMING, 35, ("rejected", 38, 36), PROBING, [(36, 1)]),
-        (STREAMING, 35, ("heartbeat",), STREAMING, [(40, 0)]),
-        (STREAMING, 35, ("lost",), PROBING, [(35, 1)]),
-        (STREAMING, 20, ("lost",), INSTALLING, ["snapshot"]),
-        (INSTALLING, 20, ("accepted", 29), INSTALLING, []),
-        (INSTALLING, 20, ("accepted", 30), STREAMING, [(30, 1), (31, 1)]),
-        (INSTALLING, 20, ("heartbeat",), INSTALLING, []),
-        (INSTALLING, 20, ("arrived",), PROBING, []),
-        (INSTALLING, 20, ("failed",), PROBING, []),
+        (Probing, 35, ("accepted", 41), Streaming, [(41, 1), (42, 1)]),
+        (Probing, 35, ("accepted", 37), Probing, []),
+        (Probing, 35, ("rejected", 40, 37), Probing, [(37, 1)]),
+        (Probing, 35, ("rejected", 40, 77), Probing, [(39, 1)]),
+        (Probing, 35, ("rejected", 40, 3), Probing, [(35, 1)]),
+        (Probing, 20, ("rejected", 40, 25), Installing, ["snapshot"]),
+        (Probing, 35, ("heartbeat",), Probing, [(40, 1)]),
+        (Streaming, 35, ("accepted", 38), Streaming, [(40, 1)]),
+        (Streaming, 35, ("rejected", 38, 36), Probing, [(36, 1)]),
+        (Streaming, 35, ("heartbeat",), Streaming, [(40, 0)]),
+        (Streaming, 35, ("lost",), Probing, [(35, 1)]),
+        (Streaming, 20, ("lost",), Installing, ["snapshot"]),
+        (Installing, 20, ("accepted", 29), Installing, []),
+        (Installing, 20, ("accepted", 30), Streaming, [(30, 1), (31, 1)]),
+        (Installing, 20, ("heartbeat",), Installing, []),
+        (Installing, 20, ("arrived",), Probing, []),
+        (Installing, 20, ("failed",), Probing, []),
     ],
 )
 def test_transitions(
-    before: str, match: int, event: tuple[Any, ...], after: str, sent: list[object]
+    before: type, match: int, event: tuple[Any, ...], after: type, sent: list[object]
 ) -> None:
     """An append in `sent` is the index before its entries, and their number."""
     replica = member(before, match)
@@ -82,26 +84,26 @@ def test_transitions(
         "snapshot" if each.type is MessageType.SNAP else (each.index, len(each.entries))
         for each in replica.sync()
     ]
-    assert replica.state == after
+    assert isinstance(replica.mode, after)
     assert not replica.sync()
 
 
 @pytest.mark.parametrize(
     ("state", "event"),
     [
-        (PROBING, ("accepted", 19)),
-        (PROBING, ("rejected", 44, 33)),
-        (PROBING, ("lost",)),
-        (PROBING, ("failed",)),
-        (STREAMING, ("accepted", 20)),
-        (STREAMING, ("rejected", 20, 10)),
-        (STREAMING, ("arrived",)),
-        (INSTALLING, ("accepted", 20)),
-        (INSTALLING, ("rejected", 60, 20)),
-        (INSTALLING, ("lost",)),
+        (Probing, ("accepted", 19)),
+        (Probing, ("rejected", 44, 33)),
+        (Probing, ("lost",)),
+        (Probing, ("failed",)),
+        (Streaming, ("accepted", 20)),
+        (Streaming, ("rejected", 20, 10)),
+        (Streaming, ("arrived",)),
+        (Installing, ("accepted", 20)),
+        (Installing, ("rejected", 60, 20)),
+        (Installing, ("lost",)),
     ],
 )
-def test_an_outdated_event_changes_nothing(state: str, event: tuple[Any, ...]) -> None:
+def test_an_outdated_event_changes_nothing(state: type, event: tuple[Any, ...]) -> None:
     replica = member(state, match=20)
     mode = replica.mode
     happen(replica, *event)
@@ -120,11 +122,12 @@ EVENTS = st.one_of(
 @settings(deadline=None)
 @given(st.lists(EVENTS, max_size=40))
 def test_replication_can_go_on_after_any_events(events: list[tuple[Any, ...]]) -> None:
-    replica = member(PROBING, match=0)
+    replica = member(Probing, match=0)
     for event in events:
         match_before = replica.match
         happen(replica, *event)
-        assert match_before <= replica.match < replica.report().next
+        next_index = SNAPSHOT + 1 if replica.pending_snapshot else replica.mode.next
+        assert match_before <= replica.match < next_index
     for event in ("failed", "heartbeat"):
         happen(replica, event)
     assert replica.match == LAST or replica.sync()

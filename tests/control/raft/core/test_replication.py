@@ -1,7 +1,7 @@
 """Tests for log replication and the commit rules (Raft paper, sections 5.3 and 5.4.2).
 
 `Group(n)` is an in-memory group of Raft nodes 1 to n. Its `run`, `elect`, `propose` and `tick`
-deliver messages until the group is idle. `round_of(i)` processes one Ready of node i and returns
+deliver messages until the group is idle. `round_of(i)` performs the effects of node i and returns
 its messages without delivering them. `data(i)` returns the payloads that node i has applied, and
 `cut` lists the links that drop all messages.
 
@@ -12,7 +12,8 @@ from __future__ import annotations
 
 import pytest
 
-from holdfast.control.raft.errors import RaftPanic
+from holdfast.control.raft.core.replica import Probing
+from holdfast.control.raft.errors import ProposalDroppedError, RaftPanic
 from holdfast.control.raft.messages import (
     NO_LIMIT,
     ConfState,
@@ -21,9 +22,13 @@ from holdfast.control.raft.messages import (
     RaftEntry,
     RaftMessage,
 )
-from holdfast.control.raft.node import ProposalDroppedError, StepError
-from holdfast.control.raft.progress import ProgressState
-from tests.control.raft.core.groups import Group, node_with, storage_with
+from tests.control.raft.core.groups import (
+    Group,
+    node_with,
+    perform,
+    storage_with,
+    take,
+)
 
 THREE = ConfState((1, 2, 3))
 """A configuration with the voters 1, 2 and 3."""
@@ -72,9 +77,9 @@ def test_only_an_entry_of_the_current_term_is_committed_by_counting_replicas(
     group = Group(3, logs={1: (1, 2)})
     group.should_drop = lambda m: m.type in (MessageType.APP, MessageType.APP_RESP)
     leader = group.elect(1).nodes[1]
-    assert leader.raft.term == 3
-    leader.step(RaftMessage(MessageType.APP_RESP, to=1, sender=2, term=3, index=acked))
-    assert leader.raft.log.committed == commit
+    assert leader.term == 3
+    leader.receive(RaftMessage(MessageType.APP_RESP, to=1, sender=2, term=3, index=acked))
+    assert leader.log.committed == commit
 
 
 @pytest.mark.parametrize(
@@ -94,8 +99,8 @@ def test_follower_rejects_an_append_without_a_matching_entry(
 ) -> None:
     """`hint` is the response's (`reject_hint`, `log_term`), from which the leader probes again."""
     node = node_with(storage_with(THREE, (1, 2), HardState(term=2)))
-    node.step(RaftMessage(MessageType.APP, to=1, sender=2, term=3, index=index, log_term=term))
-    (response,) = node.ready().messages
+    node.receive(RaftMessage(MessageType.APP, to=1, sender=2, term=3, index=index, log_term=term))
+    (response,) = take(node).sent
     assert (response.index, response.reject) == (index, reject)
     assert (response.reject_hint, response.log_term) == hint
 
@@ -121,15 +126,12 @@ def test_conflicting_entry_truncates_the_log(
     storage = storage_with(THREE, (1, 2), HardState(term=2))
     node = node_with(storage)
     entries = [RaftEntry(index + i, entry_term) for i, entry_term in enumerate(terms, 1)]
-    node.step(
+    node.receive(
         RaftMessage(
             MessageType.APP, sender=2, to=1, term=4, index=index, log_term=term, entries=entries
         )
     )
-    ready = node.ready()
-    assert tuple(e.term for e in ready.entries) == written
-    storage.append(ready.entries)
-    node.advance()
+    assert tuple(e.term for e in perform(node, storage).write.entries) == written
     assert tuple(e.term for e in storage.entries(1, storage.last_index() + 1, NO_LIMIT)) == log
 
 
@@ -142,13 +144,13 @@ def test_a_follower_commits_up_to_the_leader_commit_within_its_log(
 ) -> None:
     """`commit` is the leader's commit index, and `committed` the follower's resulting one."""
     node = node_with(storage_with(THREE, (1, 2), HardState(term=2)))
-    node.step(
+    node.receive(
         RaftMessage(
             MessageType.APP, sender=2, to=1, term=2, index=2, log_term=2, entries=entries,
             commit=commit,
         )
     )  # fmt: skip
-    assert node.raft.log.committed == committed
+    assert node.log.committed == committed
 
 
 def test_duplicates_and_late_appends_do_no_harm() -> None:
@@ -164,7 +166,7 @@ def test_duplicates_and_late_appends_do_no_harm() -> None:
 def test_an_append_below_the_commit_index_returns_the_commit_index() -> None:
     group = Group(3).elect(1).propose(1, b"a", b"b")
     node = group.nodes[2]
-    node.step(RaftMessage(MessageType.APP, to=2, sender=1, term=1, index=1, log_term=9))
+    node.receive(RaftMessage(MessageType.APP, to=2, sender=1, term=1, index=1, log_term=9))
     (response,) = group.round_of(2)
     assert (response.type, response.index, response.reject) == (MessageType.APP_RESP, 3, False)
 
@@ -172,19 +174,19 @@ def test_an_append_below_the_commit_index_returns_the_commit_index() -> None:
 def test_a_commit_index_beyond_the_log_panics() -> None:
     node = node_with(storage_with(THREE, (1,), HardState(term=1)))
     with pytest.raises(RaftPanic, match="lost"):
-        node.step(RaftMessage(MessageType.HEARTBEAT, to=1, sender=2, term=1, commit=9))
+        node.receive(RaftMessage(MessageType.HEARTBEAT, to=1, sender=2, term=1, commit=9))
 
 
 def test_an_acknowledgement_beyond_the_log_is_ignored() -> None:
     group = Group(3).elect(1)
-    group.nodes[1].step(RaftMessage(MessageType.APP_RESP, to=1, sender=2, term=1, index=9))
-    assert group.nodes[1].status().progress[2].match == 1
+    group.nodes[1].receive(RaftMessage(MessageType.APP_RESP, to=1, sender=2, term=1, index=9))
+    assert group.nodes[1].replicas[2].match == 1
 
 
 def test_a_conflict_with_a_committed_entry_panics() -> None:
     node = node_with(storage_with(THREE, (1, 1), HardState(1, 0, 2)))
     with pytest.raises(RaftPanic, match="committed"):
-        node.raft.log.merge([RaftEntry(1, 2)])
+        node.log.merge([RaftEntry(1, 2)])
 
 
 # Figure 7 of the Raft paper: the log of the leader of term 8, and possible follower logs.
@@ -203,9 +205,9 @@ PAPER_FOLLOWER_LOGS = {
 @pytest.mark.parametrize("max_size", [NO_LIMIT, 0])
 def test_leader_repairs_any_follower_log(name: str, max_size: int) -> None:
     logs = {1: LEADER, 2: PAPER_FOLLOWER_LOGS[name], 3: ()}
-    group = Group(3, logs=logs, max_size_per_msg=max_size)
+    group = Group(3, logs=logs, bytes_per_message=max_size)
     group.storages[1].set_hard_state(HardState(term=7))
-    leader = group.join(1, group.storages[1]).raft
+    leader = group.join(1, group.storages[1])
     group.elect(1)  # Member 3 has an empty log and votes for it.
     assert leader.term == 8
     assert group.log(1) == group.log(2) == group.log(3)
@@ -221,12 +223,8 @@ def test_divergent_log_takes_one_probe_per_term() -> None:
 
 
 class TestProposals:
-    def test_are_forwarded_by_followers(self) -> None:
-        group = Group(3).elect(1).propose(2, b"x")
-        assert group.data(1) == group.data(3) == [b"x"]
-
-    def test_are_dropped_where_forwarding_is_off(self) -> None:
-        group = Group(3, disable_proposal_forwarding=True).elect(1)
+    def test_are_dropped_by_followers(self) -> None:
+        group = Group(3).elect(1)
         with pytest.raises(ProposalDroppedError):
             group.nodes[2].propose(b"x")
 
@@ -235,15 +233,9 @@ class TestProposals:
         group = Group(3)
         group.isolate(1)
         if candidate:
-            group.elect(1)
+            group.stand(1)
         with pytest.raises(ProposalDroppedError):
             group.nodes[1].propose(b"x")
-
-    def test_without_entries_are_rejected(self) -> None:
-        group = Group(3).elect(1)
-        with pytest.raises(StepError, match="at least one entry"):
-            group.nodes[1].step(RaftMessage(MessageType.PROP, to=1, sender=2))
-        assert group.run().log(1) == [(1, 1)]
 
 
 class TestFlow:
@@ -256,7 +248,7 @@ class TestFlow:
         assert [len(m.entries) for m in group.round_of(1)] == [10]
 
     def test_a_window_of_messages_bounds_the_flow(self) -> None:
-        group = Group(2, max_inflight_msgs=3).elect(1)
+        group = Group(2, inflight_messages=3).elect(1)
         leader = group.nodes[1]
         appends = []
         for _ in range(10):
@@ -271,7 +263,7 @@ class TestFlow:
         assert group.run().data(2) == [b"x"] * 10
 
     def test_a_window_of_bytes_bounds_the_flow(self) -> None:
-        group = Group(2, max_size_per_msg=0, max_inflight_bytes=250).elect(1)
+        group = Group(2, bytes_per_message=0, inflight_bytes=250).elect(1)
         leader = group.nodes[1]
         for _ in range(8):
             leader.propose(b"x" * 100)
@@ -282,11 +274,11 @@ class TestFlow:
 
     def test_messages_are_cut_at_the_limit_of_bytes(self) -> None:
         entry_size = RaftEntry(2, 1, data=b"x" * 100).size
-        group = Group(2, max_size_per_msg=2 * entry_size).elect(1)
+        group = Group(2, bytes_per_message=2 * entry_size).elect(1)
         group.isolate(2)
         group.propose(1, *[b"x" * 100] * 7)
         group.heal()
-        group.nodes[1].report_unreachable(2)
+        group.nodes[1].on_unreachable(2)
         group.sent.clear()
         group.tick(1)
         sizes = [len(m.entries) for m in group.of_type(MessageType.APP) if m.entries]
@@ -294,10 +286,11 @@ class TestFlow:
         assert group.data(2) == [b"x" * 100] * 7
 
     def test_a_full_window_of_lost_messages_recovers_by_heartbeats(self) -> None:
-        group = Group(2, max_inflight_msgs=2).elect(1)
+        group = Group(2, inflight_messages=2).elect(1)
         group.should_drop = lambda m: m.type is MessageType.APP
         group.propose(1, b"a").propose(1, b"b").propose(1, b"c")
-        assert group.nodes[1].status().progress[2].is_paused()
+        mode = group.nodes[1].replicas[2].mode
+        assert not (mode.window.has_room or mode.is_due)
         group.heal()
         group.tick(1)
         assert group.data(2) == [b"a", b"b", b"c"]
@@ -306,21 +299,21 @@ class TestFlow:
         group = Group(2).elect(1)
         group.isolate(2)
         leader = group.nodes[1]
-        leader.report_unreachable(2)
+        leader.on_unreachable(2)
         group.propose(1, b"a").propose(1, b"b").propose(1, b"c")
-        assert leader.status().progress[2].state is ProgressState.PROBE
+        assert isinstance(leader.replicas[2].mode, Probing)
         assert len([m for m in group.of_type(MessageType.APP) if m.entries and m.to == 2]) == 2
         group.heal()
         group.tick(1)
-        assert leader.status().progress[2].state is ProgressState.REPLICATE
+        assert leader.replicas[2].is_streaming
         assert group.data(2) == [b"a", b"b", b"c"]
 
     def test_reports_about_non_members_are_ignored(self) -> None:
         group = Group(2).elect(1)
-        group.nodes[1].report_unreachable(9)
-        group.nodes[1].report_snapshot(9, ok=True)
-        group.nodes[2].report_unreachable(1)
-        assert not group.nodes[1].has_ready()
+        group.nodes[1].on_unreachable(9)
+        group.nodes[1].on_snapshot_ended(9, has_arrived=True)
+        group.nodes[2].on_unreachable(1)
+        assert not group.nodes[1].has_effects()
 
     def test_commit_indexes_never_run_ahead_of_what_a_follower_has(self) -> None:
         group = Group(3).elect(1)
@@ -336,7 +329,7 @@ class TestFlow:
 
 class TestUncommittedLimit:
     def test_proposals_are_dropped_above_the_limit_until_entries_commit(self) -> None:
-        group = Group(3, max_uncommitted_entries_size=250).elect(1)
+        group = Group(3, uncommitted_bytes=250).elect(1)
         leader = group.nodes[1]
         group.isolate(1)
         for _ in range(2):
@@ -351,12 +344,13 @@ class TestUncommittedLimit:
         assert group.data(2)[-1] == b"y" * 240
 
     def test_first_uncommitted_proposal_may_exceed_the_limit(self) -> None:
-        group = Group(3, max_uncommitted_entries_size=10).elect(1).propose(1, b"x" * 1000)
+        group = Group(3, uncommitted_bytes=10).elect(1).propose(1, b"x" * 1000)
         assert group.data(3) == [b"x" * 1000]
 
     def test_size_is_reset_in_a_new_term(self) -> None:
-        group = Group(3, max_uncommitted_entries_size=100).elect(1)
+        group = Group(3, uncommitted_bytes=100).elect(1)
         group.should_drop = lambda m: m.type is MessageType.APP
-        group.propose(1, b"x" * 100).elect(2).elect(1)
+        group.propose(1, b"x" * 100).elect(2).tick(2).elect(1)
+        assert group.nodes[1].term == 3
         group.propose(1, b"y" * 100).heal()
         assert group.tick(1).data(3) == [b"x" * 100, b"y" * 100]

@@ -1,22 +1,20 @@
-"""Tests for starting a Raft node from stored state, and for validation of its configuration.
+"""Tests for starting a Raft node from stored state, and for validation of its limits.
 
 See the Raft paper, section 5.1, and the Raft dissertation, section 3.8.
 
 `Group(n)` is an in-memory group of Raft nodes 1 to n. Its `run`, `elect`, `propose` and `tick`
 deliver messages until the group is idle. `join` restarts a node from its storage. `round_of`
-processes one `Ready` of a node, and returns the node's messages without delivering them.
+performs the pending effects of a node, and returns the node's messages without delivering them.
 """
 
 from __future__ import annotations
 
-from typing import Any
-
 import pytest
 
-from holdfast.control.raft.core.config import RaftConfig
+from holdfast.control.raft.core.effects import WriteLog
+from holdfast.control.raft.core.role import RaftRole
 from holdfast.control.raft.errors import RaftPanic
 from holdfast.control.raft.messages import (
-    LOCAL_APPEND,
     ConfState,
     HardState,
     MessageType,
@@ -24,9 +22,13 @@ from holdfast.control.raft.messages import (
     RaftMessage,
     RaftSnapshot,
 )
-from holdfast.control.raft.node import RaftRole, ReadOnlyOption
 from holdfast.control.raft.storage import MemoryStorage
-from tests.control.raft.core.groups import Group, node_with, process_ready, storage_with
+from tests.control.raft.core.groups import (
+    Group,
+    node_with,
+    perform,
+    storage_with,
+)
 
 THREE = ConfState((1, 2, 3))
 
@@ -34,19 +36,17 @@ THREE = ConfState((1, 2, 3))
 def test_restart_restores_hard_state_and_reapplies_committed_entries() -> None:
     storage = storage_with(THREE, (1, 1, 2), HardState(4, 3, 2))
     node = node_with(storage)
-    assert node.status().hard_state == HardState(4, 3, 2)
-    ready = node.ready()
-    assert ready.hard_state is None
-    assert not ready.must_sync
-    assert [entry.index for entry in ready.committed_entries] == [1, 2]
-    node.advance()
-    assert not node.has_ready()
+    assert node.hard_state == HardState(4, 3, 2)
+    taken = perform(node, storage)
+    assert taken.write == WriteLog()
+    assert [entry.index for entry in taken.committed] == [1, 2]
+    assert not node.has_effects()
 
 
 def test_applied_entries_are_not_reapplied() -> None:
     storage = storage_with(THREE, (1, 1, 2), HardState(4, 3, 3))
     node = node_with(storage, applied=2)
-    _, applied = process_ready(node, storage)
+    applied = perform(node, storage).committed
     assert [entry.index for entry in applied] == [3]
 
 
@@ -56,13 +56,13 @@ def test_restart_from_a_snapshot() -> None:
     storage.append([RaftEntry(6, 2), RaftEntry(7, 3)])
     storage.set_hard_state(HardState(3, 0, 6))
     node = node_with(storage, applied=5)
-    _, applied = process_ready(node, storage)
+    applied = perform(node, storage).committed
     assert [entry.index for entry in applied] == [6]
-    assert node.raft.log.last_id() == (7, 3)
+    assert node.log.last_id() == (7, 3)
 
 
 def test_unsorted_configuration_is_accepted() -> None:
-    assert node_with(storage_with(ConfState((3, 1, 2)))).raft.state.conf == THREE
+    assert node_with(storage_with(ConfState((3, 1, 2)))).state.conf == THREE
 
 
 @pytest.mark.parametrize("commit", [1, 4])
@@ -87,10 +87,10 @@ def test_an_impossible_configuration_panics() -> None:
 
 def test_a_vote_survives_a_crash() -> None:
     group = Group(3)
-    group.nodes[3].step(RaftMessage(MessageType.VOTE, to=3, sender=1, term=1))
+    group.nodes[3].receive(RaftMessage(MessageType.VOTE, to=3, sender=1, term=1))
     group.round_of(3)
     node = group.join(3, group.storages[3])
-    node.step(RaftMessage(MessageType.VOTE, to=3, sender=2, term=1))
+    node.receive(RaftMessage(MessageType.VOTE, to=3, sender=2, term=1))
     (response,) = group.round_of(3)
     assert response.reject
 
@@ -106,33 +106,28 @@ def test_committed_entries_survive_a_restart_of_all_members() -> None:
 
 
 @pytest.mark.parametrize(
-    ("settings", "named"),
+    "setting",
     [
-        ({"id": 0}, "id"),
-        ({"id": LOCAL_APPEND}, "id"),
-        ({"heartbeat_tick": 0}, "heartbeat_tick"),
-        ({"election_tick": 1}, "election_tick"),
-        ({"max_inflight_msgs": 0}, "max_inflight_msgs"),
-        ({"max_size_per_msg": 10, "max_inflight_bytes": 9}, "max_inflight_bytes"),
-        ({"read_only_option": ReadOnlyOption.LEASE_BASED}, "check_quorum"),
+        {"heartbeat_ticks": 0},
+        {"election_ticks": 1},
+        {"inflight_messages": 0},
+        {"inflight_bytes": 0},
+        {"applying_bytes": 0},
     ],
 )
-def test_invalid_setting_is_named_in_the_error(settings: dict[str, Any], named: str) -> None:
-    valid = {
-        "id": 1,
-        "storage": MemoryStorage(),
-        "randomness": lambda _n: 0,
-        "election_tick": 10,
-        "heartbeat_tick": 1,
-    }
-    RaftConfig(**valid)
-    with pytest.raises(ValueError, match=named):
-        RaftConfig(**{**valid, **settings})
+def test_invalid_limit_is_named_in_the_error(setting: dict[str, int]) -> None:
+    with pytest.raises(ValueError, match=next(iter(setting))):
+        node_with(MemoryStorage(), **setting)
+
+
+def test_no_member_has_the_id_0() -> None:
+    with pytest.raises(ValueError, match="ID"):
+        node_with(MemoryStorage(), 0)
 
 
 def test_events_are_logged() -> None:
     lines: list[str] = []
-    group = Group(3, logger=lines.append, pre_vote=True, max_uncommitted_entries_size=1)
+    group = Group(3, logger=lines.append, uncommitted_bytes=1)
     group.elect(1).propose(1, b"a")
     group.nodes[1].transfer_leader(2)
     group.run()

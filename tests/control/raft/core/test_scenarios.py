@@ -10,6 +10,8 @@ from contextlib import closing
 
 import pytest
 
+from holdfast.control.raft.core.effects import ReadConfirmed
+from holdfast.control.raft.errors import ProposalDroppedError
 from holdfast.control.raft.messages import (
     ConfChangeSingle,
     ConfChangeTransition,
@@ -19,8 +21,6 @@ from holdfast.control.raft.messages import (
     MessageType,
     entries_size,
 )
-from holdfast.control.raft.node import ProposalDroppedError, ReadOnlyOption, ReadState
-from holdfast.control.raft.progress import ProgressState
 from tests.control.raft.core.disks import KINDS
 from tests.control.raft.core.stage import BASE, Stage, StagedMember
 
@@ -42,9 +42,7 @@ def contents(stage: Stage) -> set[bytes]:
 
 def test_byte_limits(stage: Stage) -> None:
     """An entry with 8 bytes of data has an encoded size of 14."""
-    one, two, three = stage.start(
-        3, max_size_per_msg=30, max_inflight_bytes=40, max_uncommitted_entries_size=50
-    )
+    one, two, three = stage.start(3, bytes_per_message=30, inflight_bytes=40, uncommitted_bytes=50)
     stage.elect(one)
     for _ in range(6):
         one.node.propose(b"12345678")
@@ -67,7 +65,7 @@ def test_byte_limits(stage: Stage) -> None:
 
 
 def test_byte_limit_of_applying(stage: Stage) -> None:
-    (one,) = stage.start(1, max_committed_size_per_ready=30)
+    (one,) = stage.start(1, applying_bytes=30)
     stage.elect(one)
     for data in (*[b"12345678"] * 4, b"L" * 40):
         one.node.propose(data)
@@ -80,17 +78,17 @@ def test_byte_limit_of_applying(stage: Stage) -> None:
 
 def test_a_crash_before_a_write_loses_nothing_that_was_promised(stage: Stage) -> None:
     one, two, three = stage.start(3)
-    one.node.campaign()
+    one.stand()
     one.collect()
     one.restart()
-    assert one.node.raft.term == 0
+    assert one.node.term == 0
     stage.network.clear()
 
-    one.node.campaign()
+    one.stand()
     one.write()
     two.receive()
     two.restart()
-    assert two.node.raft.vote == 0
+    assert two.node.vote == 0
     assert not stage.take(one.id)
     stage.settle(one, three)
     assert one.leads
@@ -101,7 +99,7 @@ def test_a_crash_before_a_write_loses_nothing_that_was_promised(stage: Stage) ->
     two.receive()
     two.restart()
     stage.settle(one, three)
-    assert (two.stored, one.node.status().progress[2].match) == (b"", BASE + 1)
+    assert (two.stored, one.node.replicas[2].match) == (b"", BASE + 1)
     stage.heartbeat(one)
     assert contents(stage) == {b"again"}
 
@@ -125,7 +123,7 @@ def test_an_entry_that_only_the_followers_wrote_stays_committed(stage: Stage) ->
     one.collect()
     stage.settle(two, three)
     one.receive()
-    assert one.node.raft.log.committed == BASE + 2
+    assert one.node.log.committed == BASE + 2
     one.restart()
     assert one.stored == b""
     stage.elect(one)
@@ -135,27 +133,24 @@ def test_an_entry_that_only_the_followers_wrote_stays_committed(stage: Stage) ->
 
 
 def test_a_duplicated_request_is_served_twice(stage: Stage) -> None:
-    """The store recognizes a repeated proposal by its ID."""
     one, two, three = stage.start(3)
     stage.elect(one)
-    two.node.propose(b"x")
     two.node.read_index(b"r")
     two.collect()
     stage.network *= 2
     stage.settle()
-    assert contents(stage) == {b"xx"}
     assert [read.context for read in two.reads] == [b"r", b"r"]
 
     one.node.transfer_leader(three.id)
     one.collect()
     stage.network *= 2
     stage.settle()
-    assert (three.leads, three.node.raft.term) == (True, 2)
+    assert (three.leads, three.node.term) == (True, 2)
 
 
 def test_a_duplicated_response_counts_once(stage: Stage) -> None:
     one, two, *_ = stage.start(5)
-    one.node.campaign()
+    one.stand()
     one.write()
     stage.settle(two)
     stage.network += stage.take(one.id) * 3
@@ -188,7 +183,8 @@ def test_replaying_every_message_changes_nothing(stage: Stage, has_new_leader: b
 def test_a_read_waits_for_a_commit_in_the_term_and_for_a_quorum(stage: Stage) -> None:
     one, two, three = stage.start(3)
     stage.elect(three)
-    one.node.campaign()
+    two.node.forget_leader()
+    one.stand()
     one.write()
     stage.settle(two, three)
     one.receive()
@@ -197,7 +193,7 @@ def test_a_read_waits_for_a_commit_in_the_term_and_for_a_quorum(stage: Stage) ->
     assert one.leads
     assert not one.reads
     stage.settle()
-    assert one.reads == [ReadState(BASE + 2, b"early")]
+    assert one.reads == [ReadConfirmed(BASE + 2, b"early")]
 
     one.node.read_index(b"cut off")
     stage.settle(one)
@@ -213,23 +209,13 @@ def test_a_read_needs_both_halves_of_a_joint_configuration(stage: Stage) -> None
     four, five = stage.add(), stage.add()
     stage.elect(one)
     add, remove = ConfChangeType.ADD_NODE, ConfChangeType.REMOVE_NODE
-    one.node.propose_conf_change(explicit_change((add, 4), (add, 5), (remove, 2), (remove, 3)))
+    one.node.propose_change(explicit_change((add, 4), (add, 5), (remove, 2), (remove, 3)))
     stage.settle()
     one.node.read_index(b"r")
     stage.settle(one, four, five)
     assert not one.reads
     stage.settle(one, two)
-    assert one.reads == [ReadState(BASE + 2, b"r")]
-
-
-def test_a_read_by_lease_needs_no_heartbeat(stage: Stage) -> None:
-    one, two, _ = stage.start(3, check_quorum=True, read_only_option=ReadOnlyOption.LEASE_BASED)
-    stage.elect(one)
-    one.node.read_index(b"own")
-    two.node.read_index(b"forwarded")
-    stage.settle()
-    assert one.reads + two.reads == [ReadState(BASE + 1, name) for name in (b"own", b"forwarded")]
-    assert MessageType.HEARTBEAT not in {message.type for message in stage.sent}
+    assert one.reads == [ReadConfirmed(BASE + 2, b"r")]
 
 
 def test_a_sole_voter_answers_reads_once_it_has_committed_in_its_term(stage: Stage) -> None:
@@ -241,7 +227,7 @@ def test_a_sole_voter_answers_reads_once_it_has_committed_in_its_term(stage: Sta
     one.write()
     one.node.read_index(b"as the leader")
     one.collect()
-    assert one.reads == [ReadState(BASE + 2, b"as the leader")]
+    assert one.reads == [ReadConfirmed(BASE + 2, b"as the leader")]
 
 
 def test_term_vote_and_log_survive_a_restart_and_the_role_does_not(stage: Stage) -> None:
@@ -249,7 +235,7 @@ def test_term_vote_and_log_survive_a_restart_and_the_role_does_not(stage: Stage)
     stage.elect(one)
     stage.commit(one, b"a")
     two.restart()
-    assert (two.node.raft.hard_state, two.node.raft.leader) == ((1, 1, BASE + 2), 0)
+    assert (two.node.hard_state, two.node.leader) == ((1, 1, BASE + 2), 0)
     one.node.propose(b"b")
     one.write()
     one.restart()
@@ -262,18 +248,18 @@ def test_term_vote_and_log_survive_a_restart_and_the_role_does_not(stage: Stage)
 def test_a_restart_within_a_joint_configuration(stage: Stage) -> None:
     one, two, three = stage.start(3)
     stage.elect(one)
-    one.node.propose_conf_change(explicit_change((ConfChangeType.ADD_LEARNER_NODE, 3)))
+    one.node.propose_change(explicit_change((ConfChangeType.ADD_LEARNER_NODE, 3)))
     stage.settle()
     joint = ConfState((1, 2), voters_outgoing=(1, 2, 3), learners_next=(3,))
     one.restart()
     two.restart(applied=BASE + 1)
-    assert (one.node.raft.state.conf, two.node.raft.state.conf) == (joint, ConfState((1, 2, 3)))
+    assert (one.node.state.conf, two.node.state.conf) == (joint, ConfState((1, 2, 3)))
     stage.elect(one)
-    assert two.node.raft.state.conf == joint
-    one.node.propose_conf_change(ConfChangeV2())
+    assert two.node.state.conf == joint
+    one.node.propose_change(ConfChangeV2())
     stage.settle()
     three.restart()
-    assert three.node.raft.state.conf == ConfState((1, 2), learners=(3,))
+    assert three.node.state.conf == ConfState((1, 2), learners=(3,))
 
 
 @pytest.mark.parametrize(("applied", "compacted"), [(BASE, 0), (BASE + 2, 0), (BASE + 2, BASE + 2)])
@@ -292,16 +278,16 @@ def test_a_restart_replays_what_the_state_lacks(stage: Stage, applied: int, comp
 
 def test_a_vote_survives_a_restart(stage: Stage) -> None:
     one, two, three = stage.start(3)
-    one.node.campaign()
+    one.stand()
     one.write()
     stage.take(three.id)
     stage.settle(two)
     two.restart()
-    three.node.campaign()
+    three.stand()
     stage.settle(two, three)
     assert not three.leads
     one.receive(MessageType.VOTE_RESP)
-    assert (one.leads, one.node.raft.term) == (True, 1)
+    assert (one.leads, one.node.term) == (True, 1)
 
 
 def leader_and_empty_member(stage: Stage) -> tuple[StagedMember, StagedMember]:
@@ -346,8 +332,8 @@ def test_a_crash_while_a_snapshot_is_installed(stage: Stage, is_written: bool) -
     three.restart()
     assert bool(stage.take(one.id, MessageType.APP_RESP)) is is_written
     assert three.content == (b"old" if is_written else b"")
-    assert three.node.raft.state.members == ((1, 2, 3) if is_written else ())
-    one.node.report_snapshot(three.id, ok=False)
+    assert three.node.state.members == ((1, 2, 3) if is_written else ())
+    one.node.on_snapshot_ended(three.id, has_arrived=False)
     stage.heartbeat(one)
     stage.commit(one, b"new")
     assert contents(stage) == {b"oldnew"}
@@ -362,12 +348,12 @@ def test_a_snapshot_is_retried_until_it_arrives(stage: Stage) -> None:
         assert run_until_snapshot(stage, one, three)
         stage.take(three.id)
         assert not run_until_snapshot(stage, one, three), "it may still be on its way"
-        one.node.report_snapshot(three.id, ok=is_reported_as_sent)
+        one.node.on_snapshot_ended(three.id, has_arrived=is_reported_as_sent)
         one.collect()
         assert not stage.take(three.id), "the leader waits for a sign of life"
     stage.heartbeat(one)
     for ok in (True, False):
-        one.node.report_snapshot(three.id, ok)
-    assert one.node.status().progress[3].state is ProgressState.REPLICATE
+        one.node.on_snapshot_ended(three.id, ok)
+    assert one.node.replicas[3].is_streaming
     stage.commit(one, b"new")
     assert contents(stage) == {b"oldnew"}

@@ -129,28 +129,32 @@ def test_dispatch_respects_the_size_limit() -> None:
     log = log_of(*[1] * 6, stable=6, limit=20)
     log.commit_to(6)
     indexes = []
-    while entries := log.dispatch(durable_only=True):
+    while entries := log.dispatch():
         size = entries_size(entries)
         assert size <= 20
-        assert not log.dispatch(durable_only=True)  # the rest did not fit
+        assert not log.dispatch()  # the rest did not fit
         log.mark_applied(entries[-1].index)
         indexes += [entry.index for entry in entries]
     assert indexes == [1, 2, 3, 4, 5, 6]
     assert log.apply_window.used_bytes == 0
 
 
-def test_unstable_entries_are_applied_only_if_allowed() -> None:
+def test_only_durable_entries_are_applied() -> None:
     log = log_of(1, 1, 1, stable=1)
     log.commit_to(3)
-    assert [e.index for e in log.dispatch(durable_only=True)] == [1]
-    assert [e.index for e in log.dispatch(durable_only=False)] == [2, 3]
+    assert [e.index for e in log.dispatch()] == [1]
+    write = log.unstable.issue()
+    assert not log.dispatch()
+    log.storage.append(write.entries)
+    log.unstable.finish(write.number)
+    assert [e.index for e in log.dispatch()] == [2, 3]
 
 
 def test_no_entries_are_applied_while_a_snapshot_is_pending() -> None:
     log = log_of(1, 1, stable=2)
     log.restore(RaftSnapshot(5, 2))
     assert (log.committed, log.first_index(), log.last_index()) == (5, 6, 5)
-    assert log.dispatch(durable_only=False) == ()
+    assert log.dispatch() == ()
     assert log.term(5) == 2
 
 
@@ -165,11 +169,11 @@ def test_the_applied_index_never_decreases() -> None:
 def test_an_entry_above_the_size_limit_is_applied_alone() -> None:
     log = log_of(1, 1, stable=2, limit=1)
     log.commit_to(1)
-    (first,) = log.dispatch(durable_only=False)
+    (first,) = log.dispatch()
     log.commit_to(2)
-    assert log.dispatch(durable_only=False) == ()
+    assert log.dispatch() == ()
     log.mark_applied(first.index)
-    assert [entry.index for entry in log.dispatch(durable_only=False)] == [2]
+    assert [entry.index for entry in log.dispatch()] == [2]
 
 
 def test_only_committed_conf_changes_count_as_unapplied() -> None:

@@ -8,7 +8,6 @@ from hypothesis import strategies as st
 
 from holdfast.api.raft.v1 import raft_pb2
 from holdfast.control.raft.messages import (
-    LOCAL_TYPES,
     ConfState,
     EntryType,
     MessageType,
@@ -20,11 +19,6 @@ from holdfast.control.raft.wire import codec
 
 numbers = st.integers(0, 2**64 - 1)
 ids = st.lists(numbers, max_size=3).map(tuple)
-REMOTE_TYPES = [
-    kind
-    for kind in MessageType
-    if kind not in LOCAL_TYPES and kind not in (MessageType.PROP, MessageType.FORGET_LEADER)
-]
 entries = st.builds(RaftEntry, numbers, numbers, st.sampled_from(EntryType), st.binary(max_size=20))
 snapshots = st.builds(
     RaftSnapshot, numbers, numbers, st.builds(ConfState, ids, ids, ids, ids, st.booleans()),
@@ -32,7 +26,7 @@ snapshots = st.builds(
 )  # fmt: skip
 messages = st.builds(
     RaftMessage,
-    st.sampled_from(REMOTE_TYPES),
+    st.sampled_from(MessageType),
     to=numbers,
     sender=numbers,
     term=numbers,
@@ -40,7 +34,6 @@ messages = st.builds(
     index=numbers,
     entries=st.lists(entries, max_size=3),
     commit=numbers,
-    vote=numbers,
     snapshot=st.none() | snapshots,
     reject=st.booleans(),
     reject_hint=numbers,
@@ -67,12 +60,6 @@ def test_arbitrary_bytes_decode_or_raise_a_codec_error(data: bytes) -> None:
             read(data)
         except codec.RaftCodecError as error:
             assert str(error)
-
-
-@pytest.mark.parametrize("kind", sorted(set(MessageType) - set(REMOTE_TYPES)))
-def test_local_messages_cannot_be_encoded(kind: MessageType) -> None:
-    with pytest.raises(KeyError):
-        codec.encode([RaftMessage(kind)])
 
 
 @given(messages)

@@ -9,8 +9,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from holdfast.control.raft.core.role import RaftRole
 from holdfast.control.raft.messages import MessageType, RaftMessage
-from holdfast.control.raft.ready import RaftRole
 from holdfast.control.raft.shell.interfaces import MemberState
 from holdfast.control.raft.wire.repeater import INTERVAL_S, HeartbeatRepeater, heartbeats
 from holdfast.control.raft.wire.transport import GrpcRaftTransport

@@ -9,7 +9,7 @@ from random import Random
 
 import pytest
 
-from holdfast.control.raft.ready import ReadState
+from holdfast.control.raft.core.effects import ReadConfirmed
 from holdfast.control.raft.shell.driver import RaftDriver
 from holdfast.control.raft.shell.interfaces import LogFullError
 from holdfast.control.store.raft_engine import RaftEngine
@@ -48,7 +48,7 @@ def start_read(group: Group) -> tuple[RaftDriver, asyncio.Future[int]]:
 
 async def test_a_response_from_before_a_restart_resolves_no_read(group: Group) -> None:
     driver, _ = start_read(group)
-    delayed = ReadState(1, driver._reads._context)
+    delayed = ReadConfirmed(1, driver._reads._context)
     await group.engines.pop(1).stop()
     await group.start(1)
     driver, read = start_read(group)
