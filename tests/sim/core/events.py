@@ -22,6 +22,7 @@ MUST_HAPPEN = (
     "leader elected",
     "leader forgotten",  # `Raft.forget_leader` was called
     "leader removed",
+    "leader with a stalled clock cut off",
     "leadership transferred",
     "learner promoted",
     "log compacted",

@@ -145,6 +145,16 @@ class FaultActions:
             member.ask(lambda node: node.forget_leader())
         self.start_campaign([member for member in rest if member.id not in ids])
 
+    def outdate_leader(self, leader: Member, steps: int) -> None:
+        """Isolate a leader, stall its clock for `steps` steps, and let the others elect another."""
+        leader.stall_clock(steps)
+        self.isolate(leader.id)
+        self._cluster.count("leader with a stalled clock cut off")
+        rest = [member for member in self._cluster.running() if member is not leader]
+        for member in rest:
+            member.ask(lambda node: node.forget_leader())
+        self.start_campaign(rest)
+
     def lag(self, follower: Member, steps: int) -> None:
         """Stall a follower's state machine and isolate the follower."""
         follower.stall_machine(steps)

@@ -37,6 +37,7 @@ class Faults:
             "pause": self._pause,
             "stall": self._stall,
             "stall and cut off leader": self._stall_and_cut_off_leader,
+            "outdate leader": self._outdate_leader,
             "lag follower": self._lag,
             "compact": self._compact,
             "membership": self._membership,
@@ -111,6 +112,12 @@ class Faults:
             self._actions.stall_and_cut_off_leader(
                 self._rng.choice(leaders), self._rng.choice(STALLED_STEPS)
             )
+
+    def _outdate_leader(self) -> None:
+        """Replace a leader that cannot notice it, because it is cut off and its clock stalls."""
+        leaders = self._cluster.leaders()
+        if leaders:
+            self._actions.outdate_leader(self._rng.choice(leaders), max(STALLED_STEPS))
 
     def _lag(self) -> None:
         """Isolate a follower and stall its state machine, preferably one with entries to apply."""

@@ -53,8 +53,8 @@ class Member:
     def __init__(self, cluster: Cluster, ident: int, disk: Disk) -> None:
         self.id = ident
         self.disk = disk
-        # The simulation steps until which the member, its disk and its state machine are stalled.
-        self.paused_until = self._disk_until = self._machine_until = 0
+        # The simulation steps until which the member, its disk, machine and clock are stalled.
+        self.paused_until = self._disk_until = self._machine_until = self._clock_until = 0
         self.starts = 0  # how often it has been started
         self.newest = 0  # the highest index that it ever applied
         self._cluster = cluster
@@ -80,6 +80,15 @@ class Member:
     def stall_machine(self, steps: int) -> None:
         """Stall the state machine for a number of steps."""
         self._machine_until = self._cluster.step + steps
+
+    def stall_clock(self, steps: int) -> None:
+        """Make the member miss its ticks for a number of steps, although it goes on working."""
+        self._clock_until = self._cluster.step + steps
+
+    def tick(self) -> None:
+        """Tick the member, unless its clock is stalled."""
+        if self._clock_until <= self._cluster.step:
+            self.ask(lambda node: node.tick())
 
     @property
     def promotable(self) -> bool:
@@ -194,7 +203,7 @@ class Member:
     def heal(self) -> None:
         """End all pauses and stalls, and make the disk and the state machine fast."""
         self._plan = replace(self._plan, sync=1.0, apply=1.0)
-        self.paused_until = self._disk_until = self._machine_until = 0
+        self.paused_until = self._disk_until = self._machine_until = self._clock_until = 0
 
     def ask(self, action: Callable[[Raft], None]) -> None:
         """Call a function on the node if it is up. A panic stops the member."""

@@ -22,6 +22,7 @@ FAULTS = (
     "pause",
     "stall",
     "stall and cut off leader",
+    "outdate leader",
     "lag follower",
     "compact",
     "membership",
@@ -74,7 +75,7 @@ MEMBERSHIP = Theme(
     compact=(3, 8),
 )
 ELECTIONS = Theme(
-    {"campaign": 4, "crash": 2, "partition": 2, "stall": 1},
+    {"campaign": 4, "crash": 2, "partition": 2, "outdate leader": 2, "stall": 1},
     ("vote requested", "became leader", "earlier-term entry acknowledged"),
     (0.004, 0.008, 0.012),
     (0.003, 0.008, 0.02),

@@ -117,7 +117,7 @@ class Safety:
         if running:
             member = self._rng.choice(running)
             self._cluster.trace.note(f"{member.id} ticks")
-            member.ask(lambda node: node.tick())
+            member.tick()
 
 
 class Liveness:
@@ -168,7 +168,7 @@ class Liveness:
         for member in cluster.members.values():
             if member.id not in remaining_ids:
                 member.node = None  # an operator stops removed members
-            member.ask(lambda node: node.tick())
+            member.tick()
             self._settle()
 
     def _settle(self) -> None:
