@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 import orjson
 
 from holdfast.api import codec
+from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.machines import machines, windows
 from holdfast.control.dashboard.extensions import DashboardExtensions
 from holdfast.control.dashboard.fields import JsonFields
@@ -68,8 +69,18 @@ async def _list_windows(viewer: DashboardViewer, _fields: JsonFields, send: Send
 
 
 async def _save_window(viewer: DashboardViewer, fields: JsonFields, _send: Send) -> None:
-    """The form's fields are named by their paths, so the API's errors appear at them."""
+    """Save a window, unless it no longer has the spec `shown`, with which the form was opened.
+
+    The form's fields are named by their paths, so the API's errors appear at them.
+    """
     name = fields.required_text("name")
+    metadata = {"name": name}
+    with tolerating(Reason.NOT_FOUND):
+        current = await viewer.client.get(machines.WINDOWS, name)
+        if codec.to_json(current.spec) != fields.tree.get("shown"):
+            message = "someone else has changed this window: reload the page to see how"
+            raise ApiError(Reason.CONFLICT, message)
+        metadata["resourceVersion"] = current.metadata.resourceVersion
     spec = {
         "days": fields.text("spec.days").split(),
         "start": fields.text("spec.start"),
@@ -79,7 +90,7 @@ async def _save_window(viewer: DashboardViewer, fields: JsonFields, _send: Send)
     tree = {
         "apiVersion": "holdfast.dev/v1",
         "kind": "MaintenanceWindow",
-        "metadata": {"name": name},
+        "metadata": metadata,
         "spec": spec,
     }
     await viewer.client.apply(machines.WINDOWS, name, "", orjson.dumps(tree), force=True)

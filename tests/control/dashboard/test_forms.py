@@ -150,10 +150,17 @@ async def test_receivers_and_silences(page):
 async def test_windows_and_a_step_of_another_upgrade(page):
     window = {"name": "default", "spec.start": "03:00", "spec.durationMinutes": 60}
     assert "spec.timeZone" in await rejected(page, "save-window", **window | {"spec.timeZone": "x"})
+    window |= {"spec.timeZone": "UTC"}
+    shown = [None]
     for days in ("Sat Sun", ""):
-        await act(page, "save-window", **window | {"spec.days": days, "spec.timeZone": "UTC"})
+        await act(page, "save-window", **window | {"spec.days": days, "shown": shown[-1]})
         [row] = (await act(page, "windows"))["items"]
         assert row["spec"].get("days", []) == days.split()
+        shown.append(row["spec"])
+    for outdated in shown[:2]:
+        assert (await page.error(action=window | {"verb": "save-window", "shown": outdated}))[
+            0
+        ] == 409
     assert not (await act(page, "machines"))["hasMore"]
     finish = {"verb": "upgrade-step", "name": "upgrade-1", "step": "Finish"}
     assert (await page.error(action=finish))[0] == 409

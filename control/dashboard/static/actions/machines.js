@@ -75,7 +75,7 @@ export function WindowDialog({ name = "default", spec, onClose }) {
   const choices = new Set(["", DAYS.slice(0, 5).join(" "), DAYS.slice(5).join(" "), ...DAYS, days]);
   async function run() {
     const minutes = Math.round(Number(values["spec.durationMinutes"]));
-    await submit("save-window", { name, "spec.durationMinutes": minutes });
+    await submit("save-window", { name, shown: spec, "spec.durationMinutes": minutes });
     return "The maintenance window was saved.";
   }
   return html`
