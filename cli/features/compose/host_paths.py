@@ -9,7 +9,7 @@ from holdfast.api.errors import Reason, tolerating
 from holdfast.api.features.compose import names
 from holdfast.api.features.compose.context import ComposeConversion, Tree
 from holdfast.api.features.compose.errors import invalid
-from holdfast.api.features.releases import objects, records
+from holdfast.api.features.releases import handovers, objects, records
 from holdfast.cli.features.compose.lifecycle import ProjectClient
 
 
@@ -44,13 +44,5 @@ async def check_single_writer(
 
 def _written_paths(trees: Iterable[Tree]) -> set[PurePosixPath]:
     """Return the paths of nodes that workloads mount for writing."""
-    paths = set()
-    for tree in trees:
-        mounts = (m for each in objects.containers_of(tree) for m in each.get("volumeMounts", ()))
-        written = {mount["name"] for mount in mounts if not mount.get("readOnly")}
-        paths |= {
-            PurePosixPath(volume["hostPath"]["path"])
-            for volume in objects.template_of(tree).get("spec", {}).get("volumes", ())
-            if "hostPath" in volume and volume["name"] in written
-        }
-    return paths
+    volumes = (volume for tree in trees for volume in handovers.written_volumes(tree))
+    return {PurePosixPath(volume) for volume in volumes if volume.startswith("/")}
