@@ -52,9 +52,9 @@ IMPATIENT = Build("impatient", ROOT, _QUICK_FORMAT_UPGRADE)
 """This tree, with a leader that upgrades the store's data format without the usual delay."""
 _NEXT = f"""{_QUICK_FORMAT_UPGRADE}
 from holdfast.api import release
-from holdfast.control.store import steps
+from holdfast.control.store import migrations
 release.KNOWN += 1
-steps.STEPS[release.KNOWN] = lambda db: db.execute("CREATE TABLE extra (id INTEGER)")
+migrations.MIGRATIONS[release.KNOWN] = lambda db: db.execute("CREATE TABLE extra (id INTEGER)")
 """
 NEXT = Build("next", ROOT, _NEXT)
 """A simulated next release with a newer data format."""
