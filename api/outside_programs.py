@@ -11,6 +11,8 @@ from __future__ import annotations
 import re
 from typing import NamedTuple
 
+PLAIN_OCI_RUNTIMES = ("runc", "crun", "nvidia")
+"""The OCI runtimes that confine a container no more than that of a node does."""
 INSTALL_COMMAND = "apt-get install --no-remove --no-install-recommends"
 """The command to advise. Without these options, apt may remove Docker or install a kernel."""
 HAPROXY_UPDATE_ADVICE = (

@@ -39,7 +39,7 @@ _SYSTEM_PATH = re.compile(
     r"/|/tmp|/var/tmp|.*\.sock(et)?|/(?!run/media/)("
     r"boot|dev|proc|run|sys|var/run|var/log|(usr/)?lib/modules|usr/share/zoneinfo|(etc|opt)/cni"
     r"|etc/(hosts|localtime|machine-id|os-release|resolv\.conf|ssl/certs|timezone)"
-    r"|var/lib/(cni|containerd|docker/containers|kubelet|rook)"
+    r"|var/lib/(cni|docker/containers|kubelet|rook)"
     r")(/.*)?"
 )
 _SPECIAL_TYPES = ("Socket", "CharDevice", "BlockDevice")

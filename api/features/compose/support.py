@@ -17,6 +17,7 @@ from typing import Any
 from holdfast.api.features.compose import extension
 from holdfast.api.features.compose.context import ComposeConversion
 from holdfast.api.features.compose.variables import ValueDoubt
+from holdfast.api.outside_programs import PLAIN_OCI_RUNTIMES
 
 DOCKER_SOCKET = (
     "cannot be mounted, because it gives root access to the machine and Docker does not know this"
@@ -100,7 +101,7 @@ _REFUSED = {
     ),
     r"services\..+\.provider=.*": "it needs Docker's plugin",
     r"services\..+\.use_api_socket=.*": f"Docker's socket {DOCKER_SOCKET}",
-    r"services\..+\.runtime=(?!(runc|crun|nvidia)$).*": (
+    rf"services\..+\.runtime=(?!({'|'.join(PLAIN_OCI_RUNTIMES)})$).*": (
         "the container would run without this runtime's sandbox; remove it to accept that"
     ),
     r"services\..+\.userns_mode=(?!host$|keep-id).*": (

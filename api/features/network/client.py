@@ -15,7 +15,7 @@ from holdfast.api.features.network.cluster_network import (
     RESOURCE,
     EncryptionMode,
 )
-from holdfast.api.objects.network_access import NetworkAccess
+from holdfast.api.objects.network_access import NETWORKS, NetworkAccess
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -28,7 +28,7 @@ _TRANSIENT = (Reason.UNAVAILABLE, Reason.NOT_LEADER, Reason.TIMEOUT, Reason.TOO_
 async def get_network(client: Client) -> ClusterNetwork:
     """Return the ClusterNetwork. A cluster that is not fully upgraded has none."""
     try:
-        return await client.get(RESOURCE, NAME)
+        return await client.get(NETWORKS, NAME)
     except ApiError as error:
         if error.reason is not Reason.NOT_FOUND:
             raise
