@@ -156,7 +156,7 @@ def _plan_to_undo(release: StoredRelease) -> ReleasePlan:
     if (plan := release.plan()).is_first:
         raise ApiError(
             Reason.BAD_REQUEST,
-            f"release {release.info.number} has created the application anew, so an undo cannot go"
+            f"release {release.info.number} has created the application again, so an undo cannot go"
             " further back: deploy the earlier version instead",
         )
     return plan
