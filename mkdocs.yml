@@ -103,7 +103,6 @@ nav:
       - reference/outside-programs.md
       - reference/grpc.md
       - reference/python.md
-      - reference/test-results.md
       - repository/bench/README.md
       - reference/glossary.md
       - repository/CHANGELOG.md

@@ -1,25 +1,27 @@
-"""The last result of each form of a long suite, and the page of the manual that lists them."""
+"""The last result of each form of a long suite, and the report that lists them.
+
+The results are committed, so that a nightly failure holds up a release in every clone. The report
+is an artifact: each run writes it to `build/`, and running this module prints it for `bin/release`.
+"""
 
 from __future__ import annotations
 
 import json
 import re
 import subprocess
+import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
 from tests.suite_gate import GATE, PROMISES, SHORT
-from tests.suites import SUITES, LongSuite
+from tests.suites import ROOT, SUITES, LongSuite
 
-RESULTS, PAGE = "tests/suite-results.json", "docs/reference/test-results.md"
+RESULTS, REPORT = "tests/suite-results.json", "build/test-results.md"
 _TESTED_FILES = (".", ":!docs", ":!*.md", f":!{RESULTS}")
 """The files whose change calls for another run of the gate, as Git's pathspecs."""
-_PAGE = """\
+_TEMPLATE = """\
 # Results of the long test suites
-
-`bin/test --long` writes this page. No [suite](../internals/testing.md#long-suites) has ever run on
-Ubuntu, on macOS, on a cluster of arm64 machines, or against a real cloud, DNS or alerting provider.
 
 ## Release gate: short forms
 
@@ -52,10 +54,11 @@ def read(file: Path) -> dict[str, SuiteResult]:
 
 
 def record(root: Path, results: Mapping[str, SuiteResult]) -> None:
-    """Replace the results of these forms, and write the page."""
+    """Replace the results of these forms, and write the report."""
     saved = {name: each._asdict() for name, each in (read(root / RESULTS) | results).items()}
     (root / RESULTS).write_text(json.dumps(saved, indent=2, sort_keys=True) + "\n")
-    (root / PAGE).write_text(page(root))
+    (root / REPORT).parent.mkdir(exist_ok=True)
+    (root / REPORT).write_text(report(root))
 
 
 def merge(root: Path, files: Sequence[Path]) -> None:
@@ -65,15 +68,15 @@ def merge(root: Path, files: Sequence[Path]) -> None:
     record(root, {name: result for name, result in theirs if result != own.get(name)})
 
 
-def page(root: Path) -> str:
-    """Return the page of the manual."""
+def report(root: Path) -> str:
+    """Return the recorded results as a Markdown page."""
     results, short_forms = read(root / RESULTS), {form.name for form in GATE}
     gate = [_row(form, _coverage(form), results) for form in GATE]
     nightly = [
         _row(suite, "Yes" if suite.name + SHORT in short_forms else "No", results)
         for suite in SUITES
     ]
-    return _PAGE.format(gate="".join(gate), nightly="".join(nightly))
+    return _TEMPLATE.format(gate="".join(gate), nightly="".join(nightly))
 
 
 def _coverage(form: LongSuite) -> str:
@@ -108,7 +111,7 @@ def changes_since(root: Path, commit: str) -> list[str] | None:
         listed += _git(root, "ls-files", "-z", "--others", "--exclude-standard")
     except (OSError, subprocess.CalledProcessError):
         return None
-    return sorted(set(listed.split("\0")) - {"", RESULTS, PAGE})
+    return sorted(set(listed.split("\0")) - {"", RESULTS})
 
 
 def is_clean(root: Path) -> bool:
@@ -131,3 +134,7 @@ def _git(root: Path, *arguments: str) -> str:
     return subprocess.check_output(
         ["git", *arguments], cwd=root, text=True, stderr=subprocess.DEVNULL
     )
+
+
+if __name__ == "__main__":
+    sys.stdout.write(report(ROOT))

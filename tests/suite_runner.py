@@ -16,7 +16,7 @@ from tests import suite_results, suite_sets
 from tests.interrupts import deferred_interrupt
 from tests.suite_gate import GATE, SHORT
 from tests.suite_inputs import touches
-from tests.suite_results import RESULTS, SuiteResult
+from tests.suite_results import REPORT, RESULTS, SuiteResult
 from tests.suite_sets import SuiteUsageError
 from tests.suites import ROOT, SUITES, LongSuite, command_lines
 
@@ -50,6 +50,7 @@ def run(
     elif is_set:
         minutes = (time.monotonic() - began_at) / 60
         outcomes.append(f"that took {minutes:.0f} minutes on {commit}; commit the results")
+        outcomes.append(f"the report is in {REPORT}")
     _print("\n".join(outcomes))
     return status
 

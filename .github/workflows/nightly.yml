@@ -79,3 +79,8 @@ jobs:
           git commit --all --message 'Record the nightly run'
           git pull --rebase origin "$GITHUB_REF_NAME"
           git push origin "HEAD:$GITHUB_REF_NAME"
+      - if: ${{ !cancelled() }}
+        uses: actions/upload-artifact@v4
+        with:
+          name: test-results
+          path: build/test-results.md

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
-from tests import suite_results, suites
 from tests.api.support import page as pod_support
 from tests.docs import (
     annotation_reference,
@@ -26,7 +25,6 @@ PAGES: dict[str, Callable[[], str]] = {
     "annotations.md": annotation_reference.text,
     "outside-programs.md": outside_program_reference.text,
     "pod-support.md": pod_support.text,
-    "test-results.md": lambda: suite_results.page(suites.ROOT),
 }
 
 if __name__ == "__main__":

@@ -10,7 +10,7 @@ from holdfast.api.feature_table import FEATURES
 from tests import suite_gate, suite_inputs, suite_results, suite_runner, suite_sets
 from tests.sampling import sample
 from tests.suite_gate import GATE, SHORT
-from tests.suite_results import PAGE, RESULTS, SuiteResult
+from tests.suite_results import REPORT, RESULTS, SuiteResult
 from tests.suites import ROOT, SUITES, LongSuite
 
 GOOD = LongSuite("etcd", 1, "", commands=("echo 3 passed in 0.1s",))
@@ -35,7 +35,7 @@ def outstanding(clone):
 
 @pytest.fixture
 def clone(tmp_path):
-    for path, text in ((RESULTS, "{}"), (PAGE, ""), ("control/main.py", "")):
+    for path, text in ((RESULTS, "{}"), (".gitignore", "/build/"), ("control/main.py", "")):
         commit(tmp_path / "clone", path, text)
     return tmp_path / "clone"
 
@@ -43,7 +43,7 @@ def clone(tmp_path):
 def test_a_result_lasts_until_the_product_changes(clone):
     assert suite_runner.run(clone, QUICK_GATE, is_set=True) == 0
     seed = suite_sets.seed_of(suite_results.tested_commit(clone))
-    assert f"| Passed | seed {seed} |" in (clone / PAGE).read_text()
+    assert f"| Passed | seed {seed} |" in (clone / REPORT).read_text()
     commit(clone, "docs/index.md", "text")
     commit(clone, "README.md", "figures")
     assert outstanding(clone) == []
@@ -56,7 +56,9 @@ def test_a_nightly_failure_holds_up_every_release_until_the_suite_passes(clone):
     assert suite_runner.run(clone, [BAD], is_set=True) == 1
     commit(clone, "control/main.py", "changed")
     assert suite_runner.run(clone, [GOOD], ["-k", "one"]) == 0
+    subprocess.run(["git", "clone", "-q", clone, clone.with_name("other")], check=True)
     assert "etcd" in outstanding(clone)
+    assert "etcd" in outstanding(clone.with_name("other"))
     assert suite_runner.run(clone, [GOOD]) == 0
     assert "etcd" not in outstanding(clone)
 
@@ -70,7 +72,7 @@ def test_runs_by_name_and_runs_with_local_changes_leave_nothing_to_commit(clone)
 
 def test_a_second_attempt_does_not_hide_the_first(clone):
     assert suite_runner.run(clone, [BAD, GOOD], is_set=True) == 1
-    assert "| Passed (earlier failures: 1) | 3 passed |" in (clone / PAGE).read_text()
+    assert "| Passed (earlier failures: 1) | 3 passed |" in (clone / REPORT).read_text()
 
 
 def test_a_shard_does_not_undo_the_results_of_another(clone, tmp_path):
