@@ -13,6 +13,8 @@ from typing import Any
 
 import click
 
+from holdfast.api import text_encoding
+from holdfast.api.errors import ApiError
 from holdfast.api.ip_families import parse_address, parse_external
 from holdfast.control.access.oidc import settings
 from holdfast.control.access.oidc.settings import ALGORITHMS, ClaimMapping, OidcIssuer
@@ -167,9 +169,9 @@ def pop_config_fields(values: FlagValues) -> FlagValues:
 
 def _read_text(flag: str, file: Path | None) -> str:
     try:
-        return file.read_text("utf-8-sig") if file else ""
-    except (OSError, UnicodeDecodeError) as error:
-        reason = error.strerror if isinstance(error, OSError) else "it is not a text file"
+        return text_encoding.decode(file.read_bytes()) if file else ""
+    except (OSError, ApiError) as error:
+        reason = error.strerror if isinstance(error, OSError) else error.message
         raise ValueError(f"{flag} {file}: {reason}") from None
 
 

@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.kubeconfig import plain_yaml
 
 FILE_BYTES_MAX = 1 << 20
 """The size limit of a kubeconfig file."""
@@ -95,10 +94,7 @@ def parse(path: Path) -> dict[str, Any]:
         raise ApiError(Reason.BAD_REQUEST, f"cannot read {path}: {error.strerror}") from None
     if len(data) > FILE_BYTES_MAX:
         raise ApiError(Reason.TOO_LARGE, f"{path} is too large for a kubeconfig")
-    try:
-        tree = plain_yaml.parse(data)
-    except ValueError:
-        tree = _parse_any_yaml(path, data)
+    tree = _load_yaml(path, data)
     if not isinstance(tree, dict) or tree.get("kind", "Config") != "Config":
         raise ApiError(Reason.BAD_REQUEST, f"{path} is not a kubeconfig")
     for section, entry_key in SECTIONS.items():
@@ -106,14 +102,14 @@ def parse(path: Path) -> dict[str, Any]:
     return tree
 
 
-def _parse_any_yaml(path: Path, data: bytes) -> Any:
+def _load_yaml(path: Path, data: bytes) -> Any:
     import yaml
 
     _check_limits(path, data)
     try:
         return yaml.load(data, Loader=yaml.CSafeLoader) or {}
     except (UnicodeDecodeError, yaml.reader.ReaderError):
-        raise ApiError(Reason.BAD_REQUEST, f"{path} is not UTF-8 text") from None
+        raise ApiError(Reason.BAD_REQUEST, f"{path} is not UTF-8 text; save it as UTF-8") from None
     except yaml.MarkedYAMLError as error:
         line = error.problem_mark.line + 1 if error.problem_mark else 0
         message = f"{path}, line {line}: invalid YAML: {error.problem}"

@@ -7,6 +7,7 @@ user has selected. Nothing is written to a file.
 from __future__ import annotations
 
 import base64
+import io
 import json
 import os
 import ssl
@@ -59,27 +60,29 @@ def resolve(config: Config, context: str | None, server: str = "", token: str = 
 
 def _discover(cluster: Mapping[str, Any], owner: str, origin: Path) -> str:
     """Return the gRPC address beside a REST server, once that has turned out to be Holdfast."""
-    import http.client
+    from holdfast.api import downloads
 
     server, ca_pem = str(cluster.get("server") or ""), kubeconfig.read_ca(cluster, owner, origin)
-    route = kubeconfig.read_route(cluster, owner, origin)
-    try:
-        url = urlsplit(server if "://" in server else f"https://{server}")
-        host, port = url.hostname or "", url.port or 443
+    route, version = kubeconfig.read_route(cluster, owner, origin), io.BytesIO()
+
+    def connect() -> ssl.SSLSocket:
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         tls.load_verify_locations(cadata=ca_pem.decode())
-        connection = http.client.HTTPSConnection(host, port, context=tls)
         with tunnels.connect_blocking(route.proxy_url, host, port, DISCOVERY_S) as plain:
-            connection.sock = tls.wrap_socket(plain, server_hostname=route.tls_name(host))
-        try:
-            connection.request("GET", "/version")
-            version = connection.getresponse().read(VERSION_BYTES_MAX)
-        finally:
-            connection.close()
-    except (OSError, ValueError, http.client.HTTPException) as error:
+            return tls.wrap_socket(plain, server_hostname=route.tls_name(host))
+
+    try:
+        parts = urlsplit(server if "://" in server else f"https://{server}")
+        host, port, url = parts.hostname or "", parts.port or 443, f"https://{parts.netloc}/version"
+        downloads.download(
+            url, version, VERSION_BYTES_MAX, silence_s=DISCOVERY_S, attempts_max=1, connect=connect
+        )
+    except downloads.DownloadStatusError:
+        pass  # Holdfast shows its version to everybody.
+    except (downloads.DownloadError, ValueError) as error:
         message = f'cannot reach the server "{server}" of {owner} in {origin}: {error}'
         raise ApiError(Reason.UNAVAILABLE, message) from None
-    if b"holdfast" not in version:
+    if b"holdfast" not in version.getvalue():
         raise ApiError(Reason.BAD_REQUEST, f"{owner} in {origin} is not a Holdfast cluster")
     return f"[{host}]:{port + 1}" if ":" in host else f"{host}:{port + 1}"
 

@@ -21,6 +21,7 @@ import re
 from dataclasses import dataclass
 from typing import NoReturn
 
+from holdfast.api import text_encoding
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.tls import certificates
 
@@ -130,6 +131,8 @@ def _reject(reason: str) -> NoReturn:
 
 
 def from_file(data: bytes) -> str:
-    """Return the text of a token's file, also if a Windows program has written it."""
-    is_utf16 = data.startswith((b"\xff\xfe", b"\xfe\xff"))
-    return data.decode("utf-16" if is_utf16 else "utf-8-sig", errors="replace").strip()
+    """Return the text of a token's file. Raises ApiError."""
+    try:
+        return text_encoding.decode(data).strip()
+    except ApiError as error:
+        raise ApiError(error.reason, f"cannot read the token's file: {error.message}") from None

@@ -7,6 +7,7 @@ is reported but does not stop the others.
 
 from __future__ import annotations
 
+import io
 import re
 import shutil
 import subprocess
@@ -24,7 +25,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kinds import Kind
 from holdfast.api.messages import copy_of
 from holdfast.cli.failures import ErrorCollector
-from holdfast.cli.input import discovery, web
+from holdfast.cli.input import discovery
 from holdfast.cli.input.resource_args import ResourceArgument
 from holdfast.cli.session import ClusterTarget
 
@@ -37,6 +38,9 @@ ERRORS_MAX = 1000
 _LINE = re.compile(r"line (\d+): (.*)", re.DOTALL)
 
 SUFFIXES = (".yaml", ".yml", ".json")
+DOWNLOAD_S = 60.0
+DOWNLOAD_SILENCE_S = 10.0
+"""How long a web server may send nothing."""
 BYTES_MAX = 64 << 20
 """The size limit for one file, one download or the output of kustomize."""
 STDIN = "standard input"
@@ -356,7 +360,7 @@ def read_files(filename: str, *, recursive: bool = False) -> Iterator[ManifestTe
     if filename == "-":
         yield _check_size(STDIN, sys.stdin.buffer.read(BYTES_MAX + 1))
     elif filename.startswith(("http://", "https://")):
-        yield _check_size(filename, web.get(filename, BYTES_MAX + 1))
+        yield _check_size(filename, _download(filename))
     else:
         try:
             for path in _paths(filename, recursive):
@@ -398,6 +402,19 @@ def _paths(filename: str, recursive: bool) -> list[Path]:
     if not path.exists():  # It may be a glob that the shell did not expand.
         return sorted(Path(path.anchor).glob(str(path.relative_to(path.anchor)))) or [path]
     return [path]
+
+
+def _download(url: str) -> bytes:
+    from holdfast.api import downloads
+
+    file = io.BytesIO()
+    try:
+        downloads.download(
+            url, file, BYTES_MAX + 1, silence_s=DOWNLOAD_SILENCE_S, total_s=DOWNLOAD_S
+        )
+    except downloads.DownloadError as error:
+        raise ApiError(Reason.BAD_REQUEST, f"cannot read {url}: {error}") from None
+    return file.getvalue()
 
 
 def _check_size(source: str, data: bytes) -> ManifestText:

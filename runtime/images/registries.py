@@ -98,9 +98,10 @@ def _text(path: Path) -> str:
         raise ValueError(f"cannot read {path}: {error.strerror}") from None
     if len(data) > FILE_BYTES_MAX:
         raise ValueError(f"{path} is larger than {FILE_BYTES_MAX} bytes")
-    with contextlib.suppress(ApiError):
+    try:
         return codec.decode_text(data)
-    return data.decode(errors="replace")
+    except ApiError as error:
+        raise ValueError(f"{path}, {error.message}") from None
 
 
 def _registry(host: Any, fields: Any, base_directory: Path) -> RegistrySettings:

@@ -65,7 +65,7 @@ def test_bad_manifests(local_cluster: Cluster, files: Path, case: str) -> None:
 
 def test_invalid_utf8_and_empty_standard_input(local_cluster: Cluster) -> None:
     error = local_cluster.refused("apply", "-f", "-", stdin=b"a: 1\nb: \xff\n")
-    assert error == "standard input:2: this is not UTF-8 text"
+    assert error == "standard input:2: this is not UTF-8 text; save it as UTF-8"
     assert local_cluster.refused("apply", "-f", "-", stdin="") == "no objects in standard input"
 
 

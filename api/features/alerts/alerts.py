@@ -12,6 +12,9 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
+from holdfast.api import text_encoding
+from holdfast.api.errors import ApiError
+
 if TYPE_CHECKING:
     from holdfast.api.alerts.v1 import alerts_pb2
     from holdfast.api.meta.v1.meta_pb2 import Condition
@@ -83,11 +86,10 @@ def parse_url(data: bytes) -> str:
     """Return the URL in a file or a Secret. Raises ValueError, which never quotes it."""
     if len(data) > URL_BYTES_MAX:
         raise ValueError(f"the URL is longer than {URL_BYTES_MAX} bytes")
-    is_utf16 = data.startswith((b"\xff\xfe", b"\xfe\xff"))
     try:
-        url = data.decode("utf-16" if is_utf16 else "utf-8-sig").strip()
-    except UnicodeDecodeError:
-        raise ValueError("the URL is not valid UTF-8") from None
+        url = text_encoding.decode(data).strip()
+    except ApiError as error:
+        raise ValueError(f"the URL cannot be read: {error.message}") from None
     scheme, _, rest = url.partition("://")
     if not (scheme.isascii() and scheme.isalnum() and rest and url.isprintable()):
         raise ValueError("the URL must be one line such as ntfys://HOST/TOPIC or https://HOST/PATH")

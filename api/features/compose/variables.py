@@ -5,6 +5,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+import io
 import re
 from collections import ChainMap
 from collections.abc import Callable, Mapping
@@ -159,9 +160,8 @@ def _closing_brace(text: str, offset: int) -> int:
 
 
 def decode(data: bytes) -> str:
-    """Return the text of an env file. Raises ApiError."""
-    text = codec.decode_text(data)
-    return text if "\n" in text else text.replace("\r", "\n")
+    """Return the text of an env file, with universal newlines. Raises ApiError."""
+    return io.StringIO(codec.decode_text(data), newline=None).read()
 
 
 def parse_dotenv(

@@ -25,7 +25,6 @@ def parse(config_map: ConfigMap) -> tuple[ErrorPages, list[str]]:
     """Return the usable pages, and sentences about the keys that are ignored."""
     pages, complaints = ErrorPages(namespace=config_map.metadata.namespace), {}
     for key, field in _FIELDS.items():
-        # UTF-16 without a byte-order mark can be valid UTF-8, so it may be in `data` too.
         data = config_map.binaryData.get(key) or config_map.data.get(key, "").encode()
         try:
             setattr(pages, field, _decode(data))
@@ -44,9 +43,7 @@ def _decode(data: bytes) -> str:
     try:
         text = decode_text(data)
     except ApiError as error:
-        raise ValueError(f"must be saved as UTF-8 ({error.message})") from None
-    if "\0" in text:
-        raise ValueError("must be saved as UTF-8 (it has a NUL character)")
+        raise ValueError(f"cannot be read ({error.message})") from None
     if (size_bytes := len(text.encode())) > PAGE_BYTES_MAX:
         raise ValueError(f"has {size_bytes} bytes, but may have at most {PAGE_BYTES_MAX}")
     return text

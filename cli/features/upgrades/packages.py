@@ -6,15 +6,12 @@ The functions raise ApiError.
 from __future__ import annotations
 
 import hashlib
-import http.client
-import urllib.error
 import urllib.parse
-import urllib.request
 from collections.abc import Collection, Iterable
 from pathlib import Path
 from typing import NamedTuple
 
-from holdfast.api import package_files
+from holdfast.api import downloads, package_files
 from holdfast.api.client import Client, Endpoint
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.upgrades.upgrades import CHUNK_BYTES, PACKAGE_BYTES_MAX, SERVICE
@@ -58,18 +55,12 @@ def _download_url(url: str, target: Path) -> str:
         if parts.scheme not in ("http", "https") or parts.username is not None:
             raise ValueError("it must start with https:// or http://, and have no user name")
         shown = parts._replace(query="", fragment="").geturl()
-        with urllib.request.urlopen(url, timeout=SILENCE_S) as reply, target.open("wb") as file:  # noqa: S310
-            while file.tell() <= PACKAGE_BYTES_MAX and (data := reply.read(CHUNK_BYTES)):
-                file.write(data)
-    except urllib.error.HTTPError as error:
-        error.close()
-        cause: object = f"the server answered with status {error.code}"
-    except (OSError, ValueError, OverflowError, http.client.HTTPException) as error:
-        cause = getattr(error, "reason", error)
-    else:
-        return shown
-    message = f"cannot download {shown}: {getattr(cause, 'strerror', None) or cause}"
-    raise ApiError(Reason.BAD_REQUEST, message)
+        with target.open("wb") as file:
+            downloads.download(url, file, PACKAGE_BYTES_MAX + 1, silence_s=SILENCE_S)
+    except (downloads.DownloadError, OSError, ValueError) as error:
+        cause = getattr(error, "strerror", None) or error
+        raise ApiError(Reason.BAD_REQUEST, f"cannot download {shown}: {cause}") from None
+    return shown
 
 
 async def upload(client: Client, package: VerifiedPackage) -> None:

@@ -37,10 +37,19 @@ def test_documents_and_their_lines() -> None:
     ]  # fmt: skip
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_windows_encodings_and_line_endings(encoding: str) -> None:
     assert load_one("a: é\r\nb: 2\r\n".encode(encoding)) == {"a": "é", "b": 2}
     assert load_error("a: é\r\nb: [".encode(encoding)).startswith("line 3: ")
+
+
+def test_big_endian_byte_order_mark() -> None:
+    assert load_one("\ufeffa: é".encode("utf-16-be")) == {"a": "é"}
+
+
+@pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16-be", "utf-32"])
+def test_other_unicode_encodings_are_named(encoding: str) -> None:
+    assert "UTF-32, or UTF-16 without a byte-order mark" in load_error("a: b".encode(encoding))
 
 
 def test_byte_order_mark_may_precede_each_document() -> None:

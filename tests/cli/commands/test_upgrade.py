@@ -85,7 +85,7 @@ def test_bad_input_gets_one_sentence_and_changes_nothing(
         (f"{tmp_path}", good, "is not a file"),
         (f"{tmp_path}/empty.deb", hashlib.sha256().hexdigest(), "is not a Debian package"),
         (f"{tmp_path}/old.deb", old, "use a newer release"),
-        (f"{url}/none.deb?token=secret", good, "none.deb: the server answered with status 404"),
+        (f"{url}/none.deb?token=secret", good, "none.deb: the server answered 404"),
         (f"file://{tmp_path}/good.deb", good, "must start with https://"),
         ("http://[", good, "cannot download"),
         (f"{url}/good.deb", good.upper(), "cannot upgrade itself"),

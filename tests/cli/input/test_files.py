@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.cli.input import web
+from holdfast.api import downloads
 from tests.cli import objects
 from tests.cli.harness import Cluster
 
@@ -87,6 +87,7 @@ class ManifestHandler(BaseHTTPRequestHandler):
     - /moved redirects to /config.
     - /far redirects to a file: URL.
     - /busy responds with 503 the first time.
+    - /short ends before its Content-Length.
     - /none responds with 404.
     """
 
@@ -101,7 +102,7 @@ class ManifestHandler(BaseHTTPRequestHandler):
         self.send_response(status)
         if target:
             self.send_header("Location", target)
-        self.send_header("Content-Length", str(len(body)))
+        self.send_header("Content-Length", str(len(body) + (self.path == "/short")))
         self.end_headers()
         self.wfile.write(body)
 
@@ -124,11 +125,12 @@ def site() -> Iterator[str]:
 def test_manifests_from_urls(
     local_cluster: Cluster, site: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(web, "PAUSE_S", 0.0)
-    for path in ("/config", "/moved", "/busy"):
+    monkeypatch.setattr(downloads, "PAUSE_S", 0.0)
+    for path in ("/config", "/moved", "/busy", "/café menu"):
         assert "configmap/from-afar" in local_cluster.run("apply", "-f", site + path)
     error = local_cluster.refused("apply", "-f", f"{site}/none")
     assert error == f"cannot read {site}/none: the server answered 404 Not Found"
+    assert "before the end" in local_cluster.refused("apply", "-f", f"{site}/short")
     assert "not allowed" in local_cluster.refused("apply", "-f", f"{site}/far")
     local_cluster.run("delete", "-f", f"{site}/config")
 

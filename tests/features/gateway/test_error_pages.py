@@ -15,7 +15,7 @@ from tests.control.controllers.world import ADMIN, World
 PAGE = "<p>\r\nDésolé: {{status}}"
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_encodings(encoding: str) -> None:
     page = PAGE + "." * (PAGE_BYTES_MAX - len(PAGE.encode()))
     config_map = ConfigMap(binaryData={"error.html": page.encode(encoding)})
@@ -25,7 +25,7 @@ def test_encodings(encoding: str) -> None:
 @pytest.mark.parametrize(
     ("key", "data", "complaint"),
     [
-        ("error.html", PAGE.encode("latin-1"), "UTF-8 (line 2"),
+        ("error.html", PAGE.encode("latin-1"), "line 2: this is not UTF-8"),
         ("error.html", PAGE.encode("utf-32"), "UTF-8"),
         ("error.html", b"." * (PAGE_BYTES_MAX + 1), "has 12289 bytes"),
         ("503.html", b"", "neither error.html nor maintenance.html"),

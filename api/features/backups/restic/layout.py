@@ -1,8 +1,8 @@
 """The restic repositories that make up a BackupRepository, and the keys of its Secret.
 
 `URL/objects` holds the API objects and has the user's password. `URL/volumes/NAMESPACE` holds the
-data of one namespace's volumes, and has a password that is derived from the user's. Only a node
-whose agent is too old for the leader's relay gets a derived password, and none gets the user's.
+data of one namespace's volumes, and has a password that is derived from the user's. Nodes get
+neither password.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -16,6 +16,8 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import NamedTuple
 
+from holdfast.api import text_encoding
+from holdfast.api.errors import ApiError
 from holdfast.api.rpc.v1.volume_tasks_pb2 import RepositoryAccess, VolumeTask
 
 PASSWORD = "password"  # noqa: S105
@@ -78,19 +80,17 @@ def secret_problem(url: str, secret_data: Mapping[str, bytes]) -> str:
         if not value.strip() and key not in OPTIONAL_KEYS:
             return f'the key "{key}" is missing or empty'
         try:
-            if "\0" in text_of(value):
-                return f'the key "{key}" contains a null character'
-            if key in S3_VARIABLES and not text_of(value).isprintable():
-                return f'the key "{key}" contains a control character'
-        except UnicodeDecodeError:
-            return f'the key "{key}" is not text in UTF-8 or UTF-16'
+            text = text_of(value)
+        except ApiError as error:
+            return f'the key "{key}" cannot be read: {error.message}'
+        if key in S3_VARIABLES and not text.isprintable():
+            return f'the key "{key}" contains a control character'
     return "" if text_of(secret_data[PASSWORD]) else f'the key "{PASSWORD}" is missing or empty'
 
 
 def text_of(value: bytes) -> str:
-    """Decode a value as restic decodes a password file. Raises UnicodeDecodeError."""
-    is_utf16 = value.startswith((b"\xff\xfe", b"\xfe\xff"))
-    return value.decode("utf-16" if is_utf16 else "utf-8-sig").strip()
+    """Decode a value as restic decodes a password file. Raises ApiError."""
+    return text_encoding.decode(value).strip()
 
 
 def objects_access(url: str, secret_data: Mapping[str, bytes]) -> RepositoryAccess:

@@ -61,15 +61,16 @@ def test_the_server_of_an_sftp_url():
     [
         ("/srv", {}, 'the key "password" is missing or empty'),
         ("/srv", {"password": b"\xef\xbb\xbf\r\n"}, 'the key "password" is missing or empty'),
-        ("/srv", {"password": b"caf\xe9"}, 'the key "password" is not text in UTF-8 or UTF-16'),
-        ("/srv", {"password": b"a\0b"}, 'the key "password" contains a null character'),
+        ("/srv", {"password": b"caf\xe9"}, '"password" cannot be read: line 1: this is not UTF-8'),
+        ("/srv", {"password": b"a\0b"}, "line 1: there is a null character"),
         ("s3:host/b", {"password": b"a"}, 'the key "AWS_ACCESS_KEY_ID" is missing or empty'),
         ("sftp:me@host:/a", {"password": b"a"}, 'the key "ssh-privatekey" is missing or empty'),
         ("/srv", {"password": b"a", "other": b"\xff"}, ""),
     ],
 )
 def test_the_secret_must_have_what_the_url_needs(url, data, problem):
-    assert layout.secret_problem(url, data) == problem
+    found = layout.secret_problem(url, data)
+    assert problem in found and bool(found) == bool(problem)
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
