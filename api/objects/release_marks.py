@@ -10,17 +10,17 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from holdfast.api.messages import ApiObject, ObjectView
 
+RELEASES = "applicationreleases.holdfast.dev"
 RECORD_TYPE = "holdfast.dev/release"
-"""The type of a release's Secret."""
+UNFINISHED = "holdfast.dev/release-unfinished"
 APPLICATION = "holdfast.dev/release-of"
-"""A label of a release's Secret: the application's name."""
+"""A label of a release, and of the Secrets with its values and record: the Application's name."""
 RELEASE = "holdfast.dev/release"
-"""On a workload: the name of the release that last changed it.
+"""On a workload: the name of the ApplicationRelease that last changed it.
 
 On a Service: that of the release that created it before a release command.
 """
-UNFINISHED = "holdfast.dev/release-unfinished"
-"""A label of a release's Secret, which only the release controller removes."""
+UNFINISHED_PHASES = ("", "Queued", "Resolving", "Releasing", "Watching", "RollingBack")
 
 
 def is_being_released(view: ObjectView, workload: ApiObject) -> bool:
@@ -29,5 +29,5 @@ def is_being_released(view: ObjectView, workload: ApiObject) -> bool:
     A release writes its objects together, so there is no need to wait for the rest of them.
     """
     name = workload.metadata.annotations.get(RELEASE)
-    entry = view.get("secrets", workload.metadata.namespace, name) if name else None
-    return entry is not None and UNFINISHED in entry.message.metadata.labels
+    entry = view.get(RELEASES, workload.metadata.namespace, name) if name else None
+    return entry is not None and entry.message.status.phase in UNFINISHED_PHASES

@@ -124,6 +124,13 @@ class Decision:
     caller: Identity | None = None
     """The user for whom an atomic decision writes. Admission and the change history then see that
     user instead of the controller, which must have authorized the writes."""
+    deferred: Callable[[], Decision] | None = None
+    """The rest of the reconcile, if it computes for too long to run on the event loop (I18).
+
+    The runner calls it in a thread, and performs the writes, Events and `requeue_at` of its result
+    in place of this decision. It must not read the view, but may read messages that came from it.
+    Its key is not reconciled meanwhile.
+    """
 
     @property
     def intents(self) -> list[Intent]:
