@@ -186,6 +186,8 @@ STABLE: dict[str, dict[str, Any]] = {
     "controllerrevisions.apps": {"data": {"a": 1}, "revision": 1},
     "limitranges": {"spec": {"limits": [{"type": "Container", "max": {"cpu": "2"}}]}},
     "resourcequotas": {"spec": {"hard": {"pods": "10"}, "scopes": ["BestEffort"]}},
+    "applications.holdfast.dev": {"spec": {"services": [{"name": "web", "image": "web"}]}},
+    "applicationreleases.holdfast.dev": {"spec": {"application": "a", "undo": {"target": 1}}},
     "servicelevelobjectives.holdfast.dev": {"spec": {"percent": 99.9, "selector": {"app": "web"}}},
     "horizontalpodautoscalers.autoscaling": {"spec": {"maxReplicas": 3, "behavior": {}}},
     "machines.holdfast.dev": {"spec": {"reboot": {"id": "a"}}},

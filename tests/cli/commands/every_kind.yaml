@@ -28,6 +28,8 @@
 - {kind: ControllerRevision, revision: 1, data: {a: b}}
 - {kind: Job, spec: &job {template: {spec: {restartPolicy: Never, containers: *containers}}}}
 - {kind: CronJob, spec: {schedule: "0 3 1 1 *", jobTemplate: {spec: *job}}}
+- {kind: Application, spec: {name: sample-app, services: [{name: sample-app, image: web, replicas: 0}]}}
+- {kind: ApplicationRelease, spec: {application: missing, undo: {target: 1}}}
 - {kind: ServiceLevelObjective, spec: {percent: 99.9, latency: 200ms, selector: {app: web}}}
 - kind: HorizontalPodAutoscaler
   spec: {maxReplicas: 2, scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: sample}}

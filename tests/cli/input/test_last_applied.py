@@ -79,6 +79,8 @@ BASES: dict[str, Tree] = {
     "controllerrevisions.apps": {"data": {"a": 1}, "revision": 1},
     "limitranges": {"spec": {"limits": [{"type": "Container", "max": {"cpu": "2000m"}}]}},
     "resourcequotas": {"spec": {"hard": {"cpu": "2000m"}, "scopes": ["NotBestEffort"]}},
+    "applications.holdfast.dev": {"spec": {"services": [{"name": "web", "image": "web"}]}},
+    "applicationreleases.holdfast.dev": {"spec": {"application": "a", "undo": {"target": 1}}},
     "servicelevelobjectives.holdfast.dev": {"spec": {"percent": 99.9, "selector": {"app": "web"}}},
     "horizontalpodautoscalers.autoscaling": {
         "spec": {
