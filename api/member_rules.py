@@ -94,19 +94,16 @@ def version_problems(
 
     Each pair is the name of a machine and a version. A runtime's is `containerRuntimeVersion`.
     """
-    supported: dict[str, bool] = {}  # Thousands of nodes have few versions.
     for name, text in releases:
         if (version := text.removeprefix("v")) in ("", newest):
             continue
-        if version not in supported:
-            supported[version] = release.is_supported(version, newest)
         message = f"{name} has {version}, not {newest} as the newest control nodes"
-        if supported[version]:
-            fix = f"finish the upgrade: bring {name} to {newest}"
-            yield VersionProblem(name, message, fix, is_supported=True)
-        else:
+        if release.why_too_old(name, version) or release.exceeds_skew(version, newest):
             fix = f"upgrade {name} one release at a time"
             yield VersionProblem(name, f"{message}: too far apart", fix)
+        else:
+            fix = f"finish the upgrade: bring {name} to {newest}"
+            yield VersionProblem(name, message, fix, is_supported=True)
     too_old: dict[str, bool] = {}
     for name, runtime in runtimes:
         if runtime not in too_old:

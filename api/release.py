@@ -1,4 +1,7 @@
-"""This program's release, and the data formats that it supports.
+"""This program's release, and the releases and data formats that it works with.
+
+Programs work together if they are at most one minor release apart, and none is older than
+`OLDEST_VERSION`. Joins, the agents' streams and `holdfast upgrade` ask `why_too_old`.
 
 A single format number covers everything that is persisted or exchanged between releases: log
 records, databases, backups, and what control nodes write into objects. The number only increases,
@@ -15,9 +18,13 @@ from typing import NamedTuple
 
 BASE_VERSION = "0.5.0"
 """The release that this source belongs to. A build's version adds the commit."""
+OLDEST_VERSION = "0.4.0"
+"""The oldest release whose programs work with this one."""
 
 FIRST = 1
 """The format of release 0.1.0."""
+OLDEST_FORMAT = 12
+"""The format of `OLDEST_VERSION`, which a cluster must write before a rolling upgrade."""
 KNOWN = 12
 """The newest format that this program reads and writes."""
 
@@ -34,26 +41,44 @@ UNREPORTED = Release("0.1.0", FIRST)
 """The release assumed for a control node that reports none. Release 0.1.0 reported none."""
 
 
+def _minor_release(version: str) -> tuple[int, int] | None:
+    match = re.match(r"v?(\d{1,9})\.(\d{1,9})", version)
+    return (int(match[1]), int(match[2])) if match else None
+
+
 def exceeds_skew(version: str, other: str) -> bool:
     """Return whether two versions exceed the supported skew of one minor release.
 
     Returns False if either version does not start with MAJOR.MINOR.
     """
-    matches = [re.match(r"(\d+)\.(\d+)", text) for text in (version, other)]
-    (major, minor), (others_major, others_minor) = (
-        map(int, match.groups()) if match else (0, 0) for match in matches
-    )
-    return all(matches) and (major != others_major or abs(minor - others_minor) > 1)
+    first, second = _minor_release(version), _minor_release(other)
+    if first is None or second is None:
+        return False
+    return first[0] != second[0] or abs(first[1] - second[1]) > 1
 
 
-def is_supported(version: str, newest: str) -> bool:
-    """Return whether a program works with control nodes of the version `newest`.
+def why_too_old(subject: str, version: str) -> str:
+    """Return why `subject`, such as "machine a", must be upgraded before it takes part, or "".
 
-    All releases up to this one work together, and so do any two adjacent minor releases.
+    A version that does not start with MAJOR.MINOR is unknown, and passes.
     """
-    texts = (UNREPORTED.version, version, newest, BASE_VERSION)
-    numbers = [[*map(int, re.findall(r"\d{1,9}", text)[:3])] for text in texts]
-    return numbers == sorted(numbers) or not exceeds_skew(version, newest)
+    release, oldest = _minor_release(version), _minor_release(OLDEST_VERSION)
+    if release is None or oldest is None or release >= oldest:
+        return ""
+    return (
+        f"{subject} runs holdfast {version.removeprefix('v')[:64]}, which is no longer supported: "
+        f"upgrade it to {OLDEST_VERSION} first"
+    )
+
+
+def why_format_too_old(storage_format: int) -> str:
+    """Return why a cluster that writes this format cannot start a rolling upgrade, or ""."""
+    if storage_format >= OLDEST_FORMAT:
+        return ""
+    return (
+        f"the cluster writes data format {storage_format}, but an upgrade needs {OLDEST_FORMAT}: "
+        f"upgrade it to {OLDEST_VERSION} and run `holdfast upgrade finish` first"
+    )
 
 
 def incompatibility(other: Release, storage_format: int) -> str:

@@ -600,8 +600,8 @@ def test_cni_plugins_that_containerd_will_not_find(
     ] == [result]
 
 
-def test_the_first_release_beside_this_one_is_only_a_warning():
-    members = replace(MEMBERS[0], version=BASE_VERSION), replace(MEMBERS[1], version="0.1.0")
+def test_the_previous_release_beside_this_one_is_only_a_warning():
+    members = replace(MEMBERS[0], version=BASE_VERSION), replace(MEMBERS[1], version="0.4.0")
     results = versions(replace(CLUSTER, members=members))
     assert {result.status for result in results} == {WARNING}
 
