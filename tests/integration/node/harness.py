@@ -193,7 +193,11 @@ class ScenarioCluster:
 
     def stdout(self, pod: core.Pod, container: str = "main") -> str:
         """Return the container's standard output. If it has exited, wait for the complete log."""
-        for status in pod.status.containerStatuses:
+        for status in (
+            *pod.status.initContainerStatuses,
+            *pod.status.containerStatuses,
+            *pod.status.ephemeralContainerStatuses,
+        ):
             if status.name == container and status.state.HasField("terminated"):
                 self._wait_for_complete_log(status.containerID.rpartition("/")[2])
         lines = map(logformat.parse, self.log(pod, container).encode().splitlines())

@@ -124,7 +124,9 @@ async def sharing(world: ScenarioCluster) -> None:
 
 async def joining(world: ScenarioCluster) -> None:
     """An ephemeral container sees the processes of its target, and runs once."""
-    await world.create(pod("joined", container("web", f"sleep 4321 & {SLEEP}"), container("other")))
+    sleeps = {"exec": {"command": ["sh", "-c", "ps | grep ' sleep 4321$'"]}, "timeoutSeconds": 60}
+    web = container("web", f"sleep 4321 & {SLEEP}", readinessProbe=sleeps)
+    await world.create(pod("joined", web, container("other")))
     await world.wait_for_pod("joined", ready, "ready")
     ephemeral_containers = [
         container("sees", "ps | grep -c ' sleep 4321$'; exit 3", targetContainerName="web"),

@@ -84,7 +84,7 @@ async def hooks(world: ScenarioCluster) -> None:
         lambda p: ready(p) and any(s.restartCount for s in p.status.containerStatuses),
         "ready again",
     )
-    assert "up" in world.log(current)
+    await world.wait_for_stdout(current, "up")
 
     async def saw_pre_stop_file() -> bool:
         """Return whether the restarted container sees the file that the preStop hook created."""

@@ -96,14 +96,16 @@ async def propagation(world: ScenarioCluster) -> None:
         reader = container(script=wait_script, volumeMounts=mounts)
         await world.create(pod("sees", reader, volumes=volumes, restartPolicy="Never"))
         await world.wait_for_pod("sees", lambda p: p.status.phase == "Running", "running")
+        # The file appears by a rename, or the reader could find it while it is still empty.
+        write = "echo inside > /v/inner/new && mv /v/inner/new /v/inner/file"
         mounter = container(
-            script="mount -t tmpfs tmpfs /v/inner && echo inside > /v/inner/file; exec /serve",
+            script=f"mount -t tmpfs tmpfs /v/inner && {write}; exec /serve",
             securityContext={"privileged": True},
             volumeMounts=[_mount("v", "/v", mountPropagation="Bidirectional")],
         )
         await world.create(pod("mounts", mounter, volumes=volumes))
         current = await world.wait_for_pod("sees", lambda p: p.status.phase == "Succeeded", "done")
-        assert world.stdout(current) == "inside\n"
+        assert world.stdout(current) == "inside\n", (world.log(current), current.status)
         assert (shared / "inner" / "file").read_text() == "inside\n"
         for name in ("sees", "mounts"):
             await world.client.delete("pods", name, "default")
