@@ -23,7 +23,7 @@ from typing import NamedTuple
 import psutil
 
 from bench.results import emit
-from tests.machines.light.clusters import HOLDFAST, Cluster, cluster, node_address
+from tests.support.cluster import HOLDFAST, Cluster, cluster, node_address
 
 SIZE_MB = int(os.environ.get("HOLDFAST_BENCH_VOLUME_MB", "2048"))
 RUNS = 3

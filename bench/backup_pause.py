@@ -15,7 +15,7 @@ from pathlib import Path
 
 from bench.results import emit
 from tests.machines.light import public_images
-from tests.machines.light.clusters import HOLDFAST, Cluster, cluster, node_address
+from tests.support.cluster import HOLDFAST, Cluster, cluster, node_address
 
 SIZES_MB = (100, 1000)
 SCALE_MB = 15

@@ -61,7 +61,7 @@ from holdfast.api.tls import credentials, keys
 from holdfast.control.access.ca import open_ca
 from holdfast.gateway.haproxy.plane import stop
 from holdfast.gateway.haproxy.process import CONFIG_FILE
-from tests.machines.light.clusters import haproxy_pids
+from tests.support.cluster import haproxy_pids
 
 NODE, NAMESPACE = "edge", "default"
 SLICES, INGRESSES = "endpointslices.discovery.k8s.io", "ingresses.networking.k8s.io"

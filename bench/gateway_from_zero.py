@@ -8,8 +8,8 @@ import json
 from bench.gateway_clients import ANSWER_S, WAIT_S, send_burst, wait_for
 from bench.results import emit
 from holdfast.api.features.gateway.gateway import INGRESS_SERVICE, SETTINGS_NAMESPACE
-from tests.machines.light.clusters import Cluster, cluster, node_address
-from tests.waiting import until
+from tests.support.cluster import Cluster, cluster, node_address
+from tests.support.waiting import until
 
 REQUESTS = 200
 HOST = "shop.test"

@@ -16,7 +16,7 @@ import psutil
 
 from bench.programs import cpu_s
 from bench.results import emit
-from tests.machines.light.clusters import Cluster, cluster
+from tests.support.cluster import Cluster, cluster
 
 SETTLE_S = 20
 PROGRAMS = {

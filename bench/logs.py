@@ -18,8 +18,8 @@ import psutil
 
 from bench.results import emit
 from holdfast.cli.cluster.settings import LocalClusterSettings
-from tests.machines.light.clusters import Cluster, cluster
-from tests.waiting import until
+from tests.support.cluster import Cluster, cluster
+from tests.support.waiting import until
 
 RUNS = 3
 TOTAL_BYTES = int(os.environ.get("HOLDFAST_BENCH_LOGS_MB", "1000")) * 10**6

@@ -20,9 +20,9 @@ from collections.abc import Callable
 from typing import Any
 
 from bench.results import emit
-from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
 from tests.machines.namespaces import ROOT
-from tests.waiting import POLL_S, until
+from tests.support.cluster import HOLDFAST, Cluster, cluster
+from tests.support.waiting import POLL_S, until
 
 RUNS = 3
 REQUEST_LOOP = """

@@ -29,7 +29,7 @@ from holdfast.node.main import NodeConfig, build_dependencies
 from holdfast.node.specs import builder
 from holdfast.node.specs.environment import EnvSources
 from holdfast.node.timers import SteadyClock
-from tests.machines.light.clusters import Cluster, cluster
+from tests.support.cluster import Cluster, cluster
 
 IMAGE = "localhost/holdfast-demo:1"
 CONCURRENT_PODS = 30

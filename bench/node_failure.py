@@ -16,8 +16,8 @@ from concurrent.futures import ThreadPoolExecutor
 from bench.results import emit
 from holdfast.cli.cluster import network
 from holdfast.cli.cluster.settings import LocalClusterSettings
-from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
 from tests.machines.namespaces import ROOT
+from tests.support.cluster import HOLDFAST, Cluster, cluster
 
 RUNS = 3
 REPLICAS = 6

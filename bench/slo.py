@@ -38,8 +38,8 @@ from holdfast.api.client import Client
 from holdfast.api.features.gateway.gateway import INGRESS_SERVICE, SETTINGS_NAMESPACE
 from holdfast.control.features.objectives.ledger import BURN_WINDOWS_S
 from holdfast.runtime.images.archive import ImageConfig, LayerEntry, build
-from tests.machines.light.clusters import Cluster, cluster, node_address
-from tests.waiting import until
+from tests.support.cluster import Cluster, cluster, node_address
+from tests.support.waiting import until
 
 IMAGE = "localhost/holdfast-slo-bench:1"
 PERCENT, LATENCY_MS = 99, 500

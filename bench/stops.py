@@ -11,7 +11,7 @@ import sys
 
 from bench.results import emit
 from tests.machines.light import abrupt_server
-from tests.machines.light.clusters import cluster
+from tests.support.cluster import cluster
 
 REQUESTS = 30_000
 REQUESTS_PER_S = 500

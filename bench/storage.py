@@ -23,9 +23,9 @@ from bench import storage_by_hand
 from bench.results import advantage, emit
 from holdfast.api.objects.storage import replicated
 from tests.machines.light import public_images
-from tests.machines.light.clusters import HOLDFAST, Cluster
 from tests.machines.light.storage_pools import POLL_S, WAIT_S, cluster_with_pool
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST, Cluster
+from tests.support.waiting import until
 
 ROUNDS, LOCAL_ROUNDS = 9, 2
 RUN_S = 2

@@ -17,7 +17,7 @@ from tests.machines.light.storage_pools import POLL_S, WAIT_S
 from tests.machines.namespaces import Namespace, command
 from tests.machines.networks import topologies
 from tests.machines.networks.internet import MachineNetwork, NetworkMachine
-from tests.waiting import until
+from tests.support.waiting import until
 
 POOL = "rbd"
 _UNIT_ENVIRONMENT = "TCMALLOC_MAX_TOTAL_THREAD_CACHE_BYTES=134217728"

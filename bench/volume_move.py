@@ -11,7 +11,7 @@ import time
 
 from bench.results import emit
 from tests.machines.light import journals
-from tests.machines.light.clusters import HOLDFAST, cluster, node_address
+from tests.support.cluster import HOLDFAST, cluster, node_address
 
 SIZE_MB = int(os.environ.get("HOLDFAST_BENCH_VOLUME_MB", "2048"))
 RUNS = 3

@@ -19,7 +19,7 @@ from tests.machines.namespaces import Namespace, command
 from tests.machines.networks import nat, topologies, wireguard
 from tests.machines.networks.clusters import cluster_on
 from tests.machines.networks.internet import MachineNetwork
-from tests.waiting import until
+from tests.support.waiting import until
 
 RUNS = 8
 RUN_S = 4

@@ -46,6 +46,7 @@ BY_FEATURE = {
     "volumes": "data-protection conformance replicated storage",
 }
 """The other suites that test a feature. A feature that is not listed counts as part of the core."""
+_SUPPORT = ROOT / "tests/support"
 _PROGRAMS = {"gateway": "gateway", "storaged": "storagepool"}
 """The programs that belong to one feature."""
 _PAGES = {"docs/tutorial.md": "tutorial", "docs/guides/": "guides", "README.md": "emulated"}
@@ -66,7 +67,9 @@ def touches(path: str, suite: LongSuite) -> bool:
     if top in ("tests", "bench"):
         file = ROOT / path
         folder = next(each for each in file.parents if (each == ROOT or any(each.glob("*.py"))))
-        if file.name.startswith("test_") or (file.suffix == ".py" and folder == ROOT / top):
+        if file.name.startswith("test_") or (
+            file.suffix == ".py" and folder in (ROOT / top, _SUPPORT)
+        ):
             return file in _sources(suite)
         # Data and programs that run in a process of their own lie beside the code that uses them.
         return any(source.parent == folder for source in _sources(suite))

@@ -17,7 +17,7 @@ from pathlib import Path
 from bench.members import certificates
 from bench.members.member import GROUP
 from bench.members.tls import CA, CLIENT
-from tests.ports import free_ports
+from tests.support.ports import free_ports
 
 
 class Processes:

@@ -27,7 +27,7 @@ from bench.https import Server
 from bench.programs import cpu_s
 from holdfast.api.tls import keys
 from tests.kubernetes.rest import programs
-from tests.ports import free_ports
+from tests.support.ports import free_ports
 
 START_TIMEOUT_S = 300
 QUIET_CORES = 0.2

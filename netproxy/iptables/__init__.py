@@ -1,6 +1,5 @@
 """The iptables backend, which builds rules as values and applies the difference in one transaction.
 
 `chains` builds the desired rules, `text` formats and parses them as iptables-save does,
-`rules` compares them, and `backend` applies the result. `fake` is a strict in-memory iptables,
-and `trace` simulates a packet's path. Only `kernel` runs commands.
+`rules` compares them, and `backend` applies the result. Only `kernel` runs commands.
 """

@@ -17,7 +17,7 @@ from bundle import BundleError, clone_haproxy
 from holdfast.api import apt
 from holdfast.api.outside_programs import INSTALL_COMMAND
 from tests.ansible.plugins import load
-from tests.bundle.test_debs import source
+from tests.bundle.apt_sources import source
 from tests.tidy.source import ROOT
 
 pytestmark = pytest.mark.skipif(not shutil.which("apt-get"), reason="apt is not installed")

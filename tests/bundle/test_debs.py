@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import subprocess
 from pathlib import Path
 
 import pytest
 
 from bundle import BundleError
-from bundle.debs import Apt, Package, stanza
+from bundle.debs import Apt, Package
+from tests.bundle.apt_sources import source
 
 pytestmark = pytest.mark.integration
 
@@ -17,22 +17,6 @@ pytestmark = pytest.mark.integration
 def repository(tmp_path: Path) -> str:
     """Return an apt source in which `server` depends on `library`, whose version has an epoch."""
     return source(tmp_path, ("library", "2:1.4-1", ""), ("server", "0.9", "Depends: library\n"))
-
-
-def source(tmp_path: Path, *packages: tuple[str, str, str]) -> str:
-    """Return an apt source with empty packages, each a (name, version, extra control fields)."""
-    folder = tmp_path / "repository"
-    folder.mkdir()
-    for name, version, extra_fields in packages:
-        control = tmp_path / name / "DEBIAN" / "control"
-        control.parent.mkdir(parents=True)
-        control.write_text(
-            f"Package: {name}\nVersion: {version}\nArchitecture: all\nDescription: a test\n"
-            f"Maintainer: nobody <nobody@example.test>\n{extra_fields}"
-        )
-        subprocess.run(["dpkg-deb", "--build", tmp_path / name, folder], check=True)
-    (folder / "Packages").write_text("\n".join(map(stanza, sorted(folder.glob("*.deb")))))
-    return f"deb [trusted=yes] file:{folder} ./"
 
 
 def test_fetched_packages_form_a_complete_repository(repository: str, tmp_path: Path) -> None:

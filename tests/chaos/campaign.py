@@ -13,9 +13,9 @@ import click
 
 from tests.chaos.__main__ import INCOMPLETE, MINUTES, PATIENCE
 from tests.integration.ansible.playbooks import ROOT, bundle, run_playbook
-from tests.interrupts import deferred_interrupt
 from tests.machines import sets
 from tests.machines.lans import NETWORKS_MAX
+from tests.support.interrupts import deferred_interrupt
 
 
 @click.command(help=(__doc__ or "").partition("\n\n")[0])

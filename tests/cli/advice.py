@@ -5,13 +5,13 @@ from __future__ import annotations
 import json
 import shlex
 
-from tests.cli.harness import Cluster
-from tests.waiting import until
+from tests.support.hollow_cluster import HollowCluster
+from tests.support.waiting import until
 
 WAIT_S = 90
 
 
-def problems(cluster: Cluster, subject: str = "-A") -> list[dict]:
+def problems(cluster: HollowCluster, subject: str = "-A") -> list[dict]:
     """Return the problems of `why -A`, or those of `why` about one object."""
     result = cluster.attempt("why", subject, "-o", "json")
     reply = json.loads(result.out or "{}")
@@ -19,7 +19,9 @@ def problems(cluster: Cluster, subject: str = "-A") -> list[dict]:
     return listed + [each for row in reply.get("troubles", ()) for each in row.get("problems", ())]
 
 
-def follow_advice(cluster: Cluster, reason: str, beginning: str = "", subject: str = "-A") -> None:
+def follow_advice(
+    cluster: HollowCluster, reason: str, beginning: str = "", subject: str = "-A"
+) -> None:
     """Wait for a step of a problem whose first command has this beginning, and take it."""
 
     def commands() -> list[str]:
@@ -35,7 +37,7 @@ def follow_advice(cluster: Cluster, reason: str, beginning: str = "", subject: s
         cluster.run(*shlex.split(line)[1:], *(["--yes"] if beginning == "restore" else []))
 
 
-def cure(cluster: Cluster, reason: str, beginning: str = "", subject: str = "-A") -> None:
+def cure(cluster: HollowCluster, reason: str, beginning: str = "", subject: str = "-A") -> None:
     """Follow the advice for a problem, and wait until the problem has ended."""
     follow_advice(cluster, reason, beginning, subject)
     until(

@@ -17,7 +17,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.cli.harness import Cluster, cluster
+from tests.support.hollow_cluster import HollowCluster, hollow_cluster
 
 GRACE_PERIOD_S = 10
 """Long enough that a loaded machine rarely makes a member look silent."""
@@ -93,11 +93,11 @@ def _shut_down(connection: socket.socket) -> None:
 class FederatedClusters:
     """Running clusters by name, and the relays in front of them."""
 
-    clusters: Mapping[str, Cluster]
+    clusters: Mapping[str, HollowCluster]
     relays: Mapping[str, TcpRelay]
     """Cutting a cluster's relay is a one-way partition: it still reads from the others."""
 
-    def __getitem__(self, name: str) -> Cluster:
+    def __getitem__(self, name: str) -> HollowCluster:
         return self.clusters[name]
 
     def cut_off(self, name: str) -> None:
@@ -136,7 +136,9 @@ def separate_clusters(
         clusters, relays = {}, {}
         for index, name in enumerate(names):
             (directory / name).mkdir()
-            clusters[name] = stack.enter_context(cluster(directory / name, *range_flags(index)))
+            clusters[name] = stack.enter_context(
+                hollow_cluster(directory / name, *range_flags(index))
+            )
             if has_relays:
                 relays[name] = TcpRelay(clusters[name].port + 1)
                 stack.callback(relays[name].close)

@@ -62,6 +62,25 @@ metadata:
 stringData:
   password: open-sesame
 """
+MANIFESTS = """
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: web
+  annotations: {holdfast.dev/roll-on-change: "true"}
+spec:
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}}
+    spec:
+      terminationGracePeriodSeconds: 0
+      containers: [{name: c, image: "web:1", envFrom: [{configMapRef: {name: settings}}]}]
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: settings}
+data: {COLOR: %s}
+"""
 
 
 def config(name: str, color: str = "red") -> str:

@@ -13,7 +13,7 @@ from holdfast.api import kinds, kubeconfig
 from holdfast.api.bulk import batching, calls, lookups
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.client import Client, Write, WriteVerb
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
 
 OBJECT_COUNT = 250
 
@@ -28,7 +28,7 @@ class CallCountingClient(Client):
         return await super().unary(*arguments, **keyword_arguments)
 
 
-def test_bulk_operations_make_one_call_per_batch(local_cluster: Cluster) -> None:
+def test_bulk_operations_make_one_call_per_batch(local_cluster: HollowCluster) -> None:
     asyncio.run(_create_and_find(local_cluster))
 
 
@@ -37,7 +37,7 @@ def _key(write: Write) -> BulkKey:
     return BulkKey(write.resource, metadata.namespace, metadata.name)
 
 
-async def _create_and_find(cluster: Cluster) -> None:
+async def _create_and_find(cluster: HollowCluster) -> None:
     config_map_type = kinds.by_resource("configmaps").message
     keys = [BulkKey("configmaps", cluster.namespace, f"many-{n}") for n in range(OBJECT_COUNT)]
     messages = [config_map_type() for _ in keys]

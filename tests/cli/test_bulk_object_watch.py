@@ -13,7 +13,7 @@ from holdfast.api.bulk import object_watch
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.client import Client
 from tests.cli import objects
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
 
 
 def test_many_objects_share_a_watch_and_few_get_their_own() -> None:
@@ -26,7 +26,7 @@ def test_many_objects_share_a_watch_and_few_get_their_own() -> None:
     ]
 
 
-def test_watch_yields_the_current_state_and_then_changes(local_cluster: Cluster) -> None:
+def test_watch_yields_the_current_state_and_then_changes(local_cluster: HollowCluster) -> None:
     local_cluster.run(
         "apply", "-f", "-", stdin="---\n".join(map(objects.config, ("seen", "other")))
     )

@@ -12,7 +12,7 @@ import sys
 import pytest
 
 from holdfast.cli import terminal
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
 
 pytestmark = pytest.mark.timeout(180)
 TEXT, SHOWN = "a\x1b]0;title\x07\x9b2J\rb", r"a\x1b]0;title\x07\x9b2J\x0db"
@@ -20,7 +20,7 @@ VALUE = "get configmap/note -o jsonpath={.data.a}"
 
 
 @pytest.fixture(scope="module")
-def lab(local_cluster: Cluster) -> Cluster:
+def lab(local_cluster: HollowCluster) -> HollowCluster:
     local_cluster.run("create", "configmap", "note", f"--from-literal=a={TEXT}")
     subject = {"kind": "ConfigMap", "name": "note", "namespace": local_cluster.namespace}
     event = {"apiVersion": "v1", "kind": "Event", "metadata": {"name": "note"}, "message": TEXT}
@@ -29,7 +29,7 @@ def lab(local_cluster: Cluster) -> Cluster:
 
 
 @pytest.mark.parametrize("command", [VALUE, f"delete pod a --timeout={TEXT}"], ids=["out", "err"])
-def test_all_text_for_a_terminal_is_escaped(lab: Cluster, command: str) -> None:
+def test_all_text_for_a_terminal_is_escaped(lab: HollowCluster, command: str) -> None:
     master, slave = os.openpty()
     argv, shown = [sys.executable, "-m", "holdfast.cli.main", *command.split(" ")], b""
     with subprocess.Popen(argv, env=lab.environment, stdout=slave, stderr=slave):
@@ -41,11 +41,13 @@ def test_all_text_for_a_terminal_is_escaped(lab: Cluster, command: str) -> None:
 
 
 @pytest.mark.parametrize("command", ["describe configmap/note", "events", "get events"])
-def test_tables_and_descriptions_are_escaped_in_a_pipe_too(lab: Cluster, command: str) -> None:
+def test_tables_and_descriptions_are_escaped_in_a_pipe_too(
+    lab: HollowCluster, command: str
+) -> None:
     assert r"a\x1b]0;title\x07\x9b2J" in lab.run(*command.split())
 
 
-def test_a_pipe_gets_an_exact_value(lab: Cluster) -> None:
+def test_a_pipe_gets_an_exact_value(lab: HollowCluster) -> None:
     lab.run("create", "configmap", "prompt", "--from-literal=a=\x1b[31m>")
     assert lab.run(*VALUE.replace("note", "prompt").split()) == "\x1b[31m>"
 

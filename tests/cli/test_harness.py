@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.harness import cluster
-from tests.ports import free_port, free_ports
+from tests.support.hollow_cluster import hollow_cluster
+from tests.support.ports import free_port, free_ports
 
 
 def test_no_outgoing_connection_or_other_server_can_get_a_port():
@@ -27,6 +27,6 @@ def test_a_control_node_that_exits_fails_the_start_with_its_log(tmp_path):
         port = taken.getsockname()[1]
         with (
             pytest.raises(AssertionError, match=rf"(?s)control exited with 1.*:{port}\b"),
-            cluster(tmp_path, f"--peer-port={port}"),
+            hollow_cluster(tmp_path, f"--peer-port={port}"),
         ):
             pass

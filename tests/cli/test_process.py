@@ -14,7 +14,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
 
 SLOW_TO_LOAD = {
     "rich",
@@ -31,7 +31,7 @@ SLOW_TO_LOAD = {
 }
 
 
-def test_sigint_exits_silently_with_code_130(shared_cluster: Cluster) -> None:
+def test_sigint_exits_silently_with_code_130(shared_cluster: HollowCluster) -> None:
     with shared_cluster.process("get", "namespaces", "-w") as process:
         assert process.stdout is not None and process.stderr is not None
         ready, _, _ = select.select([process.stdout], [], [], 10)
@@ -42,7 +42,7 @@ def test_sigint_exits_silently_with_code_130(shared_cluster: Cluster) -> None:
     assert err.strip() == ""
 
 
-def test_a_closed_pipe_is_not_an_error(shared_cluster: Cluster) -> None:
+def test_a_closed_pipe_is_not_an_error(shared_cluster: HollowCluster) -> None:
     with shared_cluster.process("explain", "deployments", "--recursive") as process:
         assert process.stdout is not None and process.stderr is not None
         process.stdout.readline()
@@ -52,7 +52,7 @@ def test_a_closed_pipe_is_not_an_error(shared_cluster: Cluster) -> None:
     assert err == ""
 
 
-def test_full_disk_prints_an_error_without_a_traceback(shared_cluster: Cluster) -> None:
+def test_full_disk_prints_an_error_without_a_traceback(shared_cluster: HollowCluster) -> None:
     argv = [sys.executable, "-m", "holdfast.cli.main", "explain", "pods"]
     with Path("/dev/full").open("wb") as full:
         result = subprocess.run(argv, stdout=full, stderr=subprocess.PIPE, check=False)
@@ -61,20 +61,20 @@ def test_full_disk_prints_an_error_without_a_traceback(shared_cluster: Cluster) 
     assert b"Traceback" not in result.stderr
 
 
-def test_non_utf8_arguments_are_rejected(shared_cluster: Cluster) -> None:
+def test_non_utf8_arguments_are_rejected(shared_cluster: HollowCluster) -> None:
     argv: list[str | bytes] = [sys.executable, "-m", "holdfast.cli.main", "get", "pod", b"\xff"]
     result = subprocess.run(argv, env=shared_cluster.environment, capture_output=True, check=False)
     assert result.returncode == 2
     assert result.stderr == b"error: '\\udcff' is not UTF-8 text\n"
 
 
-def test_failed_request_loads_the_deferred_modules(shared_cluster: Cluster) -> None:
+def test_failed_request_loads_the_deferred_modules(shared_cluster: HollowCluster) -> None:
     argv = [sys.executable, "-m", "holdfast.cli.main", "get", "pod", "absent"]
     result = subprocess.run(argv, env=shared_cluster.environment, capture_output=True, check=False)
     assert (result.returncode, result.stderr) == (1, b'error: pods "absent" not found\n')
 
 
-def test_get_imports_no_slow_libraries(shared_cluster: Cluster) -> None:
+def test_get_imports_no_slow_libraries(shared_cluster: HollowCluster) -> None:
     """`get pods` must finish within half a second, which slow imports would use up."""
     script = (
         "import sys, json\n"

@@ -13,7 +13,7 @@ from holdfast.api.client import Client, Endpoint
 from holdfast.api.errors import ApiError
 from holdfast.cli import progress, session
 from holdfast.cli.progress import StatusLine
-from tests.async_waiting import until
+from tests.support.async_waiting import until
 
 
 class Terminal(io.StringIO):

@@ -13,9 +13,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.harness import Cluster, Result, cluster
 from tests.clients import kubectl as programs
-from tests.issuer import CLIENT, Issuer, serving
+from tests.support.hollow_cluster import HollowCluster, Result, hollow_cluster
+from tests.support.issuer import CLIENT, Issuer, serving
 
 TIMEOUT_S = 40
 AUDIT_POLICY = """
@@ -36,7 +36,7 @@ class Kubectl:
     """A kubectl that uses the control node's kubeconfig, unchanged."""
 
     program: str
-    cluster: Cluster
+    cluster: HollowCluster
     """The cluster, whose `run` and `refused` methods call Holdfast's own CLI instead of kubectl."""
 
     def attempt(self, *arguments: str, stdin: str = "") -> Result:
@@ -81,7 +81,9 @@ def issuer(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Issuer]:
 
 
 @pytest.fixture(scope="package")
-def shared_cluster(tmp_path_factory: pytest.TempPathFactory, issuer: Issuer) -> Iterator[Cluster]:
+def shared_cluster(
+    tmp_path_factory: pytest.TempPathFactory, issuer: Issuer
+) -> Iterator[HollowCluster]:
     """Yield a running cluster, with audit logging and OIDC authentication enabled."""
     directory = tmp_path_factory.mktemp("cluster")
     policy = directory / "audit-policy.yaml"
@@ -93,12 +95,12 @@ def shared_cluster(tmp_path_factory: pytest.TempPathFactory, issuer: Issuer) -> 
         f"--oidc-issuer-url={issuer.url}", f"--oidc-client-id={CLIENT}", f"--oidc-ca-file={ca}",
         "--oidc-username-claim=name", "--oidc-username-prefix=oidc:", "--oidc-groups-claim=groups",
     )  # fmt: skip
-    with cluster(directory, *audit, *oidc) as instance:
+    with hollow_cluster(directory, *audit, *oidc) as instance:
         yield instance
 
 
 @pytest.fixture(scope="module")
-def kubectl(shared_cluster: Cluster) -> Kubectl:
+def kubectl(shared_cluster: HollowCluster) -> Kubectl:
     program = programs.host_program()
     if program is None:
         pytest.skip("no kubectl here: put one on the PATH, or name it in HOLDFAST_KUBECTL")

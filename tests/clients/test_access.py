@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from holdfast.api.tls import jwt
 from tests.clients.conftest import Kubectl
-from tests.issuer import Issuer
+from tests.support.issuer import Issuer
 
 
 def _as_service_account(kubectl: Kubectl, account: str) -> Kubectl:

@@ -19,10 +19,10 @@ from holdfast.api.tls import assertion, certificates, keys
 from holdfast.api.transport import tls_contexts
 from holdfast.control.access.ca import open_ca
 from holdfast.control.aggregation.frontproxy import FrontProxy
-from tests.cli.harness import Cluster
 from tests.clients.conftest import Kubectl
 from tests.control.aggregation.shop import NAME, ROOT, Shop, registration, tls
 from tests.control.registry.webhooks import in_thread, listening
+from tests.support.hollow_cluster import HollowCluster
 
 
 def test_api_service_from_registration_to_unavailability(kubectl: Kubectl) -> None:
@@ -47,7 +47,9 @@ def test_api_service_from_registration_to_unavailability(kubectl: Kubectl) -> No
             holdfast.run("delete", "apiservice", NAME)
 
 
-async def test_the_front_proxy_certificate_does_not_authenticate(shared_cluster: Cluster) -> None:
+async def test_the_front_proxy_certificate_does_not_authenticate(
+    shared_cluster: HollowCluster,
+) -> None:
     """The certificate is rejected in a TLS handshake, and as the signer of a gRPC auth header.
 
     The REST API listens on `port - 1`, and the gRPC API that accepts auth headers on `port + 1`.

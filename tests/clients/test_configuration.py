@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.cli.commands.test_configuration import MANIFESTS
+from tests.cli.objects import MANIFESTS
 from tests.clients.conftest import Kubectl
 
 

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.harness import Cluster
 from tests.clients import helm
+from tests.support.hollow_cluster import HollowCluster
 
 CHART = Path(__file__).with_name("chart")
 TIMEOUT_S = 50
@@ -21,7 +21,7 @@ pytestmark = pytest.mark.timeout(200)
 """Each Helm command waits for pods and Jobs."""
 
 
-def test_install_upgrade_rollback_and_uninstall(shared_cluster: Cluster) -> None:
+def test_install_upgrade_rollback_and_uninstall(shared_cluster: HollowCluster) -> None:
     program = helm.program()
     if program is None:
         pytest.skip("no helm here: python -m tests.clients.helm builds one")

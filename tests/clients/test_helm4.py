@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.harness import Cluster
 from tests.clients import go_builds
+from tests.support.hollow_cluster import HollowCluster
 
 VERSION = "v4.2.0"
 TIMEOUT_S = 120
@@ -57,7 +57,7 @@ def program() -> Path:
 
 @pytest.mark.timeout(1800)  # the first run builds helm
 def test_a_client_side_release_moves_to_server_side_apply(
-    shared_cluster: Cluster, tmp_path: Path
+    shared_cluster: HollowCluster, tmp_path: Path
 ) -> None:
     helm, namespaced = program(), shared_cluster.inside("moving")
     (tmp_path / "templates").mkdir()

@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-import base64
 import gzip
-import http.client
 import json
-import os
-import ssl
 from collections.abc import Iterator
-from typing import Any, NamedTuple
+from typing import Any
 
 import pytest
 import yaml
@@ -17,62 +13,15 @@ import yaml
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.meta.v1 import meta_pb2 as meta
 from holdfast.control.rest.http.connections import BODY_BYTES_MAX
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
+from tests.support.https import JSON, Http
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 PROTOBUF = "application/vnd.kubernetes.protobuf"
-JSON = {"Content-Type": "application/json"}
-
-
-class HttpResponse(NamedTuple):
-    status: int
-    headers: http.client.HTTPMessage
-    body: bytes
-
-    @property
-    def tree(self) -> Any:
-        """Return the body, parsed as JSON."""
-        return json.loads(self.body)
-
-
-class Http:
-    """An HTTPS connection. It has the administrator's certificate unless `known` is False."""
-
-    def __init__(self, target_cluster: Cluster, *, known: bool = True) -> None:
-        config = yaml.safe_load(target_cluster.kubeconfig.read_text())
-        cluster, user = config["clusters"][0]["cluster"], config["users"][0]["user"]
-        tls = ssl.create_default_context(
-            cadata=base64.b64decode(cluster["certificate-authority-data"]).decode()
-        )
-        if known:
-            descriptor = os.memfd_create("tls")
-            for key in ("client-certificate-data", "client-key-data"):
-                os.write(descriptor, base64.b64decode(user[key]))
-            tls.load_cert_chain(f"/proc/self/fd/{descriptor}")
-            os.close(descriptor)
-        address = cluster["server"].removeprefix("https://")
-        self.connection = http.client.HTTPSConnection(address, context=tls, timeout=20)
-
-    def ask(self, method: str, path: str, body: Any = None, **headers: str) -> HttpResponse:
-        """Send a request. A dict body is sent as JSON, and "_" in a header name becomes "-"."""
-        http_headers = {name.replace("_", "-"): value for name, value in headers.items()}
-        if isinstance(body, dict):
-            body, http_headers = json.dumps(body), JSON | http_headers
-        self.connection.request(method, path, body, http_headers)
-        response = self.connection.getresponse()
-        return HttpResponse(response.status, response.headers, response.read())
-
-    def lines(self, path: str) -> Iterator[Any]:
-        """Yield the events of a watch."""
-        self.connection.request("GET", path)
-        response = self.connection.getresponse()
-        assert response.status == 200, response.read()
-        for line in response:
-            yield json.loads(line)
 
 
 @pytest.fixture
-def web(shared_cluster: Cluster) -> Iterator[Http]:
+def web(shared_cluster: HollowCluster) -> Iterator[Http]:
     """Yield an administrator's connection to the running cluster."""
     client = Http(shared_cluster)
     yield client
@@ -239,7 +188,7 @@ def test_metrics_of_the_control_node(web: Http) -> None:
     assert web.ask("DELETE", "/metrics").status == 405
 
 
-def test_anonymous_clients_get_only_health_and_version(shared_cluster: Cluster) -> None:
+def test_anonymous_clients_get_only_health_and_version(shared_cluster: HollowCluster) -> None:
     anonymous = Http(shared_cluster, known=False)
     assert anonymous.ask("GET", "/livez").body == b"ok"
     assert anonymous.ask("GET", "/version").tree["major"] == "1"

@@ -2,42 +2,29 @@
 
 from __future__ import annotations
 
-import gzip
 from collections.abc import Iterator
 from contextlib import closing
 
 import pytest
-from prometheus_client.parser import text_string_to_metric_families
-from prometheus_client.samples import Sample
 
-from tests.cli.harness import Cluster
-from tests.clients.test_http import Http
-from tests.waiting import until
+from tests.support.hollow_cluster import HollowCluster
+from tests.support.https import Http, scrape, total
+from tests.support.waiting import until
 
 BINDINGS = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings"
 
 
 @pytest.fixture
-def web(shared_cluster: Cluster) -> Iterator[Http]:
+def web(shared_cluster: HollowCluster) -> Iterator[Http]:
     """Yield an administrator's connection to the running cluster."""
     client = Http(shared_cluster)
     with closing(client.connection):
         yield client
 
 
-def scrape(web: Http, path: str = "/metrics") -> list[Sample]:
-    response = web.ask("GET", path, Accept_Encoding="gzip")
-    assert response.status == 200, response.body
-    is_compressed = response.headers["Content-Encoding"] == "gzip"
-    text = (gzip.decompress(response.body) if is_compressed else response.body).decode()
-    return [sample for family in text_string_to_metric_families(text) for sample in family.samples]
-
-
-def total(samples: list[Sample], metric: str, /, **labels: str) -> float:
-    return sum(s.value for s in samples if s.name == metric and labels.items() <= s.labels.items())
-
-
-def test_rest_and_grpc_requests_share_their_labels(web: Http, shared_cluster: Cluster) -> None:
+def test_rest_and_grpc_requests_share_their_labels(
+    web: Http, shared_cluster: HollowCluster
+) -> None:
     labels = {"verb": "GET", "version": "v1", "resource": "podtemplates", "scope": "resource"}
     before = total(scrape(web), "apiserver_request_total", code="404", **labels)
     assert web.ask("GET", "/api/v1/namespaces/default/podtemplates/missing").status == 404
@@ -54,7 +41,7 @@ def test_callers_cannot_choose_label_values(web: Http) -> None:
     assert "zebra" not in str([s for s in scrape(web) if s.name.startswith("apiserver_")])
 
 
-def test_a_watch_is_long_running_until_it_ends(web: Http, shared_cluster: Cluster) -> None:
+def test_a_watch_is_long_running_until_it_ends(web: Http, shared_cluster: HollowCluster) -> None:
     def watches() -> float:
         return total(scrape(web), "apiserver_longrunning_requests", resource="podtemplates")
 
@@ -65,7 +52,7 @@ def test_a_watch_is_long_running_until_it_ends(web: Http, shared_cluster: Cluste
     until(lambda: watches() == 0, "the end of the watch")
 
 
-def test_a_deployment_shows_in_all_components(web: Http, shared_cluster: Cluster) -> None:
+def test_a_deployment_shows_in_all_components(web: Http, shared_cluster: HollowCluster) -> None:
     cluster = shared_cluster.inside("metered")
     cluster.run("create", "deployment", "web", "--image=nginx", "--replicas=2")
     cluster.run("rollout", "status", "deployment/web")

@@ -14,8 +14,8 @@ from aiohttp import ClientSession, TCPConnector
 from yarl import URL
 
 from bench.rest import admin
-from tests.cli.harness import Cluster
 from tests.clients.neighbour import beside
+from tests.support.hollow_cluster import HollowCluster
 
 NAMESPACE_PATH = "/api/v1/namespaces/default"
 CONFIG_MAPS = f"{NAMESPACE_PATH}/configmaps"
@@ -33,7 +33,7 @@ LARGE_BYTES = 100 << 20
 class RestApi:
     """The REST API of a control node."""
 
-    def __init__(self, shared_cluster: Cluster) -> None:
+    def __init__(self, shared_cluster: HollowCluster) -> None:
         self._kubeconfig = shared_cluster.kubeconfig
         self.port, self._admin = admin(shared_cluster.kubeconfig)
         self._anonymous_tls = ssl.create_default_context()
@@ -76,7 +76,7 @@ class RestApi:
 
 
 @pytest.fixture(scope="module")
-def rest_api(shared_cluster: Cluster) -> RestApi:
+def rest_api(shared_cluster: HollowCluster) -> RestApi:
     """Return the REST API of the running cluster."""
     return RestApi(shared_cluster)
 

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
 
 PROGRAMS = Path(__file__).with_name("programs")
 TIMEOUT_S = 50
@@ -26,7 +26,7 @@ def _own_temporary_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Non
 
 
 @pytest.mark.parametrize("library", ["kr8s", "kubernetes", "kubernetes_asyncio", "lightkube"])
-def test_client_library(shared_cluster: Cluster, library: str) -> None:
+def test_client_library(shared_cluster: HollowCluster, library: str) -> None:
     namespace = library.replace("_", "-")
     namespaced = shared_cluster.inside(namespace)
     result = subprocess.run(
@@ -40,7 +40,7 @@ def test_client_library(shared_cluster: Cluster, library: str) -> None:
     assert result.returncode == 0, result.stderr
 
 
-def test_kopf_operator(shared_cluster: Cluster) -> None:
+def test_kopf_operator(shared_cluster: HollowCluster) -> None:
     namespaced = shared_cluster.inside("kopf")
     command = [sys.executable, "-m", "kopf", "run", "--standalone", "-n", "kopf"]
     operator = subprocess.Popen(

@@ -12,7 +12,7 @@ from contextlib import closing
 from http.client import HTTPSConnection
 
 from holdfast.api import kubeconfig
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
 
 SECRET = """
 apiVersion: v1
@@ -31,7 +31,7 @@ PROTOCOL = "base64url.bearer.authorization.k8s.io."
 """The prefix of the WebSocket subprotocol that carries a bearer token."""
 
 
-def _get(cluster: Cluster, path: str, headers: dict[str, str]) -> tuple[int, str | None]:
+def _get(cluster: HollowCluster, path: str, headers: dict[str, str]) -> tuple[int, str | None]:
     """Send a GET without a certificate, and return the status and negotiated subprotocol."""
     tls = ssl.create_default_context(cadata=kubeconfig.load((cluster.kubeconfig,)).ca_pem.decode())
     with closing(
@@ -42,12 +42,12 @@ def _get(cluster: Cluster, path: str, headers: dict[str, str]) -> tuple[int, str
             return response.status, response.getheader("Sec-WebSocket-Protocol")
 
 
-def _status(cluster: Cluster, authorization: str) -> int:
+def _status(cluster: HollowCluster, authorization: str) -> int:
     """Return the HTTP status of a GET of /api with this Authorization header."""
     return _get(cluster, "/api", {"Authorization": authorization})[0]
 
 
-def _watch(cluster: Cluster, *protocols: str) -> tuple[int, str | None]:
+def _watch(cluster: HollowCluster, *protocols: str) -> tuple[int, str | None]:
     """Open a watch over a WebSocket, and return the status and the negotiated subprotocol."""
     headers = {
         "Connection": "Upgrade",
@@ -59,14 +59,14 @@ def _watch(cluster: Cluster, *protocols: str) -> tuple[int, str | None]:
     return _get(cluster, f"/api/v1/namespaces/{cluster.namespace}/serviceaccounts?watch=1", headers)
 
 
-def _token_in_secret(cluster: Cluster, name: str) -> str:
+def _token_in_secret(cluster: HollowCluster, name: str) -> str:
     """Create a token Secret and return its token. In base64, a JWT starts with "ZXlK"."""
     cluster.run("apply", "-f", "-", stdin=SECRET % (name, "ci"))
     encoded = cluster.eventually("ZXlK", "get", "secret", name, "-o", "jsonpath={.data.token}")
     return base64.b64decode(encoded).decode()
 
 
-def test_the_scheme_is_case_insensitive(shared_cluster: Cluster) -> None:
+def test_the_scheme_is_case_insensitive(shared_cluster: HollowCluster) -> None:
     namespaced = shared_cluster.inside("token-scheme")
     namespaced.run("create", "serviceaccount", "ci")
     token = namespaced.run("create", "token", "ci").strip()
@@ -76,7 +76,7 @@ def test_the_scheme_is_case_insensitive(shared_cluster: Cluster) -> None:
     assert statuses == [200, 200, 401]
 
 
-def test_a_token_is_valid_while_its_secret_and_account_exist(shared_cluster: Cluster) -> None:
+def test_a_token_is_valid_while_its_secret_and_account_exist(shared_cluster: HollowCluster) -> None:
     namespaced = shared_cluster.inside("token-secrets")
     namespaced.run("create", "serviceaccount", "ci")
     first, second = (f"Bearer {_token_in_secret(namespaced, name)}" for name in ("first", "second"))
@@ -96,7 +96,7 @@ def test_a_token_is_valid_while_its_secret_and_account_exist(shared_cluster: Clu
     assert "metadata.annotations[kubernetes.io/service-account.name]: Required" in stderr
 
 
-def test_a_browser_sends_its_token_as_a_subprotocol(shared_cluster: Cluster) -> None:
+def test_a_browser_sends_its_token_as_a_subprotocol(shared_cluster: HollowCluster) -> None:
     namespaced = shared_cluster.inside("token-protocol")
     namespaced.run("create", "serviceaccount", "ci")
     namespaced.run("apply", "-f", "-", stdin=BINDING)

@@ -18,7 +18,7 @@ from holdfast.control.config import ControlConfig
 from holdfast.control.main import ControlNode
 from holdfast.control.manager import Component
 from holdfast.control.rpc.server import ListenError
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 RELEASED_SERVICES = """
 Resources Cluster Access Dashboard Sessions Pods Images NodeMetrics KubeletRelay LogSearch Usage

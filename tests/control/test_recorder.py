@@ -14,7 +14,7 @@ from holdfast.api.objects import events
 from holdfast.control.event_budget import WRITES_PER_EVENT, EventBudget
 from holdfast.control.recorder import FLUSH_MIN, WAITING_MAX, EventRecorder
 from holdfast.control.registry import IdGenerator
-from tests.control.controllers.world import World
+from tests.support.world import World
 
 SOURCE = events.EventSource("tester")
 

@@ -24,7 +24,7 @@ from holdfast.control.store.backup.restore import GAP
 from holdfast.control.store.commands import Key, StoreRow
 from holdfast.control.store.engine import StoreError
 from holdfast.control.store.replicated.loader import InitialState
-from tests.control.registry.world import world
+from tests.support.registry import registry_lab
 
 # The cluster ID that `world` expects, this member's Raft ID, and the IDs of the voters.
 INITIAL_STATE = InitialState("test", 5, (5,))
@@ -60,7 +60,7 @@ async def test_a_backup_is_restored_into_a_data_directory(file: Path, tmp_path: 
         assert path.stat().st_mode & 0o777 == 0o700, path
     for path in control.rglob("*.*"):
         assert path.stat().st_mode & 0o777 == 0o600, path
-    async with world(control, booted=False) as env:
+    async with registry_lab(control, booted=False) as env:
         assert env.engine.revision == 90 + GAP
         rows = env.engine.rows("~pods")
         assert rows == [
@@ -128,7 +128,7 @@ async def test_leftovers_of_a_killed_restore_are_removed(file: Path, tmp_path: P
         (staging_dir / name).write_bytes(b"half")
     restore(file, data_dir, INITIAL_STATE)
     assert [path.name for path in data_dir.iterdir()] == ["control"]
-    async with world(data_dir / "control", booted=False) as env:
+    async with registry_lab(data_dir / "control", booted=False) as env:
         assert len(env.engine.rows("~pods")) == 3
 
 

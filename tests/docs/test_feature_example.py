@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.harness import cluster
+from tests.support.hollow_cluster import hollow_cluster
 from tests.tidy.source import ROOT
 
 PACKAGE = "control/features/notices/"
@@ -45,7 +45,7 @@ def test_one_package_and_one_line_add_a_kind_with_its_controller_and_health(tmp_
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
 
-    with cluster(tmp_path) as example:
+    with hollow_cluster(tmp_path) as example:
         example.eventually("notices", "api-resources")
         example.run("apply", "-f-", stdin=notice)
         assert "the disks are being replaced" in example.attempt("why", "notice/disks").out

@@ -6,7 +6,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.machines.light.clusters import Cluster, cluster
+from tests.support.cluster import Cluster, cluster
+
+pytest.register_assert_rewrite("tests.integration.node.cri_suite")
 
 _KINDS = "hpa,deployments,pods,services,configmaps,secrets,roles,rolebindings"
 

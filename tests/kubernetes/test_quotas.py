@@ -1,7 +1,7 @@
 """Test that LimitRange and ResourceQuota admission match Kubernetes, including the messages.
 
-quotas.jsonl holds Kubernetes' recorded results for the generated `cases`. `World` (`env` below)
-is Holdfast's registry and store, running in the test's process.
+quotas.jsonl holds Kubernetes' recorded results for the generated `cases`. `RegistryLab`
+(`env` below) is Holdfast's registry and store, running in the test's process.
 """
 
 from __future__ import annotations
@@ -15,8 +15,8 @@ import pytest
 
 from holdfast.api import codec, kinds
 from holdfast.api.errors import ApiError, Reason
-from tests.control.registry.world import World, world
 from tests.kubernetes.cases import Tree, cases
+from tests.support.registry import RegistryLab, registry_lab
 
 ANSWERS = [
     json.loads(line) for line in (Path(__file__).parent / "quotas.jsonl").read_text().splitlines()
@@ -31,14 +31,14 @@ def _words(message: str) -> list[str]:
     return sorted(_SEPARATOR.split(message.replace("[", "").replace("]", "")))
 
 
-async def _create(env: World, tree: Tree) -> Any:
+async def _create(env: RegistryLab, tree: Tree) -> Any:
     kind = kinds.by_kind(tree["apiVersion"], tree["kind"])
     message, causes = codec.from_json(kind.message, tree)
     assert not causes
     return (await env.create(kind.resource, message)).message
 
 
-async def _admission_result(env: World, tree: Tree) -> Tree:
+async def _admission_result(env: RegistryLab, tree: Tree) -> Tree:
     try:
         created = await _create(env, tree)
     except ApiError as error:
@@ -56,7 +56,7 @@ async def _admission_result(env: World, tree: Tree) -> Tree:
     }
 
 
-async def _run_case(env: World, case: Tree) -> Tree:
+async def _run_case(env: RegistryLab, case: Tree) -> Tree:
     for tree in (*case["ranges"], *case["quotas"]):
         await _create(env, tree)
     outcomes = [await _admission_result(env, tree) for tree in case["objects"]]
@@ -71,7 +71,7 @@ async def _run_case(env: World, case: Tree) -> Tree:
 async def test_admission_matches_kubernetes(tmp_path: Path, part: int) -> None:
     pairs = list(zip(cases(), ANSWERS, strict=True))
     for number, (case, expected) in list(enumerate(pairs))[part::6]:
-        async with world(tmp_path / str(number)) as env:
+        async with registry_lab(tmp_path / str(number)) as env:
             actual = await _run_case(env, case)
         for outcome in (*actual["objects"], *expected["objects"]):
             if "refused" in outcome:

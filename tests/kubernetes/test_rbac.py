@@ -1,7 +1,7 @@
 """Test that RBAC decisions and the default roles and bindings match those of Kubernetes.
 
 grants.jsonl holds Kubernetes' recorded decisions for the generated `cases`, and roles.jsonl its
-default roles and bindings. `World` is an in-memory set of objects that the authorizer reads.
+default roles and bindings. `FakeCache` is an in-memory set of objects that the authorizer reads.
 """
 
 from __future__ import annotations
@@ -16,8 +16,8 @@ from holdfast.control.access import decide
 from holdfast.control.access.rbac import defaults
 from holdfast.control.access.rbac.escalation import missing_permissions
 from holdfast.control.access.rbac.rules import parse_rule
-from tests.control.access.world import World
 from tests.kubernetes.grants import Tree, cases
+from tests.support.fake_cache import FakeCache
 
 HERE = Path(__file__).parent
 ANSWERS = [json.loads(line) for line in (HERE / "grants.jsonl").read_text().splitlines()]
@@ -39,7 +39,7 @@ def _message(kind: str, tree: Tree) -> Any:
     return message
 
 
-def _is_allowed(world: World, request: Tree) -> bool:
+def _is_allowed(world: FakeCache, request: Tree) -> bool:
     group, path = request.get("group", ""), request.get("path", "")
     resource = f"{request['resource']}.{group}" if group else request.get("resource", "")
     return decide(
@@ -61,7 +61,7 @@ def _rules(trees: list[Tree]) -> list[Any]:
 def test_rbac_decisions_match_kubernetes() -> None:
     answers = []
     for case in cases():
-        world = World()
+        world = FakeCache()
         for key, kind in _KINDS.items():
             for tree in case[key]:
                 world.add(kinds.by_word(kind).resource, _message(kind, tree))

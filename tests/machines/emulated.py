@@ -21,7 +21,7 @@ from tests.machines import images, inventories
 from tests.machines.inventories import Member
 from tests.machines.namespaces import Namespace
 from tests.machines.sets import MEMBERS_MAX, Machines
-from tests.waiting import until
+from tests.support.waiting import until
 
 SUITE = "trixie"
 NAME = "emulated-1"

@@ -25,7 +25,7 @@ from tests.machines import disks, images, inventories, loop_devices
 from tests.machines.boots import Boot
 from tests.machines.inventories import Member
 from tests.machines.lans import Lan
-from tests.waiting import until
+from tests.support.waiting import until
 
 MEMBERS_MAX = 100
 COMMAND_S = 120.0

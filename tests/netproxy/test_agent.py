@@ -18,11 +18,11 @@ from holdfast.netproxy.config import NetproxyConfig
 from holdfast.netproxy.filters import ApplyResult, FilterError
 from holdfast.netproxy.forwarding import Forwarding
 from holdfast.netproxy.iptables.backend import IptablesFilter
-from holdfast.netproxy.iptables.fake import FakeIptables
 from holdfast.netproxy.routes import kernel, neighbours, sysctls, tunnel
 from holdfast.netproxy.routes.desired import KernelRoute
-from tests.async_waiting import until
 from tests.netproxy.builders import endpoints, service
+from tests.support.async_waiting import until
+from tests.support.fake_iptables import FakeIptables
 
 
 class SlowFilter(IptablesFilter):

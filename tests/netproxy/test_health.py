@@ -13,7 +13,7 @@ from holdfast.netproxy.cluster_state import ENDPOINT_SLICES, SERVICES, ProxyStat
 from holdfast.netproxy.dns.zone import DnsZone
 from holdfast.netproxy.health import HealthCheckPort, HealthCheckServer, build_response
 from tests.netproxy.builders import endpoints, service
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 
 @pytest.fixture

@@ -21,9 +21,9 @@ from holdfast.control.access.listeners import ServerCertificate
 from holdfast.netproxy import informer
 from holdfast.netproxy.cluster_state import ENDPOINT_SLICES, NODES, SERVICES
 from holdfast.netproxy.informer import ProxyInformer
-from tests.async_waiting import until
 from tests.netproxy.builders import endpoints, node, service
 from tests.netproxy.dns.zones import example_state
+from tests.support.async_waiting import until
 
 
 class FakeResourcesService(resources_pb2_grpc.ResourcesServicer):

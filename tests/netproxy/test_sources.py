@@ -18,10 +18,10 @@ from holdfast.netproxy.dns.zone import DnsZone
 from holdfast.netproxy.forwarding import ports_of
 from holdfast.netproxy.iptables import source_rules
 from holdfast.netproxy.iptables.rules import FILTER
-from holdfast.netproxy.iptables.trace import Packet, PacketAction, trace
 from holdfast.netproxy.routes.rtnetlink import LinkAddress, RouteEntry
 from holdfast.netproxy.sources import AllowedSources
 from tests.netproxy.builders import SITE, cluster_network, endpoints, node, service
+from tests.support.packet_trace import Packet, PacketAction, trace
 
 
 def empty_state() -> ProxyState:

@@ -13,7 +13,6 @@ import pytest
 
 from holdfast.api import kubeconfig
 from holdfast.api.client import Client
-from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.rpc.v1 import (
     cluster_pb2,
     cluster_pb2_grpc,
@@ -25,8 +24,9 @@ from holdfast.control.main import ControlNode
 from holdfast.node import main
 from holdfast.node.config import NodeConfig
 from holdfast.runtime.hollow import HollowTimings
-from tests.async_waiting import until
-from tests.ports import free_port
+from tests.node.fleet_pods import pod, ready
+from tests.support.async_waiting import until
+from tests.support.ports import free_port
 
 NODES = 3
 PODS = 6
@@ -61,22 +61,6 @@ async def cluster(tmp_path):
     await asyncio.gather(fleet, return_exceptions=True)
     await client.close()
     await stack.aclose()
-
-
-def pod(number):
-    message = core.Pod()
-    message.metadata.name, message.metadata.namespace = f"web-{number}", "default"
-    message.spec.terminationGracePeriodSeconds = 5
-    main_container = message.spec.containers.add(name="main", image="any:1")
-    main_container.readinessProbe.handler.tcpSocket.port.intVal = 80
-    message.spec.initContainers.add(name="init", image="any:1")
-    return message
-
-
-def ready(current):
-    """Return whether the pod `current` is Running and Ready."""
-    conditions = {item.type: item.status for item in current.status.conditions}
-    return current.status.phase == "Running" and conditions.get("Ready") == "True"
 
 
 async def test_pod_lifecycle_on_hollow_nodes(cluster):

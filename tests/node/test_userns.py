@@ -10,7 +10,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.node import userns
 from holdfast.node.specs import builder
 from holdfast.node.specs.environment import ContainerConfigError
-from tests.node.specs.test_specs import PLACE
+from tests.node.specs.places import PLACE
 
 
 def pod(uid: str, **spec: bool) -> core.Pod:

@@ -7,19 +7,16 @@ from __future__ import annotations
 
 import asyncio
 import random
-import time
 
 import pytest
 
 from holdfast.runtime.hollow import (
-    INSTANT,
     HollowMachine,
     HollowTimings,
     consecutive_addresses,
     image_id,
     simulated_run,
 )
-from holdfast.runtime.hollow_runtime import HollowRuntime
 from holdfast.runtime.interface import (
     ContainerRuntimeError,
     RuntimeErrorCode,
@@ -27,23 +24,7 @@ from holdfast.runtime.interface import (
     SandboxSpec,
 )
 from tests.runtime.conformance import Lab, RuntimeConformance
-
-IMAGE = "localhost/holdfast-demo:1"
-
-
-def make_runtime():
-    rng = random.Random(1)
-    machine = HollowMachine(
-        rng, consecutive_addresses(0x0A000001), frozenset({IMAGE}), frozenset({"localhost/none:1"})
-    )
-    return HollowRuntime(machine, time.time, INSTANT, rng)
-
-
-class HollowLab(Lab):
-    """The conformance suite's helpers, adapted to the hollow runtime."""
-
-    async def end(self, container_id, code):
-        self.runtime.kill(container_id, code)
+from tests.runtime.hollow_lab import IMAGE, HollowLab, make_runtime
 
 
 class TestHollowRuntime(RuntimeConformance):

@@ -12,7 +12,7 @@ from holdfast.node.cgroups import CgroupManager, ContainerCgroup
 from holdfast.runtime import endpoints, traits
 from holdfast.runtime.images import archive, skopeo
 from holdfast.runtime.polling import EventPoller
-from tests.runtime.test_hollow import IMAGE, HollowLab, make_runtime
+from tests.runtime.hollow_lab import IMAGE, HollowLab, make_runtime
 
 
 @pytest.mark.parametrize("endpoint", ["/run/a.sock", "unix:///run/a.sock"])

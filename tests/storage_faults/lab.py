@@ -23,7 +23,7 @@ from tests.machines.light import public_images
 from tests.machines.sets import Machines
 from tests.storage_faults import ledger
 from tests.storage_faults.writers import RowWriters
-from tests.waiting import until
+from tests.support.waiting import until
 
 DISK_SIZE = "2Gi"
 POD = "db-0"

@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 from tests.integration.lifecycle.clusters import InstalledCluster
-from tests.postgres import PostgresSession
 from tests.storage_faults.ledger import AcknowledgedCommit
+from tests.support.postgres import PostgresSession
 
 PORT = 5432
 PACE_S = 0.05

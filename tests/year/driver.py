@@ -12,7 +12,7 @@ from pathlib import Path
 
 from tests.clients import conda
 from tests.machines.light import public_images, storage_pools
-from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
+from tests.support.cluster import HOLDFAST, Cluster, cluster
 from tests.year import checkers, installed, operations, pool_operations
 from tests.year.checkers import eventually
 from tests.year.operations import OPERATIONS, MayAffect

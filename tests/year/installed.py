@@ -10,7 +10,7 @@ from pathlib import Path
 from holdfast.cli.features.machines.layout import KUBECONFIG
 from tests.integration.lifecycle.clusters import FIRST, InstalledCluster
 from tests.machines import packages, sets
-from tests.machines.light.clusters import HOLDFAST, Cluster
+from tests.support.cluster import HOLDFAST, Cluster
 from tests.year import operations
 from tests.year.operations import MayAffect, OperationVariant
 from tests.year.teams import COMMAND_S, YearTeam

@@ -17,8 +17,8 @@ from enum import Flag, auto
 from functools import partial
 from typing import Any, NamedTuple
 
-from tests.machines.light.clusters import HOLDFAST, haproxy_pids
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST, haproxy_pids
+from tests.support.waiting import until
 from tests.year import checkers, pool_operations
 from tests.year.teams import APPLY_SITE, COMMAND_S, TIMEOUT, NamespaceUser, RecoveryPoint, YearTeam
 

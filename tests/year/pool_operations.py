@@ -9,7 +9,7 @@ import psutil
 from holdfast.api.features.storagepool import pools
 from holdfast.api.objects.storage import replicated
 from tests.machines.light import storage_pools
-from tests.waiting import until
+from tests.support.waiting import until
 from tests.year import checkers
 from tests.year.teams import COMMAND_S, TIMEOUT, NamespaceUser, YearTeam
 

@@ -20,11 +20,11 @@ import yaml
 from holdfast.api import kubeconfig
 from holdfast.api.client import Client
 from holdfast.api.objects.storage import claims, replicated
-from tests.alert_sinks import WebhookSink
-from tests.busybox import static_busybox
 from tests.clients import conda
-from tests.machines.light.clusters import HOLDFAST, Cluster
 from tests.machines.light.layered_images import write_image
+from tests.support.alert_sinks import WebhookSink
+from tests.support.busybox import static_busybox
+from tests.support.cluster import HOLDFAST, Cluster
 from tests.year.load import SteadyLoad, request
 
 APPLICATIONS = Path(__file__).parent / "applications"

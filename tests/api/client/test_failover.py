@@ -18,10 +18,9 @@ from holdfast.api.transport.http2.connection import Http2Connection
 from holdfast.control.rpc import cluster, resources
 from holdfast.control.rpc.server import ControlGrpcServer, GrpcListener, serve
 from holdfast.control.verbs.verbs import ApiVerbs
-from tests.api.transport.servers import timeout_without_stalls
-from tests.api.transport.test_channel import raw_server
-from tests.control.registry.world import config_map
+from tests.api.transport.servers import raw_server, timeout_without_stalls
 from tests.control.rpc.server import Site, authenticate, site
+from tests.support.registry import config_map
 
 
 class Follower:

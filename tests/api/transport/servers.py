@@ -10,6 +10,7 @@ from typing import Any
 import grpc
 
 from holdfast.api.transport.channel import GrpcChannel
+from holdfast.api.transport.http2.connection import Http2Connection
 from holdfast.api.transport.server import GrpcServer, GrpcServerLimits
 
 OPTIONS = [
@@ -218,3 +219,29 @@ async def timeout_without_stalls(limit_s: float) -> AsyncIterator[None]:
             yield
         finally:
             expiry.cancel()
+
+
+class raw_server:  # noqa: N801  # used as a function
+    """A server that sends its HTTP/2 preface, and then only the bytes that the test writes.
+
+    Entering it gives its address and a list with the stream writer of each accepted connection.
+    """
+
+    def __init__(self, connection: Http2Connection) -> None:
+        connection.start()
+        self._preface = b"".join(connection.out)
+        self._writers: list[Any] = []
+
+    async def __aenter__(self) -> tuple[str, list[Any]]:
+        self._listener = await asyncio.start_server(self._talk, "127.0.0.1", 0)
+        return f"127.0.0.1:{self._listener.sockets[0].getsockname()[1]}", self._writers
+
+    async def __aexit__(self, *_: object) -> None:
+        self._listener.close()
+        for writer in self._writers:
+            writer.close()
+
+    async def _talk(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self._writers.append(writer)
+        writer.write(self._preface)
+        await reader.read(-1)

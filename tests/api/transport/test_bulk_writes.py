@@ -20,7 +20,7 @@ from bench.transport import certify
 from holdfast.api.transport.bulk_writes import SHARED_WRITES_MIN, BulkWriter
 from holdfast.api.transport.handshakes import HandshakeQueue
 from holdfast.control.rest.http.connections import CHUNK, ServerConnection
-from tests.api.transport.test_handshakes import run
+from tests.api.transport.event_loops import run
 
 pytestmark = pytest.mark.parametrize("loop", [asyncio.new_event_loop, uvloop.new_event_loop])
 

@@ -19,7 +19,7 @@ from holdfast.api.transport.http2.connection import Http2Connection
 from holdfast.api.transport.link import Http2Link
 from holdfast.api.transport.servercall import ServerCall
 from tests.api.transport.servers import connected_pair
-from tests.async_waiting import until
+from tests.support.async_waiting import until
 
 # The parameter `makes` names the gRPC implementations to connect, as "CLIENT-SERVER". "ours" is
 # Holdfast's own transport.

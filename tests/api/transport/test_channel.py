@@ -21,8 +21,8 @@ from holdfast.api.transport.channel import GrpcChannel
 from holdfast.api.transport.http2 import frames
 from holdfast.api.transport.http2.connection import Http2Connection
 from holdfast.api.transport.server import GrpcServer, GrpcServerLimits
-from tests.api.transport.servers import Handlers, connect, holdfast_server
-from tests.async_waiting import until
+from tests.api.transport.servers import Handlers, connect, holdfast_server, raw_server
+from tests.support.async_waiting import until
 
 
 @pytest.fixture
@@ -346,32 +346,6 @@ async def test_goaway_with_an_unknown_error_code() -> None:
         writers[0].close()
         with pytest.raises(grpc.aio.AioRpcError, match="code 4711"):
             await call
-
-
-class raw_server:  # noqa: N801  # used as a function
-    """A server that sends its HTTP/2 preface, and then only the bytes that the test writes.
-
-    Entering it gives its address and a list with the stream writer of each accepted connection.
-    """
-
-    def __init__(self, connection: Http2Connection) -> None:
-        connection.start()
-        self._preface = b"".join(connection.out)
-        self._writers: list[Any] = []
-
-    async def __aenter__(self) -> tuple[str, list[Any]]:
-        self._listener = await asyncio.start_server(self._talk, "127.0.0.1", 0)
-        return f"127.0.0.1:{self._listener.sockets[0].getsockname()[1]}", self._writers
-
-    async def __aexit__(self, *_: object) -> None:
-        self._listener.close()
-        for writer in self._writers:
-            writer.close()
-
-    async def _talk(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self._writers.append(writer)
-        writer.write(self._preface)
-        await reader.read(-1)
 
 
 def test_message_size_limit() -> None:

@@ -16,14 +16,9 @@ import uvloop
 
 from bench.transport import certify
 from holdfast.api.transport.handshakes import HANDSHAKE_S, OVERLOADED_S, HandshakeQueue
+from tests.api.transport.event_loops import run
 
 pytestmark = pytest.mark.parametrize("loop", [asyncio.new_event_loop, uvloop.new_event_loop])
-
-
-def run(loop: Any, coroutine: Any) -> None:
-    """Run the coroutine on a new event loop. `loop` is the function that creates the loop."""
-    with asyncio.Runner(loop_factory=loop) as runner:
-        runner.run(coroutine)
 
 
 class _Echo(asyncio.Protocol):

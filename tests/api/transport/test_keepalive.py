@@ -14,9 +14,14 @@ import pytest
 from holdfast.api.transport import link as links
 from holdfast.api.transport.channel import GrpcChannel
 from holdfast.api.transport.http2.connection import Http2Connection
-from tests.api.transport.servers import OPTIONS, Handlers, holdfast_server, timeout_without_stalls
-from tests.api.transport.test_channel import raw_server
-from tests.async_waiting import until
+from tests.api.transport.servers import (
+    OPTIONS,
+    Handlers,
+    holdfast_server,
+    raw_server,
+    timeout_without_stalls,
+)
+from tests.support.async_waiting import until
 
 
 async def test_fast_failure_detection_abandons_a_frozen_server() -> None:

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from holdfast.api.transport import metadata
 from holdfast.api.transport.http2.fields import FieldBlock, HpackDecoder, encode
 from holdfast.api.transport.metadata import GrpcStatus
-from tests.texts import texts
+from tests.support.texts import texts
 
 VALID_HEADERS = [
     (b":method", b"POST"),

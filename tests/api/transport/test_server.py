@@ -32,7 +32,7 @@ from holdfast.api.transport.server import GrpcServer, GrpcServerLimits
 from holdfast.control.rpc.server import GrpcListener, serve
 from tests.api.transport.http2.peers import CLIENT_PREFACE, headers
 from tests.api.transport.servers import OPTIONS, holdfast_server
-from tests.async_waiting import until
+from tests.support.async_waiting import until
 
 
 def request_headers(path: bytes, *extra: tuple[bytes, bytes]) -> bytes:

@@ -33,6 +33,7 @@ from tests.chaos.checkers.sample import (
     request,
     service,
 )
+from tests.chaos.checkers.violations import broken
 from tests.chaos.evaluation import check_promises
 from tests.chaos.evidence import (
     Attempt,
@@ -52,15 +53,6 @@ SLICES = "endpointslices.discovery.k8s.io"
 @pytest.fixture
 def evidence() -> Evidence:
     return good()
-
-
-def broken(evidence: Evidence) -> dict[str, list[str]]:
-    """Return the violation messages, by promise."""
-    return {
-        result.promise: [violation.sentence for violation in result.violations]
-        for result in check_promises(evidence, SERVICE)
-        if result.state == State.BROKEN
-    }
 
 
 def test_a_clean_run_keeps_every_promise(evidence: Evidence) -> None:

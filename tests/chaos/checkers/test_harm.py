@@ -22,7 +22,7 @@ from holdfast.api.batch.v1 import batch_pb2 as batch
 from holdfast.api.core.v1 import core_pb2 as core
 from tests.chaos.checkers.pods import FINISHING, HOSTNAME
 from tests.chaos.checkers.sample import OUTAGE, PROCESSES, good, object_change, one_time_pod, pod
-from tests.chaos.checkers.test_checkers import broken
+from tests.chaos.checkers.violations import broken
 from tests.chaos.evidence import Evidence, InjectedFault, ObjectChange, PodProcess, ProcessSnapshot
 from tests.chaos.faults import NODE, Fault, Kind, Shape
 

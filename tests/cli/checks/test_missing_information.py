@@ -9,7 +9,7 @@ from holdfast.cli.checks.collectors import cluster
 from holdfast.cli.checks.results import CheckStatus
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.diagnosis.nodes import check_conditions
-from tests.cli.checks.test_table import CLUSTER, MEMBERS, check_results
+from tests.cli.checks.healthy_facts import CLUSTER, MEMBERS, check_results
 
 
 def test_nodes_that_have_never_reported_their_status() -> None:

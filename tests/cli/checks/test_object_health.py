@@ -16,7 +16,7 @@ from holdfast.api.client import Client
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.control.config import ControlConfig
 from holdfast.control.main import ControlNode
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 
 async def run(directory: Path, *arguments: str) -> Any:

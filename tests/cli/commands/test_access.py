@@ -17,11 +17,11 @@ from click.shell_completion import BashComplete
 
 from holdfast.cli.commands.completion import VARIABLE
 from holdfast.cli.main import cli
-from tests.cli.harness import Cluster, cluster
-from tests.waiting import until
+from tests.support.hollow_cluster import HollowCluster, hollow_cluster
+from tests.support.waiting import until
 
 
-def test_tokens_are_created_listed_and_revoked(shared_cluster: Cluster) -> None:
+def test_tokens_are_created_listed_and_revoked(shared_cluster: HollowCluster) -> None:
     token = shared_cluster.run(
         "token", "create", "--description=mine", "--ttl=1h", "--uses=2"
     ).strip()
@@ -33,7 +33,7 @@ def test_tokens_are_created_listed_and_revoked(shared_cluster: Cluster) -> None:
     assert "--ttl" in shared_cluster.refused("token", "create", "--ttl=soon", code=2)
 
 
-def test_all_tokens_are_revoked(shared_cluster: Cluster) -> None:
+def test_all_tokens_are_revoked(shared_cluster: HollowCluster) -> None:
     for _ in range(2):
         shared_cluster.run("token", "create")
     assert shared_cluster.run("token", "revoke", "--all").count(" revoked\n") >= 2
@@ -43,7 +43,7 @@ def test_all_tokens_are_revoked(shared_cluster: Cluster) -> None:
         assert "exactly one" in shared_cluster.refused("token", "revoke", *arguments, code=2)
 
 
-def test_certificates_are_revoked_by_name(shared_cluster: Cluster) -> None:
+def test_certificates_are_revoked_by_name(shared_cluster: HollowCluster) -> None:
     out = shared_cluster.run("certificate", "revoke", "node/left-long-ago")
     assert out.endswith("left-long-ago revoked\n")
     assert "of ann revoked" in shared_cluster.run("certificate", "revoke", "ann")
@@ -54,14 +54,14 @@ def test_certificates_are_revoked_by_name(shared_cluster: Cluster) -> None:
     shared_cluster.run("delete", "node", "ghost")
 
 
-def test_the_newest_certificates_can_be_kept(shared_cluster: Cluster) -> None:
+def test_the_newest_certificates_can_be_kept(shared_cluster: HollowCluster) -> None:
     """The admin certificate is less than an hour old, like the cluster, so it stays valid."""
     shared_cluster.run("certificate", "revoke", "holdfast-admin", "--older-than=1h")
     shared_cluster.run("get", "nodes")
 
 
 def test_revoking_the_administrator_succeeds_and_renews_the_kubeconfig(tmp_path: Path) -> None:
-    with cluster(tmp_path) as own:
+    with hollow_cluster(tmp_path) as own:
         kubeconfig, stolen = tmp_path / "admin.kubeconfig", tmp_path / "stolen"
         shutil.copy(kubeconfig, stolen)
         assert "revoked" in own.run("certificate", "revoke", "holdfast-admin")
@@ -70,7 +70,7 @@ def test_revoking_the_administrator_succeeds_and_renews_the_kubeconfig(tmp_path:
         assert "get a new kubeconfig" in own.refused("get", "nodes", "--kubeconfig", str(stolen))
 
 
-def test_contexts(shared_cluster: Cluster, files: Path) -> None:
+def test_contexts(shared_cluster: HollowCluster, files: Path) -> None:
     copy = files / "config"
     shutil.copy(shared_cluster.kubeconfig, copy)
     flag = f"--kubeconfig={copy}"
@@ -85,7 +85,7 @@ def test_contexts(shared_cluster: Cluster, files: Path) -> None:
     )
 
 
-def test_contexts_are_changed(shared_cluster: Cluster, files: Path) -> None:
+def test_contexts_are_changed(shared_cluster: HollowCluster, files: Path) -> None:
     flag = f"--kubeconfig={shutil.copy(shared_cluster.kubeconfig, files / 'config')}"
     out = shared_cluster.run("config", "set-context", "--current", "--namespace=shop", flag)
     assert out == 'Context "holdfast" modified.\n'
@@ -101,13 +101,13 @@ def test_contexts_are_changed(shared_cluster: Cluster, files: Path) -> None:
     assert "no context" in shared_cluster.refused("config", "delete-context", "two", flag)
 
 
-def test_view_shows_no_key(shared_cluster: Cluster, files: Path) -> None:
+def test_view_shows_no_key(shared_cluster: HollowCluster, files: Path) -> None:
     output = shared_cluster.run("config", "view")
     assert "client-key-data: DATA+OMITTED" in output
     assert "client-key-data: DATA+OMITTED" not in shared_cluster.run("config", "view", "--raw")
 
 
-def test_status_and_version(shared_cluster: Cluster) -> None:
+def test_status_and_version(shared_cluster: HollowCluster) -> None:
     status = shared_cluster.run("cluster", "status")
     assert "2 of 2 Ready" in status and "control-1" in status
     assert "Server Version: 0." in shared_cluster.run("version")
@@ -115,7 +115,7 @@ def test_status_and_version(shared_cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
-def test_completion_scripts(shared_cluster: Cluster, shell: str) -> None:
+def test_completion_scripts(shared_cluster: HollowCluster, shell: str) -> None:
     assert "_HOLDFAST_COMPLETE" in shared_cluster.run("completion", shell)
 
 
@@ -134,7 +134,7 @@ def test_completion_scripts(shared_cluster: Cluster, shell: str) -> None:
     ],
 )
 def test_completion_offers_commands_kinds_and_names(
-    shared_cluster: Cluster, monkeypatch: pytest.MonkeyPatch, line: str, offered: str
+    shared_cluster: HollowCluster, monkeypatch: pytest.MonkeyPatch, line: str, offered: str
 ) -> None:
     monkeypatch.setenv("KUBECONFIG", str(shared_cluster.kubeconfig))
     *before, word = line.split(" ")
@@ -152,7 +152,7 @@ def test_completion_is_silent_without_a_cluster(
     assert capsys.readouterr() == ("", "")
 
 
-def test_cli_answers_a_bash_completion_request(shared_cluster: Cluster) -> None:
+def test_cli_answers_a_bash_completion_request(shared_cluster: HollowCluster) -> None:
     environment = {VARIABLE: "bash_complete", "COMP_WORDS": "holdfast desc", "COMP_CWORD": "1"}
     result = subprocess.run(
         [sys.executable, "-m", "holdfast.cli.main"],

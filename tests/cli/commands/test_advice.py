@@ -16,8 +16,8 @@ import pytest
 from holdfast.api.features.machines.machines import NODE
 from holdfast.cli.main import cli
 from tests.cli.advice import cure
-from tests.cli.harness import Cluster, cluster
-from tests.waiting import until
+from tests.support.hollow_cluster import HollowCluster, hollow_cluster
+from tests.support.waiting import until
 
 ROOT = Path(__file__).parents[3]
 VALUE = "VALUE"
@@ -113,7 +113,7 @@ def test_advice_names_only_commands_and_options_that_exist() -> None:
 
 
 @pytest.mark.timeout(300)
-def test_the_printed_steps_end_their_problems(local_cluster: Cluster) -> None:
+def test_the_printed_steps_end_their_problems(local_cluster: HollowCluster) -> None:
     def steps() -> dict[str, list[list[str]]]:
         rows = json.loads(local_cluster.run("why", "-A", "-o", "json")).get("problems", ())
         return {
@@ -146,14 +146,14 @@ def test_the_printed_steps_end_their_problems(local_cluster: Cluster) -> None:
 
 
 @pytest.fixture
-def own_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+def own_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[HollowCluster]:
     """Yield a cluster for a test whose Machine would disturb those that share one."""
-    with cluster(tmp_path_factory.mktemp("advice")) as admin:
+    with hollow_cluster(tmp_path_factory.mktemp("advice")) as admin:
         yield admin
 
 
 @pytest.mark.timeout(300)
-def test_the_reboot_of_a_machine_that_stays_away_is_cancelled(own_cluster: Cluster) -> None:
+def test_the_reboot_of_a_machine_that_stays_away_is_cancelled(own_cluster: HollowCluster) -> None:
     machine = "{apiVersion: holdfast.dev/v1, kind: Machine, metadata: {name: node-1}}"
     own_cluster.run("create", "-f", "-", stdin=machine)
     patch = partial(own_cluster.run, "patch", "machine/node-1", "--type=merge", "-p")
@@ -165,7 +165,7 @@ def test_the_reboot_of_a_machine_that_stays_away_is_cancelled(own_cluster: Clust
     until(lambda: "SchedulingDisabled" not in own_cluster.run("get", "nodes"), "the uncordon")
 
 
-def test_a_job_needs_an_image_or_a_cron_job(local_cluster: Cluster) -> None:
+def test_a_job_needs_an_image_or_a_cron_job(local_cluster: HollowCluster) -> None:
     for flags in ((), ("--from=pod/a",), ("--from=cronjob/a", "--image=a")):
         assert "--from" in local_cluster.refused("create", "job", "a", *flags, code=2)
     assert "not found" in local_cluster.refused("create", "job", "a", "--from=cronjob/none")

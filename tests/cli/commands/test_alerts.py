@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from holdfast.api.features.alerts import alerts
-from tests.alert_sinks import TOKEN, WebhookSink
 from tests.cli.advice import follow_advice
-from tests.cli.harness import Cluster, cluster
-from tests.waiting import until
+from tests.support.alert_sinks import TOKEN, WebhookSink, declare_receiver
+from tests.support.hollow_cluster import HollowCluster, hollow_cluster
+from tests.support.waiting import until
 
 POLICY = {
     "apiVersion": "audit.k8s.io/v1",
@@ -22,11 +22,11 @@ POLICY = {
 
 
 @pytest.fixture(scope="module")
-def admin(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+def admin(tmp_path_factory: pytest.TempPathFactory) -> Iterator[HollowCluster]:
     directory = tmp_path_factory.mktemp("alerts")
     (directory / "policy").write_text(json.dumps(POLICY))
     audit = (f"--audit-policy-file={directory}/policy", f"--audit-log-path={directory}/audit.log")
-    with cluster(directory, *audit) as instance:
+    with hollow_cluster(directory, *audit) as instance:
         instance.run("alerts", "configure", "--fire-after=1s", "--cluster-name=prod")
         yield instance
         assert TOKEN not in instance.run("changes", "-A")
@@ -35,7 +35,7 @@ def admin(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         assert TOKEN not in text and '"url":' not in text and "Traceback" not in text, name
 
 
-def team_in(admin: Cluster, namespace: str) -> Cluster:
+def team_in(admin: HollowCluster, namespace: str) -> HollowCluster:
     team = admin.inside(namespace)
     binding = {
         "apiVersion": "rbac.authorization.k8s.io/v1",
@@ -48,18 +48,7 @@ def team_in(admin: Cluster, namespace: str) -> Cluster:
     return team
 
 
-def declare_receiver(user: Cluster, name: str, **annotations: str) -> None:
-    """Create a receiver without a Secret, which is a problem at once."""
-    receiver = {
-        "apiVersion": "holdfast.dev/v1",
-        "kind": "AlertReceiver",
-        "spec": {"secretName": "lost"},
-    }
-    metadata = {"name": name, "annotations": annotations}
-    user.run("create", "-f", "-", stdin=json.dumps({**receiver, "metadata": metadata}))
-
-
-def test_administrators_hear_of_everything_and_a_team_of_its_own(admin: Cluster) -> None:
+def test_administrators_hear_of_everything_and_a_team_of_its_own(admin: HollowCluster) -> None:
     shop, blog = team_in(admin, "shop"), team_in(admin, "blog")
     with WebhookSink() as everything, WebhookSink() as own:
         assert "whole cluster" in admin.run("alerts", "add", stdin=f"\ufeff{everything.url}\r\n")
@@ -86,7 +75,7 @@ def test_administrators_hear_of_everything_and_a_team_of_its_own(admin: Cluster)
     admin.run("delete", "alertreceivers", "--all", "-A")
 
 
-def test_a_team_has_no_access_beyond_its_namespace(admin: Cluster) -> None:
+def test_a_team_has_no_access_beyond_its_namespace(admin: HollowCluster) -> None:
     team = team_in(admin, "limited")
     with WebhookSink() as sink:
         for command in (
@@ -100,7 +89,7 @@ def test_a_team_has_no_access_beyond_its_namespace(admin: Cluster) -> None:
         assert not sink.requests
 
 
-def test_a_receiver_from_elsewhere_is_paused(admin: Cluster) -> None:
+def test_a_receiver_from_elsewhere_is_paused(admin: HollowCluster) -> None:
     copy = admin.inside("copy")
     declare_receiver(copy, "c", **{"holdfast.dev/alerts-origin": "another"})
     copy.eventually("holdfast alerts resume c -n copy", "why", "alertreceiver/c")
@@ -111,7 +100,9 @@ def test_a_receiver_from_elsewhere_is_paused(admin: Cluster) -> None:
     copy.run("alerts", "remove", "c", "-n", "copy")
 
 
-def test_a_heartbeat_is_replaced_only_by_one_that_works(admin: Cluster, tmp_path: Path) -> None:
+def test_a_heartbeat_is_replaced_only_by_one_that_works(
+    admin: HollowCluster, tmp_path: Path
+) -> None:
     with WebhookSink() as sink, WebhookSink() as broken:
         (tmp_path / "url").write_text(sink.url, encoding="utf-16")
         admin.run("alerts", "heartbeat", f"--from-file={tmp_path}/url", "--no-test")
@@ -140,6 +131,6 @@ def test_a_heartbeat_is_replaced_only_by_one_that_works(admin: Cluster, tmp_path
         ("configure --dashboard-url example", 1, "spec.dashboardURL"),
     ],
 )
-def test_bad_input(admin: Cluster, command: str, code: int, expected: str) -> None:
+def test_bad_input(admin: HollowCluster, command: str, code: int, expected: str) -> None:
     message = admin.refused("alerts", *command.split(), code=code)
     assert expected in message and TOKEN not in message

@@ -11,7 +11,7 @@ import json
 import pytest
 import yaml
 
-from tests.cli.commands.test_compose import EDITOR
+from tests.cli.commands.editor import EDITOR
 
 pytestmark = pytest.mark.timeout(240)
 

@@ -8,16 +8,8 @@ import json
 import pytest
 
 from tests.cli import objects
-from tests.cli.commands.test_apply_wait import (
-    CLAIM,
-    FAILING_JOB,
-    NAMESPACE,
-    apply,
-    exists,
-    get,
-    web,
-)
-from tests.cli.harness import Cluster
+from tests.cli.commands.waited_objects import CLAIM, FAILING_JOB, NAMESPACE, apply, exists, get, web
+from tests.support.hollow_cluster import HollowCluster
 
 pytestmark = pytest.mark.timeout(180)
 _numbers = itertools.count()
@@ -49,18 +41,18 @@ LEDGER = "{apiVersion: example.com/v1, kind: Ledger, metadata: {name: main}}\n"
 
 
 @pytest.fixture
-def lab(shared_cluster: Cluster) -> Cluster:
+def lab(shared_cluster: HollowCluster) -> HollowCluster:
     return shared_cluster.inside(f"safeguards-{next(_numbers)}")
 
 
-def test_atomic_keeps_a_snapshot(lab: Cluster) -> None:
+def test_atomic_keeps_a_snapshot(lab: HollowCluster) -> None:
     result = apply(lab, "--atomic", SNAPSHOT, FAILING_JOB)
     assert "/before was not deleted: it holds data" in result.err
     assert exists(lab, "volumesnapshot/before") and not exists(lab, "job/migrate")
 
 
 @pytest.mark.parametrize("flags", [PRUNE, "--prune --all", f"{PRUNE} --as=ann"])
-def test_data_is_pruned_only_on_request(lab: Cluster, flags: str) -> None:
+def test_data_is_pruned_only_on_request(lab: HollowCluster, flags: str) -> None:
     lab.run("create", "-f-", stdin=ANN_MAY_EDIT)
     result = apply(lab, flags, KEPT, SNAPSHOT, BOUND_CLAIM)
     assert result.code == 0, result.err
@@ -70,7 +62,7 @@ def test_data_is_pruned_only_on_request(lab: Cluster, flags: str) -> None:
     assert apply(lab, f"{flags} --prune-data", KEPT).out.count(" pruned") == 2
 
 
-def test_a_crd_declares_that_its_objects_hold_data(lab: Cluster) -> None:
+def test_a_crd_declares_that_its_objects_hold_data(lab: HollowCluster) -> None:
     assert apply(lab, PRUNE, KEPT, CRD, LEDGER).code == 0
     try:
         assert lab.attempt("diff", "-f-", *PRUNE.split(), stdin=KEPT).code == 0
@@ -82,7 +74,7 @@ def test_a_crd_declares_that_its_objects_hold_data(lab: Cluster) -> None:
         lab.attempt("delete", "crd/ledgers.example.com")
 
 
-def test_prune_keeps_the_namespace_and_the_owner_of_data(lab: Cluster) -> None:
+def test_prune_keeps_the_namespace_and_the_owner_of_data(lab: HollowCluster) -> None:
     other = f"{lab.namespace}-other"
     assert apply(lab, PRUNE, KEPT, NAMESPACE.format(other), objects.config("owner")).code == 0
     for namespace in (lab.namespace, other):
@@ -100,7 +92,7 @@ def test_prune_keeps_the_namespace_and_the_owner_of_data(lab: Cluster) -> None:
     [("Deployment", PRUNE), ("StatefulSet", PRUNE), ("DaemonSet", "--prune --all")],
 )
 def test_prune_keeps_what_a_revision_needs_while_it_exists(
-    lab: Cluster, kind: str, flags: str
+    lab: HollowCluster, kind: str, flags: str
 ) -> None:
     def release(name: str) -> str:
         reader = web(kind=kind) + f"        envFrom: [{{configMapRef: {{name: {name}}}}}]\n"

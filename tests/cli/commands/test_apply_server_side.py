@@ -10,14 +10,16 @@ import json
 from pathlib import Path
 
 from tests.cli import objects
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
 
 
-def data(cluster: Cluster, name: str) -> object:
+def data(cluster: HollowCluster, name: str) -> object:
     return json.loads(cluster.run("get", "cm", name, "-o", "jsonpath={.data}"))
 
 
-def test_field_manager_owns_the_fields_that_it_applies(local_cluster: Cluster, files: Path) -> None:
+def test_field_manager_owns_the_fields_that_it_applies(
+    local_cluster: HollowCluster, files: Path
+) -> None:
     (files / "s.yaml").write_text(objects.config("s1"))
     applied = local_cluster.run("apply", "--server-side", "-f", "s.yaml")
     assert applied == "configmap/s1 serverside-applied\n"
@@ -39,7 +41,7 @@ def test_field_manager_owns_the_fields_that_it_applies(local_cluster: Cluster, f
     assert data(local_cluster, "s1") == {"shape": "round", "size": "big"}
 
 
-def test_conflict_error_suggests_force_conflicts(local_cluster: Cluster, files: Path) -> None:
+def test_conflict_error_suggests_force_conflicts(local_cluster: HollowCluster, files: Path) -> None:
     (files / "c.yaml").write_text(objects.config("s2"))
     local_cluster.run("apply", "--server-side", "--field-manager=first", "-f", "c.yaml")
     (files / "c.yaml").write_text(objects.config("s2", "blue"))
@@ -52,7 +54,9 @@ def test_conflict_error_suggests_force_conflicts(local_cluster: Cluster, files: 
     assert data(local_cluster, "s2") == {"color": "blue"}
 
 
-def test_fields_of_a_client_side_apply_are_taken_over(local_cluster: Cluster, files: Path) -> None:
+def test_fields_of_a_client_side_apply_are_taken_over(
+    local_cluster: HollowCluster, files: Path
+) -> None:
     (files / "t.yaml").write_text(objects.config("s3"))
     local_cluster.run("apply", "-f", "t.yaml")
     local_cluster.run("patch", "cm", "s3", "-p", '{"data":{"other":"kept"}}')
@@ -61,14 +65,14 @@ def test_fields_of_a_client_side_apply_are_taken_over(local_cluster: Cluster, fi
     assert data(local_cluster, "s3") == {"other": "kept", "size": "big"}
 
 
-def test_a_dry_run_changes_nothing(local_cluster: Cluster, files: Path) -> None:
+def test_a_dry_run_changes_nothing(local_cluster: HollowCluster, files: Path) -> None:
     (files / "d.yaml").write_text(objects.config("s4"))
     output = local_cluster.run("apply", "--server-side", "--dry-run=server", "-f", "d.yaml")
     assert output == "configmap/s4 serverside-applied (server dry run)\n"
     assert local_cluster.attempt("get", "cm", "s4").code == 1
 
 
-def test_incompatible_flags(local_cluster: Cluster, files: Path) -> None:
+def test_incompatible_flags(local_cluster: HollowCluster, files: Path) -> None:
     (files / "f.yaml").write_text(objects.config("s5"))
     for flags in (
         ("--force-conflicts",),

@@ -6,71 +6,34 @@ import itertools
 import json
 import signal
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from tests.cli import objects
-from tests.cli.harness import Cluster, Result
+from tests.cli.commands.waited_objects import (
+    CLAIM,
+    FAILING_JOB,
+    NAMESPACE,
+    apply,
+    exists,
+    get,
+    web,
+)
+from tests.support.hollow_cluster import HollowCluster
 
 pytestmark = pytest.mark.timeout(180)
 _numbers = itertools.count()
 
-WORKLOAD = """apiVersion: apps/v1
-kind: {kind}
-metadata: {{name: web}}
-spec:
-  selector: {{matchLabels: {{app: web}}}}
-  template:
-    metadata: {{labels: {{app: web}}}}
-    spec:
-      containers:
-      - name: main
-        image: demo
-        command: [{command!r}]
-        ports: [{{name: http, containerPort: 8080}}]
-"""
-PROBE = "        readinessProbe: {tcpSocket: {port: http}}\n"
-"""Ends a pod's last container. Without a probe, a wait gives the container seconds to crash."""
-FAILING_JOB = """apiVersion: batch/v1
-kind: Job
-metadata: {name: migrate}
-spec:
-  backoffLimit: 0
-  template: {spec: {restartPolicy: Never, containers: [{name: c, image: demo, command: ["false"]}]}}
-"""
-CLAIM = """apiVersion: v1
-kind: PersistentVolumeClaim
-metadata: {name: data}
-spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}
-"""
-NAMESPACE = "{{apiVersion: v1, kind: Namespace, metadata: {{name: {}}}}}\n"
 COLORS = "{.items[0].data.color}{.items[1].data.color}"
 
 
 @pytest.fixture
-def lab(shared_cluster: Cluster) -> Cluster:
+def lab(shared_cluster: HollowCluster) -> HollowCluster:
     return shared_cluster.inside(f"apply-wait-{next(_numbers)}")
 
 
-def web(command: str = "serve", kind: str = "Deployment", probe: str = PROBE) -> str:
-    return WORKLOAD.format(kind=kind, command=command) + probe
-
-
-def apply(lab: Cluster, flags: str, *manifests: str) -> Result:
-    return lab.attempt("apply", "-f", "-", *flags.split(), stdin="---\n".join(manifests))
-
-
-def get(lab: Cluster, name: str) -> Any:
-    return json.loads(lab.run("get", name, "-o", "json"))
-
-
-def exists(lab: Cluster, *words: str) -> bool:
-    return lab.attempt("get", *words).code == 0
-
-
 @pytest.mark.parametrize("kind", ["Deployment", "StatefulSet", "DaemonSet"])
-def test_wait_prints_the_ready_objects(lab: Cluster, kind: str) -> None:
+def test_wait_prints_the_ready_objects(lab: HollowCluster, kind: str) -> None:
     result = apply(lab, "--wait -o json", web(kind=kind), objects.SERVICE, CLAIM)
     assert result.code == 0, result.err
     status = json.loads(result.out)["items"][0]["status"]
@@ -78,13 +41,13 @@ def test_wait_prints_the_ready_objects(lab: Cluster, kind: str) -> None:
     assert result.err.endswith("3 objects are ready\n")
 
 
-def test_a_server_dry_run_tells_a_change_from_none(lab: Cluster) -> None:
+def test_a_server_dry_run_tells_a_change_from_none(lab: HollowCluster) -> None:
     assert apply(lab, "", objects.config("a"), objects.config("b")).code == 0
     result = apply(lab, "--dry-run=server", objects.config("a", "blue"), objects.config("b"))
     assert [line.split()[1] for line in result.out.splitlines()] == ["configured", "unchanged"]
 
 
-def test_a_config_map_does_not_repeat_the_progress_of_its_workload(lab: Cluster) -> None:
+def test_a_config_map_does_not_repeat_the_progress_of_its_workload(lab: HollowCluster) -> None:
     metadata = '{name: web, annotations: {holdfast.dev/roll-on-change: "true"}}'
     reader = web("false").replace("{name: web}", metadata)
     reader += "        envFrom: [{configMapRef: {name: a}}]\n"
@@ -93,7 +56,7 @@ def test_a_config_map_does_not_repeat_the_progress_of_its_workload(lab: Cluster)
     assert "configmap/a: " not in result.err and "configmap/a failed" not in result.err
 
 
-def test_a_crash_fails_early_and_its_fix_ignores_the_old_pods(lab: Cluster) -> None:
+def test_a_crash_fails_early_and_its_fix_ignores_the_old_pods(lab: HollowCluster) -> None:
     result = apply(lab, "--wait", web("false", probe=""))
     assert result.code == 1
     assert "error: deployment.apps/web failed: pod web-" in result.err
@@ -101,7 +64,7 @@ def test_a_crash_fails_early_and_its_fix_ignores_the_old_pods(lab: Cluster) -> N
     assert apply(lab, "--wait --server-side", web()).code == 0
 
 
-def test_a_service_needs_an_endpoint_unless_no_pod_is_wanted(lab: Cluster) -> None:
+def test_a_service_needs_an_endpoint_unless_no_pod_is_wanted(lab: HollowCluster) -> None:
     result = apply(lab, "--wait --timeout=300ms", objects.SERVICE)
     assert result.code == 1
     assert "service/web is not ready after 0.3 s: it has no endpoints" in result.err
@@ -109,7 +72,7 @@ def test_a_service_needs_an_endpoint_unless_no_pod_is_wanted(lab: Cluster) -> No
 
 
 @pytest.mark.parametrize("mode", ["", "--server-side"])
-def test_atomic_takes_everything_back_and_prunes_nothing(lab: Cluster, mode: str) -> None:
+def test_atomic_takes_everything_back_and_prunes_nothing(lab: HollowCluster, mode: str) -> None:
     flags = f"--atomic --prune --applyset=app {mode}"
     assert apply(lab, flags, objects.config("a"), objects.config("old"), web()).code == 0
     before = get(lab, "deployment/web")["spec"]
@@ -126,21 +89,21 @@ def test_atomic_takes_everything_back_and_prunes_nothing(lab: Cluster, mode: str
     assert result.lines[-1] == "configmap/old pruned"
 
 
-def test_atomic_writes_nothing_if_the_dry_run_fails(lab: Cluster) -> None:
+def test_atomic_writes_nothing_if_the_dry_run_fails(lab: HollowCluster) -> None:
     result = apply(lab, "--atomic", objects.config("a"), objects.config("Bad_Name"))
     assert (result.code, result.out) == (1, "")
     assert "nothing was changed" in result.err
     assert not exists(lab, "cm/a")
 
 
-def test_atomic_deletes_a_namespace_that_it_created(lab: Cluster) -> None:
+def test_atomic_deletes_a_namespace_that_it_created(lab: HollowCluster) -> None:
     name = f"{lab.namespace}-new"
     result = apply(lab, f"--atomic --applyset=app -n {name}", NAMESPACE.format(name), FAILING_JOB)
     assert "error: the change was taken back\n" in result.err
     assert not exists(lab, "namespace", name)
 
 
-def test_ctrl_c_keeps_data_and_the_changes_of_others(lab: Cluster, files: Path) -> None:
+def test_ctrl_c_keeps_data_and_the_changes_of_others(lab: HollowCluster, files: Path) -> None:
     apply(lab, "", objects.config("same"), objects.config("other"))
     user = (
         objects.pod("user") + "  volumes: [{name: d, persistentVolumeClaim: {claimName: data}}]\n"
@@ -165,7 +128,7 @@ def test_ctrl_c_keeps_data_and_the_changes_of_others(lab: Cluster, files: Path) 
     assert not exists(lab, "service/web") and not exists(lab, "pod/user")
 
 
-def test_an_applyset_prunes_other_kinds_scopes_and_namespaces(lab: Cluster) -> None:
+def test_an_applyset_prunes_other_kinds_scopes_and_namespaces(lab: HollowCluster) -> None:
     other = f"{lab.namespace}-other"
     far = objects.config("far").replace("\ndata:", f"\n  namespace: {other}\ndata:")
     flags, kept = "--prune --applyset=app", objects.config("kept")
@@ -200,7 +163,7 @@ def test_an_applyset_prunes_other_kinds_scopes_and_namespaces(lab: Cluster) -> N
         ("--applyset=pod/a", "--applyset must be"),
     ],
 )
-def test_usage_errors(local_cluster: Cluster, flags: str, message: str) -> None:
+def test_usage_errors(local_cluster: HollowCluster, flags: str, message: str) -> None:
     result = apply(local_cluster, flags, objects.config("a"))
     assert result.code == 2
     assert message in result.err

@@ -9,12 +9,12 @@ from __future__ import annotations
 
 import json
 
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
 
 AS_SERVICE_ACCOUNT = "--as=system:serviceaccount:default:default"
 
 
-def test_whoami(shared_cluster: Cluster) -> None:
+def test_whoami(shared_cluster: HollowCluster) -> None:
     head, *rows = shared_cluster.run("auth", "whoami").splitlines()
     assert head.split() == ["ATTRIBUTE", "VALUE"]
     assert rows[0].split() == ["Username", "holdfast-admin"]
@@ -24,7 +24,7 @@ def test_whoami(shared_cluster: Cluster) -> None:
     assert "system:serviceaccounts:default" in tree["status"]["userInfo"]["groups"]
 
 
-def test_can_i(shared_cluster: Cluster) -> None:
+def test_can_i(shared_cluster: HollowCluster) -> None:
     assert shared_cluster.run("auth", "can-i", "create", "deploy") == "yes\n"
     assert shared_cluster.run("auth", "can-i", "get", "/metrics") == "yes\n"
     denied = shared_cluster.attempt(
@@ -41,7 +41,7 @@ def test_can_i(shared_cluster: Cluster) -> None:
     assert "can-i create pods" in shared_cluster.refused("auth", "can-i", "create", code=2)
 
 
-def test_can_i_list(shared_cluster: Cluster) -> None:
+def test_can_i_list(shared_cluster: HollowCluster) -> None:
     rows = shared_cluster.run("auth", "can-i", "--list", AS_SERVICE_ACCOUNT).splitlines()
     assert rows[0].split() == ["Resources", "Non-Resource", "URLs", "Resource", "Names", "Verbs"]
     by_resource = {row.split()[0]: row.split()[-1] for row in rows[1:]}
@@ -50,7 +50,7 @@ def test_can_i_list(shared_cluster: Cluster) -> None:
     assert first_row.split() == ["*.*", "[]", "[]", "[*]"]
 
 
-def test_impersonation(shared_cluster: Cluster) -> None:
+def test_impersonation(shared_cluster: HollowCluster) -> None:
     shared_cluster.run("get", "nodes")
     stderr = shared_cluster.refused("--as", "joe", "get", "nodes")
     assert 'User "joe" cannot list resource "nodes"' in stderr

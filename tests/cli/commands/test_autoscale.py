@@ -12,7 +12,7 @@ import json
 
 import pytest
 
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
 
 WORKER = """apiVersion: apps/v1
 kind: Deployment
@@ -50,7 +50,7 @@ spec:
 """
 
 
-def test_deployment_scales_with_cpu_usage(web: Cluster) -> None:
+def test_deployment_scales_with_cpu_usage(web: HollowCluster) -> None:
     output = web.run("autoscale", "deployment/web", "--min=1", "--max=5", "--cpu=50%")
     assert output == "horizontalpodautoscaler.autoscaling/web autoscaled\n"
     web.eventually("cpu: 50%/50%", "get", "hpa", "web")  # hollow pods use half of their request
@@ -63,7 +63,7 @@ def test_deployment_scales_with_cpu_usage(web: Cluster) -> None:
     assert "replicas: 5" in text
 
 
-def test_external_metric_scales_to_and_from_zero(local_cluster: Cluster) -> None:
+def test_external_metric_scales_to_and_from_zero(local_cluster: HollowCluster) -> None:
     local_cluster.run("apply", "-f", "-", stdin=WORKER)
     local_cluster.eventually("0 current / 0 desired", "describe", "hpa", "worker")
     local_cluster.run(
@@ -100,7 +100,7 @@ def test_external_metric_scales_to_and_from_zero(local_cluster: Cluster) -> None
     ],
 )
 def test_invalid_arguments_are_rejected(
-    local_cluster: Cluster, arguments: tuple[str, ...], why: str, code: int
+    local_cluster: HollowCluster, arguments: tuple[str, ...], why: str, code: int
 ) -> None:
     assert why in local_cluster.refused("autoscale", *arguments, code=code)
 
@@ -115,7 +115,7 @@ def test_invalid_arguments_are_rejected(
     ],
 )
 def test_flags_set_the_metric_targets(
-    web: Cluster, flags: tuple[str, ...], targets: list[str]
+    web: HollowCluster, flags: tuple[str, ...], targets: list[str]
 ) -> None:
     command = ("autoscale", "deployment/web", "--max=2", "--name=tried", "--dry-run=server", *flags)
     tree = json.loads(web.run(*command, "-o", "json"))
@@ -127,7 +127,7 @@ def test_flags_set_the_metric_targets(
     assert summaries == targets
 
 
-def test_a_request_rate_allows_zero_replicas(web: Cluster) -> None:
+def test_a_request_rate_allows_zero_replicas(web: HollowCluster) -> None:
     flags = ("--min=0", "--max=2", "--requests-per-second=2.5", "--name=tried", "--dry-run=server")
     spec = json.loads(web.run("autoscale", "deployment/web", *flags, "-o", "json"))["spec"]
     (metric,) = spec["metrics"]

@@ -15,11 +15,11 @@ from pathlib import Path
 import pytest
 
 from holdfast.cli.features.backups import download
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
 
 
 @pytest.fixture(scope="module")
-def saved(local_cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Path:
+def saved(local_cluster: HollowCluster, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Save a backup of the cluster, check the command's output, and return the backup's path."""
     local_cluster.run("create", "configmap", "kept", "--from-literal=a=b")
     path = tmp_path_factory.mktemp("backup") / "cluster.backup"
@@ -34,7 +34,7 @@ def test_only_its_owner_may_read_a_backup(saved: Path) -> None:
     assert list(saved.parent.iterdir()) == [saved]
 
 
-def test_inspect_summarizes_the_backup(local_cluster: Cluster, saved: Path) -> None:
+def test_inspect_summarizes_the_backup(local_cluster: HollowCluster, saved: Path) -> None:
     lines = local_cluster.run("backup", "inspect", str(saved)).splitlines()
     fields = dict(line.split(maxsplit=1) for line in lines if line)
     assert fields["File"] == str(saved)
@@ -43,7 +43,7 @@ def test_inspect_summarizes_the_backup(local_cluster: Cluster, saved: Path) -> N
     assert "PRIVATE" not in "".join(lines)
 
 
-def test_inspect_json_output(local_cluster: Cluster, saved: Path) -> None:
+def test_inspect_json_output(local_cluster: HollowCluster, saved: Path) -> None:
     text = local_cluster.run("backup", "inspect", str(saved), "-o", "json")
     tree = json.loads(text)
     assert tree["verified"] is True and tree["bytes"] == saved.stat().st_size
@@ -55,7 +55,7 @@ def test_inspect_json_output(local_cluster: Cluster, saved: Path) -> None:
 
 
 def test_a_newer_backup_replaces_an_older_one(
-    local_cluster: Cluster, saved: Path, files: Path
+    local_cluster: HollowCluster, saved: Path, files: Path
 ) -> None:
     path = files / "mine"
     path.write_bytes(saved.read_bytes())
@@ -69,7 +69,7 @@ def test_a_newer_backup_replaces_an_older_one(
     assert list(files.iterdir()) == [path]
 
 
-def test_save_does_not_overwrite_other_files(local_cluster: Cluster, files: Path) -> None:
+def test_save_does_not_overwrite_other_files(local_cluster: HollowCluster, files: Path) -> None:
     (files / "notes").write_text("mine")
     text = local_cluster.refused("backup", "save", "notes")
     assert text == "notes exists and is not a backup: choose another name"
@@ -80,7 +80,9 @@ def test_save_does_not_overwrite_other_files(local_cluster: Cluster, files: Path
     assert [path.name for path in files.iterdir()] == ["notes"]
 
 
-def test_concurrent_save_to_the_same_file_is_rejected(local_cluster: Cluster, files: Path) -> None:
+def test_concurrent_save_to_the_same_file_is_rejected(
+    local_cluster: HollowCluster, files: Path
+) -> None:
     import fcntl
 
     with (files / "mine.part").open("w") as other:
@@ -108,12 +110,14 @@ def test_without_a_cluster_nothing_is_written(files: Path) -> None:
         "users": [{"name": "x", "user": {}}],
     }
     (files / "config").write_text(json.dumps(tree))
-    unreachable = Cluster(files / "config", 1)
+    unreachable = HollowCluster(files / "config", 1)
     assert unreachable.refused("backup", "save", "mine")
     assert [path.name for path in files.iterdir()] == ["config"]
 
 
-def test_corrupt_backups_are_reported(local_cluster: Cluster, saved: Path, files: Path) -> None:
+def test_corrupt_backups_are_reported(
+    local_cluster: HollowCluster, saved: Path, files: Path
+) -> None:
     content = saved.read_bytes()
     corrupt_data_by_error = {
         "is not a Holdfast backup": b"something else",
@@ -133,7 +137,7 @@ def test_corrupt_backups_are_reported(local_cluster: Cluster, saved: Path, files
 
 
 def test_restore_creates_a_private_data_directory(
-    local_cluster: Cluster, saved: Path, files: Path
+    local_cluster: HollowCluster, saved: Path, files: Path
 ) -> None:
     child = local_cluster.process("backup", "restore", str(saved), "--data-dir", "new")
     out, err = child.communicate(timeout=20)
@@ -148,6 +152,6 @@ def test_restore_creates_a_private_data_directory(
     assert err.startswith(f"error: {files}/new/control exists already:")
 
 
-def test_missing_arguments(local_cluster: Cluster) -> None:
+def test_missing_arguments(local_cluster: HollowCluster) -> None:
     assert "Missing argument" in local_cluster.refused("backup", "save", code=2)
     assert "--data-dir" in local_cluster.refused("backup", "restore", "a", code=2)

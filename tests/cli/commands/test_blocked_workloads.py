@@ -10,7 +10,7 @@ exit code and output, `refused` runs one that must fail and returns the error me
 from __future__ import annotations
 
 from tests.cli import objects
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
 
 QUOTA = '{apiVersion: v1, kind: ResourceQuota, metadata: {name: none}, spec: {hard: {pods: "0"}}}\n'
 STATEFUL_SET_WITH_CLAIM = """apiVersion: apps/v1
@@ -27,7 +27,7 @@ spec:
 """
 
 
-def test_a_quota_that_blocks_every_pod(shared_cluster: Cluster) -> None:
+def test_a_quota_that_blocks_every_pod(shared_cluster: HollowCluster) -> None:
     local_cluster = shared_cluster.inside("no-pods-allowed")
     text = "---\n".join((QUOTA, objects.SECRET, objects.DEPLOYMENT))
     planned = local_cluster.attempt("plan", "-f", "-", stdin=text)
@@ -49,7 +49,7 @@ def test_a_quota_that_blocks_every_pod(shared_cluster: Cluster) -> None:
 
 
 def test_drain_warns_of_unmovable_pod_and_why_command_suggests_uncordon(
-    local_cluster: Cluster,
+    local_cluster: HollowCluster,
 ) -> None:
     local_cluster.run("apply", "-f", "-", stdin=STATEFUL_SET_WITH_CLAIM)
     local_cluster.run("create", "deployment", "free", "--image=demo", "--replicas=2")

@@ -17,15 +17,15 @@ import yaml
 from holdfast.cli.checks.collectors.cluster import STATUS_TIMEOUT_S
 from holdfast.cli.checks.collectors.machine import TOOLS
 from holdfast.cli.checks.table import check_registry
-from tests.cli.harness import Cluster, cluster
+from tests.support.hollow_cluster import HollowCluster, hollow_cluster
 
 ROOT = Path(__file__).parents[3]
 
 
 @pytest.fixture(scope="module")
-def shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+def shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[HollowCluster]:
     """Start a cluster without the broken objects that other modules leave in theirs."""
-    with cluster(tmp_path_factory.mktemp("cluster")) as instance:
+    with hollow_cluster(tmp_path_factory.mktemp("cluster")) as instance:
         yield instance
 
 
@@ -34,7 +34,7 @@ def _results(text: str) -> dict[str, str]:
     return {check["check"]: check["result"] for check in json.loads(text)["checks"]}
 
 
-def test_remote_cluster(shared_cluster: Cluster, tmp_path: Path) -> None:
+def test_remote_cluster(shared_cluster: HollowCluster, tmp_path: Path) -> None:
     """The data directory is empty, so only the kubeconfig leads to the cluster."""
     results = _results(shared_cluster.run("check", "--data-dir", str(tmp_path), "-o", "json"))
     assert set(results.values()) == {"ok"}, results
@@ -49,7 +49,9 @@ def test_remote_cluster(shared_cluster: Cluster, tmp_path: Path) -> None:
     assert shared_cluster.run("check", "--data-dir", str(tmp_path)).endswith("\nall is well\n")
 
 
-def test_problems_are_reported_with_their_remedies(shared_cluster: Cluster, tmp_path: Path) -> None:
+def test_problems_are_reported_with_their_remedies(
+    shared_cluster: HollowCluster, tmp_path: Path
+) -> None:
     kubeconfig = tmp_path / "open.kubeconfig"
     kubeconfig.write_bytes(shared_cluster.kubeconfig.read_bytes())
     kubeconfig.chmod(0o644)
@@ -74,14 +76,16 @@ def test_problems_are_reported_with_their_remedies(shared_cluster: Cluster, tmp_
     assert result.lines[-1] == "1 failure, 2 warnings"
 
 
-def test_latest_backup_is_reported(shared_cluster: Cluster, tmp_path: Path) -> None:
+def test_latest_backup_is_reported(shared_cluster: HollowCluster, tmp_path: Path) -> None:
     shared_cluster.run("backup", "save", str(tmp_path / "one.backup"))
     tree = yaml.safe_load(shared_cluster.run("check", "--data-dir", str(tmp_path), "-o", "yaml"))
     (backup_check,) = (check for check in tree["checks"] if check["check"] == "backup")
     assert backup_check["found"].startswith("the newest is ")
 
 
-def test_a_backup_file_does_not_count_for_data(shared_cluster: Cluster, tmp_path: Path) -> None:
+def test_a_backup_file_does_not_count_for_data(
+    shared_cluster: HollowCluster, tmp_path: Path
+) -> None:
     def result() -> str:
         checks = shared_cluster.run("check", "--data-dir", str(tmp_path), "-o", "json")
         return _results(checks)["backup"]
@@ -98,7 +102,7 @@ def test_a_backup_file_does_not_count_for_data(shared_cluster: Cluster, tmp_path
     assert result() == "ok"
 
 
-def test_preflight_check_reports_a_port_in_use(shared_cluster: Cluster) -> None:
+def test_preflight_check_reports_a_port_in_use(shared_cluster: HollowCluster) -> None:
     flags = ("--before", "control", "--data-dir", "/nowhere")
     result = shared_cluster.attempt("check", *flags, "--port", str(shared_cluster.port))
     assert result.code == 1
@@ -106,7 +110,7 @@ def test_preflight_check_reports_a_port_in_use(shared_cluster: Cluster) -> None:
     assert "control nodes" not in result.out
 
 
-def test_a_cluster_that_cannot_be_reached(shared_cluster: Cluster, tmp_path: Path) -> None:
+def test_a_cluster_that_cannot_be_reached(shared_cluster: HollowCluster, tmp_path: Path) -> None:
     tree = yaml.safe_load(shared_cluster.kubeconfig.read_text())
     tree["clusters"][0]["cluster"]["extensions"][0]["extension"]["endpoints"] = ["127.0.0.1:1"]
     kubeconfig = tmp_path / "lost.kubeconfig"
@@ -120,7 +124,7 @@ def test_a_cluster_that_cannot_be_reached(shared_cluster: Cluster, tmp_path: Pat
     assert "→ check that `holdfast control` is running" in result.out
 
 
-def test_invalid_flags_are_rejected(shared_cluster: Cluster, tmp_path: Path) -> None:
+def test_invalid_flags_are_rejected(shared_cluster: HollowCluster, tmp_path: Path) -> None:
     assert "--port" in shared_cluster.refused("check", "--port", "7000", code=2)
     assert "'pod'" in shared_cluster.refused("check", "--before", "pod", code=2)
     stderr = shared_cluster.refused("check", "--kubeconfig", str(tmp_path / "none"))
@@ -136,7 +140,7 @@ def test_the_tools_are_those_that_bin_holdfast_installs() -> None:
 
 
 def test_node_check_is_skipped_for_a_user_who_may_not_list_nodes(
-    shared_cluster: Cluster, tmp_path: Path
+    shared_cluster: HollowCluster, tmp_path: Path
 ) -> None:
     team = shared_cluster.inside("check-team")
     team.run("create", "serviceaccount", "developer")
@@ -160,7 +164,7 @@ def test_node_check_is_skipped_for_a_user_who_may_not_list_nodes(
 
 
 def test_check_sees_what_the_impersonated_user_would(
-    shared_cluster: Cluster, tmp_path: Path
+    shared_cluster: HollowCluster, tmp_path: Path
 ) -> None:
     results = _results(
         shared_cluster.run("check", "--as=jane", "--data-dir", str(tmp_path), "-o", "json")
@@ -172,7 +176,7 @@ def test_check_sees_what_the_impersonated_user_would(
 
 
 def test_a_busy_machine_does_not_fail_a_working_control_node(
-    shared_cluster: Cluster, tmp_path: Path
+    shared_cluster: HollowCluster, tmp_path: Path
 ) -> None:
     async def starve_the_others(_scope: object) -> None:
         for _ in range(3):

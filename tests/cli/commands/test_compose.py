@@ -10,8 +10,9 @@ from typing import Any
 import pytest
 
 from tests.cli import objects
-from tests.cli.harness import Cluster
+from tests.cli.commands.editor import EDITOR
 from tests.features.compose import corpus
+from tests.support.hollow_cluster import HollowCluster
 
 PROJECT = """
 name: shop
@@ -22,31 +23,26 @@ services:
 volumes: {data: }
 configs: {motd: {content: hello}}
 """
-EDITOR = """
-apiVersion: rbac.authorization.k8s.io/v1
-kind: RoleBinding
-metadata: {name: dev}
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: edit}
-subjects: [{apiGroup: rbac.authorization.k8s.io, kind: User, name: dev}]
-"""
 KINDS = "deployments,services,configmaps,networkpolicies,pvc"
 
 
-def _names(cluster: Cluster) -> set[str]:
+def _names(cluster: HollowCluster) -> set[str]:
     """Return the objects, without the copies of configuration that workloads own."""
     names = cluster.run("get", KINDS, "-o", "name").split()
     return {name for name in names if not name.startswith("configmap/shop-motd-")}
 
 
 @pytest.mark.parametrize("name", corpus.PROJECTS)
-def test_the_converted_objects_are_accepted(local_cluster: Cluster, name: str) -> None:
+def test_the_converted_objects_are_accepted(local_cluster: HollowCluster, name: str) -> None:
     directory = f"--project-directory={corpus.ROOT / name}"
     text = local_cluster.run("compose", directory, "convert", "-n", local_cluster.namespace)
     lines = local_cluster.run("apply", "--dry-run=server", "-f", "-", stdin=text).splitlines()
     assert len(lines) == len(re.findall("^kind: ", text, re.MULTILINE)) > 0
 
 
-def test_convert_adds_the_namespace_and_says_that_it_prints_secrets(local_cluster: Cluster) -> None:
+def test_convert_adds_the_namespace_and_says_that_it_prints_secrets(
+    local_cluster: HollowCluster,
+) -> None:
     file = corpus.ROOT / "projects/turnstile/compose.yaml"
     result = local_cluster.attempt("compose", "-f", str(file), "convert")
     assert result.out.startswith("apiVersion: v1\nkind: Namespace\n")
@@ -54,7 +50,9 @@ def test_convert_adds_the_namespace_and_says_that_it_prints_secrets(local_cluste
 
 
 @pytest.mark.timeout(180)
-def test_an_editor_runs_a_project_beside_other_objects(local_cluster: Cluster, files: Path) -> None:
+def test_an_editor_runs_a_project_beside_other_objects(
+    local_cluster: HollowCluster, files: Path
+) -> None:
     cluster = local_cluster.inside("compose-editor")
     cluster.run("apply", "-f", "-", stdin=EDITOR)
     cluster.run("create", "configmap", "other")
@@ -97,7 +95,7 @@ def test_an_editor_runs_a_project_beside_other_objects(local_cluster: Cluster, f
 
 @pytest.mark.timeout(180)
 def test_down_deletes_only_the_volumes_that_docker_would(
-    local_cluster: Cluster, files: Path
+    local_cluster: HollowCluster, files: Path
 ) -> None:
     cluster = local_cluster.inside("compose-volumes")
     compose = ("compose", "-p", "p", "-f", "compose.yaml", "-n", cluster.namespace)
@@ -124,7 +122,7 @@ def test_down_deletes_only_the_volumes_that_docker_would(
 
 
 @pytest.mark.timeout(180)
-def test_published_ports_follow_the_file(local_cluster: Cluster, files: Path) -> None:
+def test_published_ports_follow_the_file(local_cluster: HollowCluster, files: Path) -> None:
     cluster = local_cluster.inside("compose-ports")
     path = "jsonpath={.spec.template.spec.containers[0].ports[*].hostPort}"
     for ports in ([], ["7001:53", "7002:53/udp"], ["7001:53", "7003:53/udp"], ["7003:53/udp"]):
@@ -138,7 +136,7 @@ def test_published_ports_follow_the_file(local_cluster: Cluster, files: Path) ->
 
 
 @pytest.mark.timeout(180)
-def test_a_volume_grows_and_never_shrinks(local_cluster: Cluster, files: Path) -> None:
+def test_a_volume_grows_and_never_shrinks(local_cluster: HollowCluster, files: Path) -> None:
     cluster = local_cluster.inside("compose-sizes")
     up = ("compose", "up", "--wait", "-n", cluster.namespace)
 
@@ -169,7 +167,7 @@ def test_a_volume_grows_and_never_shrinks(local_cluster: Cluster, files: Path) -
     assert size() == "20Gi"
 
 
-def test_an_invalid_dns_alias_is_rejected(local_cluster: Cluster) -> None:
+def test_an_invalid_dns_alias_is_rejected(local_cluster: HollowCluster) -> None:
     metadata = {"name": "db", "annotations": {"holdfast.dev/dns-aliases": "my_db,a..b"}}
     service = {"apiVersion": "v1", "kind": "Service", "metadata": metadata}
     text = json.dumps(service | {"spec": {"clusterIP": "None"}})
@@ -177,7 +175,7 @@ def test_an_invalid_dns_alias_is_rejected(local_cluster: Cluster) -> None:
     assert "metadata.annotations[holdfast.dev/dns-aliases]" in error
 
 
-def test_up_does_not_take_over_an_object(local_cluster: Cluster, files: Path) -> None:
+def test_up_does_not_take_over_an_object(local_cluster: HollowCluster, files: Path) -> None:
     cluster = local_cluster.inside("compose-taken")
     cluster.run("create", "configmap", "shop-motd")
     (files / "compose.yaml").write_text(PROJECT)
@@ -187,7 +185,7 @@ def test_up_does_not_take_over_an_object(local_cluster: Cluster, files: Path) ->
 
 
 def test_without_a_builder_nothing_is_changed(
-    local_cluster: Cluster, files: Path, monkeypatch: pytest.MonkeyPatch
+    local_cluster: HollowCluster, files: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PATH", str(files))
     (files / "compose.yaml").write_text("services: {web: {build: .}}")
@@ -197,7 +195,7 @@ def test_without_a_builder_nothing_is_changed(
 
 
 @pytest.mark.timeout(180)
-def test_each_flag_of_up_applies_a_changed_file(local_cluster: Cluster, files: Path) -> None:
+def test_each_flag_of_up_applies_a_changed_file(local_cluster: HollowCluster, files: Path) -> None:
     cluster = local_cluster.inside("compose-flags")
     node = cluster.run("get", "nodes", "-o=jsonpath={.items[0].metadata.name}")
     (files / "page").write_text("text")
@@ -242,7 +240,7 @@ services:
 
 @pytest.mark.timeout(180)
 def test_a_service_moves_into_the_pod_whose_network_it_names(
-    local_cluster: Cluster, files: Path
+    local_cluster: HollowCluster, files: Path
 ) -> None:
     cluster = local_cluster.inside("compose-vpn")
     compose = ("compose", "-n", cluster.namespace)

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from tests.cli.commands.test_compose import EDITOR
-from tests.cli.harness import NODES, Cluster
+from tests.cli.commands.editor import EDITOR
+from tests.support.hollow_cluster import NODES, HollowCluster
 
 pytestmark = pytest.mark.timeout(180)
 
@@ -20,7 +20,7 @@ pytestmark = pytest.mark.timeout(180)
 class EditorProject:
     """A project in the working directory, run by a user who may not list nodes."""
 
-    cluster: Cluster
+    cluster: HollowCluster
 
     def write(self, **services: dict[str, Any]) -> None:
         complete = {name: {"image": "app"} | service for name, service in services.items()}
@@ -43,7 +43,7 @@ class EditorProject:
 
 
 @pytest.fixture
-def project(local_cluster: Cluster, files: Path) -> Iterator[EditorProject]:
+def project(local_cluster: HollowCluster, files: Path) -> Iterator[EditorProject]:
     cluster = local_cluster.inside(files.name.replace("_", "-"))
     cluster.run("apply", "-f", "-", stdin=EDITOR)
     yield EditorProject(cluster)

@@ -4,39 +4,20 @@ from __future__ import annotations
 
 import pytest
 
-from tests.cli.harness import Cluster
+from tests.cli.objects import MANIFESTS
+from tests.support.hollow_cluster import HollowCluster
 
 pytestmark = pytest.mark.timeout(180)
 
-MANIFESTS = """
-apiVersion: apps/v1
-kind: Deployment
-metadata:
-  name: web
-  annotations: {holdfast.dev/roll-on-change: "true"}
-spec:
-  selector: {matchLabels: {app: web}}
-  template:
-    metadata: {labels: {app: web}}
-    spec:
-      terminationGracePeriodSeconds: 0
-      containers: [{name: c, image: "web:1", envFrom: [{configMapRef: {name: settings}}]}]
----
-apiVersion: v1
-kind: ConfigMap
-metadata: {name: settings}
-data: {COLOR: %s}
-"""
 
-
-def rolled_out_color(cluster: Cluster) -> str:
+def rolled_out_color(cluster: HollowCluster) -> str:
     cluster.run("rollout", "status", "deployment/web", "--timeout=60s")
     path = "{.items[?(@.spec.replicas==1)].spec.template.spec.containers[0].envFrom[0]..name}"
     copy = cluster.run("get", "replicasets", "-o", f"jsonpath={path}").strip()
     return cluster.run("get", "configmap", copy, "-o", "jsonpath={.data.COLOR}").strip()
 
 
-def test_a_change_is_planned_explained_and_undone(local_cluster: Cluster) -> None:
+def test_a_change_is_planned_explained_and_undone(local_cluster: HollowCluster) -> None:
     run = local_cluster.run
     run("apply", "-f", "-", stdin=MANIFESTS % "red")
     assert rolled_out_color(local_cluster) == "red"
@@ -48,7 +29,7 @@ def test_a_change_is_planned_explained_and_undone(local_cluster: Cluster) -> Non
         assert "configmap/settings changed" in run(*command, "deployment/web")
 
 
-def test_undo_twice_and_apply_again(local_cluster: Cluster) -> None:
+def test_undo_twice_and_apply_again(local_cluster: HollowCluster) -> None:
     cluster = local_cluster.inside(f"{local_cluster.namespace}-undo")
     apply = ("apply", "--server-side", "--force-conflicts", "-f", "-")
     cluster.run(*apply, stdin=MANIFESTS % "red")

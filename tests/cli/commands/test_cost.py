@@ -11,25 +11,25 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.rpc.v1.usage_pb2 import Amounts
 from holdfast.cli.output.cost import CostReport
 from tests.cli import objects
-from tests.cli.commands.test_namespace_users import BINDING
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
+from tests.support.manifests import BINDING
 
 
 @pytest.fixture
-def priced(web: Cluster) -> Iterator[Cluster]:
+def priced(web: HollowCluster) -> Iterator[HollowCluster]:
     web.run("annotate", "node", "--all", "holdfast.dev/cost=$110/h")
     yield web
     web.run("annotate", "node", "--all", "holdfast.dev/cost-")
 
 
-def test_without_prices_the_command_says_how_to_set_them(web: Cluster) -> None:
+def test_without_prices_the_command_says_how_to_set_them(web: HollowCluster) -> None:
     result = web.attempt("cost", "-n", web.namespace)
     assert result.lines[1].split()[:3] == [web.namespace, "2", "100m"]
     assert "no node has a price; set one with: holdfast annotate node --all" in result.err
     assert "label=KEY" in web.refused("cost", "--by", "label", code=2)
 
 
-def test_prices_appear_in_cost_describe_and_plan(priced: Cluster) -> None:
+def test_prices_appear_in_cost_describe_and_plan(priced: HollowCluster) -> None:
     arguments = ("cost", "-n", priced.namespace, "--by", "workload", "-o", "json")
     (item,) = json.loads(priced.eventually('"cpuMillicores": 50,', *arguments))["items"]
     assert item["name"] == f"{priced.namespace}/deployment/web"
@@ -41,7 +41,7 @@ def test_prices_appear_in_cost_describe_and_plan(priced: Cluster) -> None:
     assert "Cost: -" in priced.run("plan", "--delete", "-f", "-", stdin=manifest)
 
 
-def test_a_user_of_one_namespace_sees_its_requests(priced: Cluster) -> None:
+def test_a_user_of_one_namespace_sees_its_requests(priced: HollowCluster) -> None:
     priced.run(
         "apply", "-f", "-", stdin=BINDING.format(user="editor", kind="ClusterRole", role="edit")
     )
@@ -53,7 +53,7 @@ def test_a_user_of_one_namespace_sees_its_requests(priced: Cluster) -> None:
     assert "Cost:" not in priced.run("plan", "--as=editor", "-f", "-", stdin=manifest)
 
 
-def test_mistaken_prices_are_reported(local_cluster: Cluster) -> None:
+def test_mistaken_prices_are_reported(local_cluster: HollowCluster) -> None:
     error = local_cluster.refused("annotate", "node", "node-0", "holdfast.dev/cost=3$/week")
     assert "metadata.annotations[holdfast.dev/cost]" in error
     assert "0.12USD-per-h" in local_cluster.refused(

@@ -10,12 +10,12 @@ from __future__ import annotations
 import json
 
 from tests.cli import objects
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
 
 DEFINITION = "ferries.harbor.example.com"
 
 
-def test_custom_resource_lifecycle(local_cluster: Cluster) -> None:
+def test_custom_resource_lifecycle(local_cluster: HollowCluster) -> None:
     team = local_cluster.inside("harbor-team")
     manifests = objects.FERRIES + "---\n" + objects.ferry("one")
     assert "Objects: 2 created" in team.run("plan", "-f", "-", stdin=manifests)

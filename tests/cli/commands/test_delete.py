@@ -22,12 +22,14 @@ from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.bulk.deletions import BulkDeleteOptions, DeleteTarget
 from holdfast.api.client import Client, Event
 from tests.cli import objects
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
 
 CONFIG_MAP_COUNT = 150
 
 
-def test_a_namespace_and_its_contents_in_one_file(local_cluster: Cluster, files: Path) -> None:
+def test_a_namespace_and_its_contents_in_one_file(
+    local_cluster: HollowCluster, files: Path
+) -> None:
     config_maps = [
         objects.config(f"c{n}").replace("\ndata", "\n  namespace: whole\ndata")
         for n in range(CONFIG_MAP_COUNT)
@@ -41,14 +43,14 @@ def test_a_namespace_and_its_contents_in_one_file(local_cluster: Cluster, files:
     assert local_cluster.run("delete", "-f", "whole.yaml", "--ignore-not-found") == ""
 
 
-def test_owners_and_dependents_together(web: Cluster) -> None:
+def test_owners_and_dependents_together(web: HollowCluster) -> None:
     resources = "deployments,replicasets,pods,services,endpointslices"
     text = web.run("get", resources, "-o", "yaml")
     web.run("delete", "-f", "-", stdin=text)
     assert "web" not in web.run("get", resources, "-o", "name")
 
 
-def test_missing_objects_are_reported(local_cluster: Cluster) -> None:
+def test_missing_objects_are_reported(local_cluster: HollowCluster) -> None:
     local_cluster.run("create", "-f", "-", stdin=objects.config("there"))
     result = local_cluster.attempt("delete", "cm", "there", "never")
     assert (result.code, result.out) == (1, "configmap/there deleted\n")
@@ -66,14 +68,14 @@ class WatchCountingClient(Client):
             yield batch
 
 
-def test_waiting_for_deletions_uses_one_watch_per_kind(local_cluster: Cluster) -> None:
+def test_waiting_for_deletions_uses_one_watch_per_kind(local_cluster: HollowCluster) -> None:
     names = [f"gone-{number}" for number in range(20)]
     local_cluster.run("apply", "-f", "-", stdin="---\n".join(map(objects.pod, names)))
     asyncio.run(_delete_pods(local_cluster, names))
     assert "gone" not in local_cluster.run("get", "pods", "-o", "name")
 
 
-async def _delete_pods(cluster: Cluster, names: list[str]) -> None:
+async def _delete_pods(cluster: HollowCluster, names: list[str]) -> None:
     pods = kinds.by_resource("pods")
     targets = [DeleteTarget(pods, cluster.namespace, name) for name in names]
     deleted: list[BulkKey] = []

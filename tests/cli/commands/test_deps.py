@@ -7,18 +7,18 @@ from typing import Any
 
 import pytest
 
-from tests.cli.harness import Cluster
 from tests.features.dependencies.manifests import service, workload
+from tests.support.hollow_cluster import HollowCluster
 
 
-def _apply(cluster: Cluster, kind: str, manifest: dict[str, Any]) -> None:
+def _apply(cluster: HollowCluster, kind: str, manifest: dict[str, Any]) -> None:
     del manifest["metadata"]["namespace"]
     manifest |= {"apiVersion": "v1" if kind == "Service" else "apps/v1", "kind": kind}
     cluster.run("apply", "-f", "-", stdin=json.dumps(manifest))
 
 
 @pytest.mark.timeout(180)
-def test_the_wait_is_shown_and_ends(local_cluster: Cluster) -> None:
+def test_the_wait_is_shown_and_ends(local_cluster: HollowCluster) -> None:
     _apply(local_cluster, "Deployment", workload("web", "svc/api, deploy/db:started"))
     _apply(local_cluster, "Service", service("api"))
     _apply(local_cluster, "Deployment", workload("api", "deploy/db"))
@@ -43,6 +43,6 @@ def test_the_wait_is_shown_and_ends(local_cluster: Cluster) -> None:
     ]
 
 
-def test_invalid_arguments_are_rejected(local_cluster: Cluster) -> None:
+def test_invalid_arguments_are_rejected(local_cluster: HollowCluster) -> None:
     assert local_cluster.refused("deps", "pod/none") == 'pods "none" not found'
     assert "have no dependencies" in local_cluster.refused("deps", "node/a", code=2)

@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from holdfast.api import kinds
 from holdfast.api.kinds import Kind
 from tests.cli import objects
-from tests.cli.harness import Cluster, cluster
+from tests.support.hollow_cluster import HollowCluster, hollow_cluster
 
 STORED = {kind.kind: kind for kind in kinds.all_kinds() if kind.built and "get" in kind.verbs}
 NOT_STORED = [kind for kind in kinds.all_kinds() if kind.kind not in STORED]
@@ -51,9 +51,9 @@ MANIFEST = yaml.safe_dump_all(SAMPLES.values())
 
 
 @pytest.fixture(scope="module")
-def applied(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Cluster, str]]:
+def applied(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[HollowCluster, str]]:
     """Yield a separate cluster with all samples applied, and the output of `plan` before that."""
-    with cluster(tmp_path_factory.mktemp("kinds")) as instance:
+    with hollow_cluster(tmp_path_factory.mktemp("kinds")) as instance:
         planned = instance.attempt("plan", "-f", "-", stdin=MANIFEST)
         instance.run("apply", "-f", "-", stdin=MANIFEST)
         yield instance, planned.out + planned.err
@@ -68,7 +68,7 @@ def test_the_samples_cover_the_table_of_kinds() -> None:
     assert set(SAMPLES) == expected, "add an object of the new kind to every_kind.yaml"
 
 
-def test_plan_creates_keeps_and_changes_every_kind(applied: tuple[Cluster, str]) -> None:
+def test_plan_creates_keeps_and_changes_every_kind(applied: tuple[HollowCluster, str]) -> None:
     test_cluster, plan_output = applied
     assert "error: " not in plan_output
     assert f"Objects: {len(SAMPLES)} created, 0 changed, 0 unchanged" in plan_output
@@ -83,7 +83,9 @@ def test_plan_creates_keeps_and_changes_every_kind(applied: tuple[Cluster, str])
 
 
 @pytest.mark.parametrize("kind", SAMPLES)
-def test_why_and_describe_work_for_every_kind(applied: tuple[Cluster, str], kind: str) -> None:
+def test_why_and_describe_work_for_every_kind(
+    applied: tuple[HollowCluster, str], kind: str
+) -> None:
     test_cluster, _ = applied
     name = SAMPLES[kind]["metadata"]["name"]
     resource = STORED[kind].resource if kind in STORED else kind.lower()
@@ -96,7 +98,7 @@ def test_why_and_describe_work_for_every_kind(applied: tuple[Cluster, str], kind
 
 @pytest.mark.parametrize("kind", NOT_STORED, ids=lambda kind: kind.kind)
 def test_kinds_that_are_not_stored_get_a_clear_error(
-    applied: tuple[Cluster, str], kind: Kind
+    applied: tuple[HollowCluster, str], kind: Kind
 ) -> None:
     test_cluster, _ = applied
     expected = "can only be created" if kind.built else "is not supported yet"

@@ -19,7 +19,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
 
 WAIT_S = 30.0
 
@@ -32,7 +32,7 @@ class TerminalSession:
     command started, and `after` returns its present settings.
     """
 
-    def __init__(self, local_cluster: Cluster, *arguments: str) -> None:
+    def __init__(self, local_cluster: HollowCluster, *arguments: str) -> None:
         self.keys, self._slave_fd = pty.openpty()
         self.before = termios.tcgetattr(self._slave_fd)
         argv = [sys.executable, "-m", "holdfast.cli.main", *arguments]
@@ -68,7 +68,7 @@ class TerminalSession:
 
 
 @pytest.fixture
-def exec_session(web: Cluster) -> Iterator[TerminalSession]:
+def exec_session(web: HollowCluster) -> Iterator[TerminalSession]:
     """Yield an interactive `exec` session that runs `cat`."""
     session = TerminalSession(web, "exec", "-it", "deployment/web", "--", "cat")
     with contextlib.closing(session):
@@ -92,7 +92,7 @@ def test_keys_are_forwarded_and_the_terminal_is_restored(exec_session: TerminalS
     exec_session.expect("\x1b[?1049l")
 
 
-def test_exec_ends_when_stdin_reaches_eof(web: Cluster, tmp_path: Path) -> None:
+def test_exec_ends_when_stdin_reaches_eof(web: HollowCluster, tmp_path: Path) -> None:
     data = os.urandom(3_000_000)
     (tmp_path / "dump").write_bytes(data)
     argv = [sys.executable, "-m", "holdfast.cli.main", "exec", "-i", "deployment/web", "--", "cat"]
@@ -104,7 +104,7 @@ def test_exec_ends_when_stdin_reaches_eof(web: Cluster, tmp_path: Path) -> None:
     assert result.stdout == data
 
 
-def test_tty_flag_warns_if_stdin_is_a_pipe(web: Cluster) -> None:
+def test_tty_flag_warns_if_stdin_is_a_pipe(web: HollowCluster) -> None:
     argv = [sys.executable, "-m", "holdfast.cli.main", "exec", "-it", "deployment/web", "--", "cat"]
     result = subprocess.run(
         argv, env=web.environment, input=b"x", capture_output=True, timeout=WAIT_S

@@ -7,13 +7,13 @@ from __future__ import annotations
 
 import json
 
-from tests.cli.harness import Cluster
 from tests.features.gateway.controllers.ingress.cluster import ingress, ingress_class
+from tests.support.hollow_cluster import HollowCluster
 
 EXPOSE = ("expose", "deployment/web")
 
 
-def test_the_service_is_reused_and_the_ingress_created(web: Cluster) -> None:
+def test_the_service_is_reused_and_the_ingress_created(web: HollowCluster) -> None:
     flags = ("--host=shop.example", "--path=/cart", "--issuer=cluster-ca")
     lines = web.run(*EXPOSE, *flags).splitlines()
     assert lines[:2] == ["service/web unchanged", "ingress.networking.k8s.io/web created"]
@@ -29,7 +29,7 @@ def test_the_service_is_reused_and_the_ingress_created(web: Cluster) -> None:
     web.run("delete", "ingress/web")
 
 
-def test_both_objects_are_created_or_neither(web: Cluster) -> None:
+def test_both_objects_are_created_or_neither(web: HollowCluster) -> None:
     new = (*EXPOSE, "--name=new", "--port=80", "--host=new.example")
     both = "service/new\ningress.networking.k8s.io/new\n"
     for mode in ("client", "server"):
@@ -43,7 +43,7 @@ def test_both_objects_are_created_or_neither(web: Cluster) -> None:
     web.run("delete", "ingress/new")
 
 
-def test_the_new_service_is_not_reported_as_missing(web: Cluster) -> None:
+def test_the_new_service_is_not_reported_as_missing(web: HollowCluster) -> None:
     for mode in ("server", "none"):
         result = web.attempt(
             *EXPOSE,
@@ -57,7 +57,7 @@ def test_the_new_service_is_not_reported_as_missing(web: Cluster) -> None:
     web.run("delete", "service/quiet", "ingress/quiet")
 
 
-def test_bad_flags_and_a_service_that_does_not_fit(web: Cluster) -> None:
+def test_bad_flags_and_a_service_that_does_not_fit(web: HollowCluster) -> None:
     host = "--host=shop.example"
     assert "has other ports: give --name" in web.refused(*EXPOSE, host, "--port=9")
     assert "selects other pods" in web.refused(*EXPOSE, host, "--port=80", "--selector=a=b")
@@ -66,7 +66,7 @@ def test_bad_flags_and_a_service_that_does_not_fit(web: Cluster) -> None:
     assert "not a lowercase DNS name" in web.refused(*EXPOSE, "--host=http://a.example", code=2)
 
 
-def test_apply_warns_about_an_unsupported_annotation(web: Cluster) -> None:
+def test_apply_warns_about_an_unsupported_annotation(web: HollowCluster) -> None:
     def manifest(kind: str, tree: dict[str, object]) -> str:
         return json.dumps({"apiVersion": "networking.k8s.io/v1", "kind": kind} | tree)
 

@@ -8,17 +8,17 @@ from pathlib import Path
 import pytest
 
 from holdfast.api.objects.applysets import PART_OF
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
 
 APPLY = ("apply", "-f", "web.json", "--applyset=web", "--prune")
 DEPLOYMENTS = {"apply": APPLY, "server": (*APPLY, "--server-side"), "compose": ("compose",)}
 
 
-def _labels(cluster: Cluster, name: str) -> dict[str, str]:
+def _labels(cluster: HollowCluster, name: str) -> dict[str, str]:
     return json.loads(cluster.run("get", name, "-ojson"))["metadata"].get("labels", {})
 
 
-def _write_files(cluster: Cluster, files: Path, service: str) -> None:
+def _write_files(cluster: HollowCluster, files: Path, service: str) -> None:
     """Describe the Deployment "web" and a Service, as manifests and as a Compose project."""
     items = [
         json.loads(cluster.run("create", *words, "--dry-run=client", "-ojson"))
@@ -36,7 +36,7 @@ def _write_files(cluster: Cluster, files: Path, service: str) -> None:
 
 @pytest.mark.timeout(180)
 @pytest.mark.parametrize("tool", DEPLOYMENTS)
-def test_exposed_hosts_survive(local_cluster: Cluster, files: Path, tool: str) -> None:
+def test_exposed_hosts_survive(local_cluster: HollowCluster, files: Path, tool: str) -> None:
     cluster, deploy = local_cluster.inside(f"redeploy-{tool}"), DEPLOYMENTS[tool]
     if tool == "compose":
         deploy += ("-p", cluster.namespace, "up", "-d")
@@ -61,7 +61,7 @@ def test_exposed_hosts_survive(local_cluster: Cluster, files: Path, tool: str) -
     cluster.run("delete", "namespace", cluster.namespace, "--wait=false")
 
 
-def test_a_debug_copy_is_not_pruned(local_cluster: Cluster, files: Path) -> None:
+def test_a_debug_copy_is_not_pruned(local_cluster: HollowCluster, files: Path) -> None:
     cluster = local_cluster.inside("redeploy-debug")
     pod = cluster.run("run", "web", "--image=web", "--dry-run=client", "-ojson")
     (files / "web.json").write_text(pod)

@@ -24,7 +24,7 @@ from holdfast.control.access.ca import open_ca
 from holdfast.control.features.federation.federation_tokens import MemberTokenSource, signing_key
 from holdfast.control.features.federation.links import SERVICE, endpoint_of
 from tests.cli.federated import FederatedClusters, federated_clusters
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
 
 pytestmark = pytest.mark.timeout(600)  # The first test starts two clusters.
 
@@ -75,7 +75,7 @@ def test_refusals(clusters: FederatedClusters, cluster: str, words: str, expecte
 
 
 def test_a_cluster_that_cannot_join_is_told_why_and_unchanged(
-    clusters: FederatedClusters, local_cluster: Cluster
+    clusters: FederatedClusters, local_cluster: HollowCluster
 ) -> None:
     eu, outsider = clusters["eu"], local_cluster
     token = eu.run("federation", "token")
@@ -91,7 +91,7 @@ def test_a_cluster_that_cannot_join_is_told_why_and_unchanged(
     assert "asia" not in eu.run("federation", "list")
 
 
-async def _members(cluster: Cluster) -> list[Any]:
+async def _members(cluster: HollowCluster) -> list[Any]:
     async with Client.connect(kubeconfig.load((cluster.kubeconfig,))) as admin:
         return list((await admin.list(federation.RESOURCE)).objects)
 

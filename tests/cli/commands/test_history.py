@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
 
 pytestmark = pytest.mark.timeout(120)
 
@@ -52,12 +52,12 @@ spec:
 DIAL = "{apiVersion: history.example/v1, kind: Dial, metadata: {name: volume}, spec: {level: %d}}"
 
 
-def deploy(cluster: Cluster, name: str) -> None:
+def deploy(cluster: HollowCluster, name: str) -> None:
     cluster.run("apply", "-f", "-", stdin=DEPLOYMENT % (name, name, name))
     cluster.run("rollout", "status", f"deployment/{name}", "--timeout=60s")
 
 
-def changes(cluster: Cluster, *arguments: str) -> list[dict]:
+def changes(cluster: HollowCluster, *arguments: str) -> list[dict]:
     return json.loads(cluster.run(*arguments, "-o", "json"))["changes"]
 
 

@@ -11,10 +11,10 @@ from pathlib import Path
 
 from holdfast.api import build_info
 from holdfast.api.tls import tokens
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
 
 
-def test_the_only_member_is_the_leader(shared_cluster: Cluster) -> None:
+def test_the_only_member_is_the_leader(shared_cluster: HollowCluster) -> None:
     header, row = shared_cluster.run("member", "list").splitlines()
     assert header.split() == ["NAME", "ID", "ROLE", "MATCHED", "PEER", "ENDPOINTS", "VERSION"]
     name, identifier, role, *_ = row.split()
@@ -24,7 +24,7 @@ def test_the_only_member_is_the_leader(shared_cluster: Cluster) -> None:
     assert "control-1" in shared_cluster.run("cluster", "status")
 
 
-def test_impossible_membership_changes_are_rejected(shared_cluster: Cluster) -> None:
+def test_impossible_membership_changes_are_rejected(shared_cluster: HollowCluster) -> None:
     assert "is the only voter" in shared_cluster.refused("member", "remove", "control-1")
     assert "is already a voter" in shared_cluster.refused("member", "promote", "control-1")
     for verb in ("remove", "promote", "transfer"):
@@ -35,7 +35,7 @@ def test_impossible_membership_changes_are_rejected(shared_cluster: Cluster) -> 
     )
 
 
-def test_member_add_prints_a_join_command(shared_cluster: Cluster) -> None:
+def test_member_add_prints_a_join_command(shared_cluster: HollowCluster) -> None:
     result = shared_cluster.attempt("member", "add", "--ttl", "10m")
     command = result.lines[-1]
     target = tokens.parse_target(command.split("--join ")[1])
@@ -47,7 +47,9 @@ def test_member_add_prints_a_join_command(shared_cluster: Cluster) -> None:
     shared_cluster.run("token", "revoke", target.token.id)
 
 
-def test_recover_needs_a_flag_and_a_confirmation(shared_cluster: Cluster, tmp_path: Path) -> None:
+def test_recover_needs_a_flag_and_a_confirmation(
+    shared_cluster: HollowCluster, tmp_path: Path
+) -> None:
     flags = ("--data-dir", str(tmp_path))
     assert "--force-new-cluster" in shared_cluster.refused("recover", *flags, code=2)
     result = shared_cluster.attempt("recover", "--force-new-cluster", *flags, stdin="y\n")
@@ -55,7 +57,7 @@ def test_recover_needs_a_flag_and_a_confirmation(shared_cluster: Cluster, tmp_pa
     assert "must never be" in result.err
 
 
-def test_waiting_until_control_nodes_serve(shared_cluster: Cluster) -> None:
+def test_waiting_until_control_nodes_serve(shared_cluster: HollowCluster) -> None:
     for arguments in ([], ["control-1"], ["--spare", "control-1"]):
         assert shared_cluster.run("member", "wait", *arguments) == ""
     assert 'there is no control node "x"' in shared_cluster.refused("member", "wait", "x")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from importlib import resources
 from pathlib import Path
 
-from tests.cli.harness import cluster
+from tests.support.hollow_cluster import hollow_cluster
 
 EXPORT = "{apiVersion: multicluster.x-k8s.io/v1beta1, kind: ServiceExport, metadata: {name: web}}"
 IMPORTED = """
@@ -22,7 +22,7 @@ spec: {ports: [{port: 80}]}
 
 
 def test_plan_and_why_explain_exports_and_imports(tmp_path: Path) -> None:
-    with cluster(tmp_path) as instance:
+    with hollow_cluster(tmp_path) as instance:
         for plural in ("serviceexports", "serviceimports"):
             definition = (
                 resources.files("holdfast.api.features.federation")

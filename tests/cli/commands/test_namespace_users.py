@@ -5,15 +5,10 @@ from __future__ import annotations
 import pytest
 
 from tests.cli import objects
-from tests.cli.harness import NODES, Cluster
+from tests.support.hollow_cluster import NODES, HollowCluster
+from tests.support.manifests import BINDING
 
 EDITOR, VIEWER, NO_LOGS = "--as=editor", "--as=viewer", "--as=no-logs"
-BINDING = """apiVersion: rbac.authorization.k8s.io/v1
-kind: RoleBinding
-metadata: {{name: {user}}}
-roleRef: {{kind: {kind}, name: {role}}}
-subjects: [{{kind: User, name: {user}}}]
-"""
 POD_READER = """apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: {name: pod-reader}
@@ -31,7 +26,7 @@ def pod_with_host_port(name: str, node: str = "") -> str:
 
 
 @pytest.fixture(scope="module")
-def team(local_cluster: Cluster) -> Cluster:
+def team(local_cluster: HollowCluster) -> HollowCluster:
     """Create the users' roles, and occupy the host port on every node from another namespace."""
     roles = [("editor", "ClusterRole", "edit"), ("viewer", "ClusterRole", "view")]
     roles.append(("no-logs", "Role", "pod-reader"))
@@ -45,7 +40,7 @@ def team(local_cluster: Cluster) -> Cluster:
 
 
 @pytest.mark.parametrize("user", [EDITOR, VIEWER])
-def test_why_names_no_other_namespace_and_no_node(team: Cluster, user: str) -> None:
+def test_why_names_no_other_namespace_and_no_node(team: HollowCluster, user: str) -> None:
     team.run("apply", "-f", "-", stdin=pod_with_host_port("blocked"))
     assert "delete secret-team/hidden-" in team.run("why", "pod/blocked")
     output = team.run("why", "pod/blocked", user)
@@ -55,14 +50,14 @@ def test_why_names_no_other_namespace_and_no_node(team: Cluster, user: str) -> N
         assert hidden_text not in output
 
 
-def test_a_role_in_a_namespace_lets_its_user_read_that_namespace(team: Cluster) -> None:
+def test_a_role_in_a_namespace_lets_its_user_read_that_namespace(team: HollowCluster) -> None:
     team.run("why", f"namespace/{team.namespace}", VIEWER)
     assert team.namespace in team.run("get", "namespace", team.namespace, VIEWER)
     assert "cannot get" in team.refused("get", "namespace", "secret-team", VIEWER)
     assert "cannot delete" in team.refused("delete", "namespace", team.namespace, EDITOR)
 
 
-def test_the_shipped_custom_kinds_need_no_permission_to_list_crds(team: Cluster) -> None:
+def test_the_shipped_custom_kinds_need_no_permission_to_list_crds(team: HollowCluster) -> None:
     snapshot = """apiVersion: snapshot.storage.k8s.io/v1
 kind: VolumeSnapshot
 metadata: {name: early}
@@ -75,14 +70,14 @@ spec: {source: {persistentVolumeClaimName: absent}}
     assert "you may not list CRDs" in team.refused("apply", "-f", "-", EDITOR, stdin=other)
 
 
-def test_why_needs_permission_to_get_the_object(team: Cluster) -> None:
+def test_why_needs_permission_to_get_the_object(team: HollowCluster) -> None:
     for name in ("hidden-0", "absent"):
         assert "cannot get" in team.refused("why", f"pod/{name}", "-n", "secret-team", EDITOR)
     assert "cannot get" in team.refused("why", "node/node-0", EDITOR)
     assert "cannot get" in team.refused("why", "secret/keys", VIEWER)
 
 
-def test_why_shows_logs_only_to_users_who_may_read_them(team: Cluster) -> None:
+def test_why_shows_logs_only_to_users_who_may_read_them(team: HollowCluster) -> None:
     failing = objects.pod("failing") + '    command: ["false"]\n  restartPolicy: Never\n'
     team.run("apply", "-f", "-", stdin=failing)
     output = team.eventually("exit code 1", "why", "pod/failing", VIEWER)
@@ -93,7 +88,7 @@ def test_why_shows_logs_only_to_users_who_may_read_them(team: Cluster) -> None:
     assert "hollow" not in without_logs
 
 
-def test_plan_needs_the_same_permissions_as_apply(team: Cluster) -> None:
+def test_plan_needs_the_same_permissions_as_apply(team: HollowCluster) -> None:
     text = "---\n".join((objects.SECRET, objects.DEPLOYMENT))
     assert f"deployment/web ({team.namespace}): 2 created" in team.run(
         "plan", "-f-", EDITOR, stdin=text
@@ -108,7 +103,7 @@ def test_plan_needs_the_same_permissions_as_apply(team: Cluster) -> None:
     assert "cannot patch" in team.refused("plan", "-f-", VIEWER, stdin=blue)
 
 
-def test_plan_names_no_other_namespace(team: Cluster) -> None:
+def test_plan_names_no_other_namespace(team: HollowCluster) -> None:
     """The plan does not even name the namespace of a pod that would be preempted."""
     urgent = "{apiVersion: scheduling.k8s.io/v1, kind: PriorityClass, metadata: {name: urgent}}"
     team.run("apply", "-f", "-", stdin=urgent.replace("}}", "}, value: 1000}"))
@@ -121,7 +116,7 @@ def test_plan_names_no_other_namespace(team: Cluster) -> None:
     assert "cannot get" in team.refused("plan", "-f-", "-n", "secret-team", EDITOR, stdin=PAUSED)
 
 
-def test_describe_shows_what_the_user_may_see_and_says_what_is_missing(team: Cluster) -> None:
+def test_describe_shows_what_the_user_may_see_and_says_what_is_missing(team: HollowCluster) -> None:
     team.run("apply", "-f", "-", stdin=objects.pod("described"))
     result = team.attempt("describe", "pod/described", NO_LOGS)
     assert (result.code, result.lines[0].split()) == (0, ["Name:", "described"])

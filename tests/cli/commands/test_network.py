@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from holdfast.api.objects.node_network import REPORT
-from tests.cli.harness import Cluster, cluster
+from tests.support.hollow_cluster import HollowCluster, hollow_cluster
 
 MANIFEST = """
 {apiVersion: holdfast.dev/v1, kind: ClusterNetwork, metadata: {name: default},
@@ -17,12 +17,12 @@ MANIFEST = """
 
 
 @pytest.fixture(scope="module")
-def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    with cluster(tmp_path_factory.mktemp("network")) as instance:
+def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[HollowCluster]:
+    with hollow_cluster(tmp_path_factory.mktemp("network")) as instance:
         yield instance
 
 
-def test_encryption_goes_on_and_off(site: Cluster) -> None:
+def test_encryption_goes_on_and_off(site: HollowCluster) -> None:
     assert "no keys to rotate" in site.refused("network", "rotate-keys")
     assert "would change to WireGuard" in site.run("plan", "-f", "-", stdin=MANIFEST)
     site.run("apply", "--wait", "-f", "-", stdin=MANIFEST)
@@ -32,7 +32,7 @@ def test_encryption_goes_on_and_off(site: Cluster) -> None:
     assert site.run("network", "encryption", "none").endswith("encryption is off\n")
 
 
-def test_a_wait_names_its_node_and_revocation_removes_the_report(site: Cluster) -> None:
+def test_a_wait_names_its_node_and_revocation_removes_the_report(site: HollowCluster) -> None:
     site.run("create", "-f", "-", stdin="{apiVersion: v1, kind: Node, metadata: {name: slow}}")
     conditions = [
         {"type": "Ready", "status": "True"},
@@ -52,7 +52,7 @@ def test_a_wait_names_its_node_and_revocation_removes_the_report(site: Cluster) 
     site.run("network", "encryption", "none")
 
 
-def test_check_network_explains_why_it_cannot_measure(site: Cluster) -> None:
+def test_check_network_explains_why_it_cannot_measure(site: HollowCluster) -> None:
     assert "node-0, node-1: the node is simulated" in site.run("check", "network")
     for words in (("network", "node-0", "-ojson"), ("-ojson", "network")):
         assert json.loads(site.run("check", *words))["paths"] == []

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
 
 POLICIES = str(Path(__file__).with_name("chart_policies.yaml"))
 NAME = "app.kubernetes.io/name"
@@ -26,7 +26,7 @@ def pod(name: str, ports: dict[str, int], **labels: str) -> str:
 
 
 @pytest.fixture(scope="module")
-def charts(local_cluster: Cluster) -> Iterator[Cluster]:
+def charts(local_cluster: HollowCluster) -> Iterator[HollowCluster]:
     pods = [
         pod("postgresql", {"tcp-postgresql": 5432}),
         pod("app", {}, **{"postgresql-client": "true"}),
@@ -55,12 +55,14 @@ def charts(local_cluster: Cluster) -> Iterator[Cluster]:
         ("[2001:db8::7]", "pod/argocd-repo-server:8084", "denied by NetworkPolicy"),
     ],
 )
-def test_decisions(charts: Cluster, source: str, destination: str, result: str) -> None:
+def test_decisions(charts: HollowCluster, source: str, destination: str, result: str) -> None:
     lines = charts.run("why", "connection", source, destination).splitlines()
     assert lines[0] == f"{source} -> {destination}: {result}"
 
 
-def test_printed_policies_allow_the_connection_until_they_are_deleted(charts: Cluster) -> None:
+def test_printed_policies_allow_the_connection_until_they_are_deleted(
+    charts: HollowCluster,
+) -> None:
     why_command = ("why", "connection", "postgresql", "pod/argocd-repo-server:8081")
     explanation, _, manifests = charts.run(*why_command).partition("---\n")
     assert explanation.endswith("These policies would allow it:\n")
@@ -78,7 +80,7 @@ def test_printed_policies_allow_the_connection_until_they_are_deleted(charts: Cl
     ]
 
 
-def test_get_describe_and_why_show_a_policy(charts: Cluster) -> None:
+def test_get_describe_and_why_show_a_policy(charts: HollowCluster) -> None:
     header, row = charts.run("get", "netpol", "postgresql").splitlines()
     assert header.split() == ["NAME", "POD-SELECTOR", "AGE"]
     assert row.split()[1] == f"{NAME}=postgresql"
@@ -107,7 +109,7 @@ def test_get_describe_and_why_show_a_policy(charts: Cluster) -> None:
     assert "restricts the ingress and egress of 1 pod" in charts.run("why", "netpol/postgresql")
 
 
-def test_invalid_connections_are_rejected(charts: Cluster) -> None:
+def test_invalid_connections_are_rejected(charts: HollowCluster) -> None:
     def error_of(*words: str, code: int = 1) -> str:
         return charts.refused("why", "connection", *words, code=code)
 

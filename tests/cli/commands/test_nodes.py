@@ -18,11 +18,11 @@ from holdfast.api import kubeconfig
 from holdfast.api.client import Client
 from holdfast.cli.commands import taint
 from tests.cli import objects
-from tests.cli.harness import NODES, Cluster
+from tests.support.hollow_cluster import NODES, HollowCluster
 
 
 @pytest.fixture
-def uncordoned(local_cluster: Cluster) -> Iterator[None]:
+def uncordoned(local_cluster: HollowCluster) -> Iterator[None]:
     """Uncordon the nodes afterwards, even if the test fails, because other tests share them."""
     yield
     for node in NODES:
@@ -30,7 +30,7 @@ def uncordoned(local_cluster: Cluster) -> Iterator[None]:
 
 
 @pytest.mark.usefixtures("uncordoned")
-def test_drain_respects_disruption_budgets(local_cluster: Cluster) -> None:
+def test_drain_respects_disruption_budgets(local_cluster: HollowCluster) -> None:
     local_cluster.run("create", "deployment", "guarded", "--image=web", "--replicas=4")
     local_cluster.run("create", "pdb", "guarded", "--selector=app=guarded", "--min-available=4")
     local_cluster.run("wait", "deployment/guarded", "--for=condition=Available", "--timeout=20s")
@@ -56,7 +56,7 @@ def test_drain_respects_disruption_budgets(local_cluster: Cluster) -> None:
     assert out.splitlines()[-1] == f"node/{node} drained"
 
 
-def _single_replica(cluster: Cluster, name: str) -> tuple[str, ...]:
+def _single_replica(cluster: HollowCluster, name: str) -> tuple[str, ...]:
     """Create a Deployment with one pod, and return the command that drains that pod's node."""
     cluster.run("create", "deployment", name, "--image=web")
     cluster.run("rollout", "status", f"deployment/{name}", "--timeout=30s")
@@ -65,7 +65,9 @@ def _single_replica(cluster: Cluster, name: str) -> tuple[str, ...]:
 
 
 @pytest.mark.usefixtures("uncordoned")
-def test_drain_starts_the_replacement_of_a_single_replica_first(local_cluster: Cluster) -> None:
+def test_drain_starts_the_replacement_of_a_single_replica_first(
+    local_cluster: HollowCluster,
+) -> None:
     drain = _single_replica(local_cluster, "only")
     local_cluster.run("create", "pdb", "veto", "--selector=app=only", "--max-unavailable=0")
     assert "was not drained" in local_cluster.refused(*drain, "--timeout=1s")
@@ -79,7 +81,7 @@ def test_drain_starts_the_replacement_of_a_single_replica_first(local_cluster: C
 @pytest.mark.usefixtures("uncordoned")
 @pytest.mark.parametrize("obstacle", ["cordon", "quota"])
 def test_drain_does_not_wait_for_an_impossible_replacement(
-    local_cluster: Cluster, obstacle: str
+    local_cluster: HollowCluster, obstacle: str
 ) -> None:
     drain = _single_replica(local_cluster, obstacle)
     if obstacle == "cordon":
@@ -94,7 +96,7 @@ def test_drain_does_not_wait_for_an_impossible_replacement(
     assert result.code == 0, result.err
 
 
-def test_create_pdb_needs_min_available_or_max_unavailable(local_cluster: Cluster) -> None:
+def test_create_pdb_needs_min_available_or_max_unavailable(local_cluster: HollowCluster) -> None:
     flags = ("create", "pdb", "other", "--selector=app in (web,api),tier", "--dry-run=server")
     assert "one of --min-available and --max-unavailable" in local_cluster.refused(*flags, code=2)
     spec = local_cluster.run(*flags, "--max-unavailable=50%", "-o", "jsonpath={.spec}")
@@ -102,7 +104,7 @@ def test_create_pdb_needs_min_available_or_max_unavailable(local_cluster: Cluste
     assert "must be" in local_cluster.refused(*flags, "--min-available=many")
 
 
-def test_cordon_and_uncordon(local_cluster: Cluster) -> None:
+def test_cordon_and_uncordon(local_cluster: HollowCluster) -> None:
     assert local_cluster.run("cordon", "node-1") == "node/node-1 cordoned\n"
     assert local_cluster.run("cordon", "node-1") == "node/node-1 already cordoned\n"
     assert "SchedulingDisabled" in local_cluster.run("get", "node", "node-1")
@@ -111,7 +113,7 @@ def test_cordon_and_uncordon(local_cluster: Cluster) -> None:
     assert local_cluster.refused("cordon", "node-9") == 'nodes "node-9" not found'
 
 
-def test_taint_and_untaint(local_cluster: Cluster) -> None:
+def test_taint_and_untaint(local_cluster: HollowCluster) -> None:
     assert (
         local_cluster.run("taint", "node", "node-1", "k=v:PreferNoSchedule")
         == "node/node-1 tainted\n"
@@ -127,7 +129,7 @@ def test_taint_and_untaint(local_cluster: Cluster) -> None:
     )
 
 
-def test_taint_keeps_a_concurrently_added_taint_and_its_time(local_cluster: Cluster) -> None:
+def test_taint_keeps_a_concurrently_added_taint_and_its_time(local_cluster: HollowCluster) -> None:
     other = {"key": "other", "effect": "PreferNoSchedule", "timeAdded": "2020-01-01T00:00:00Z"}
 
     async def taint_a_stale_node() -> None:
@@ -144,7 +146,7 @@ def test_taint_keeps_a_concurrently_added_taint_and_its_time(local_cluster: Clus
     assert {"key": "mine", "effect": "PreferNoSchedule"} in taints
 
 
-def test_drain_needs_force_for_a_pod_without_a_controller(local_cluster: Cluster) -> None:
+def test_drain_needs_force_for_a_pod_without_a_controller(local_cluster: HollowCluster) -> None:
     local_cluster.run("apply", "-f", "-", stdin=objects.pod("alone"))
     local_cluster.run("wait", "pod/alone", "--for=condition=Ready", "--timeout=20s")
     node = local_cluster.run("get", "pod/alone", "-o", "jsonpath={.spec.nodeName}")

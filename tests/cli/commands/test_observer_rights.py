@@ -10,8 +10,8 @@ from collections.abc import Iterator
 import pytest
 import yaml
 
-from tests.cli.harness import Cluster, cluster
-from tests.waiting import until
+from tests.support.hollow_cluster import HollowCluster, hollow_cluster
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.timeout(180)
 
@@ -20,22 +20,22 @@ RBAC = "rbac.authorization.k8s.io/v1"
 
 
 @pytest.fixture(scope="module")
-def audited(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+def audited(tmp_path_factory: pytest.TempPathFactory) -> Iterator[HollowCluster]:
     directory = tmp_path_factory.mktemp("rights")
     (policy := directory / "policy.yaml").write_text(POLICY % "holdfast-admin")
     flags = (f"--audit-policy-file={policy}", f"--audit-log-path={directory / 'audit.log'}")
-    with cluster(directory, *flags) as instance:
+    with hollow_cluster(directory, *flags) as instance:
         yield instance
 
 
-def deploy(namespace: Cluster) -> str:
+def deploy(namespace: HollowCluster) -> str:
     """Roll out the Deployment `web`, and return the name of its pod."""
     namespace.run("create", "deployment", "web", "--image=web")
     namespace.run("rollout", "status", "deployment/web", "--timeout=60s")
     return namespace.run("get", "pods", "-o", "name").strip().removeprefix("pod/")
 
 
-def grant(namespace: Cluster, name: str, subject: dict, **rule: list[str]) -> None:
+def grant(namespace: HollowCluster, name: str, subject: dict, **rule: list[str]) -> None:
     role = {"kind": "Role", "rules": [rule]}
     reference = {"kind": "Role", "name": name}
     binding = {"kind": "RoleBinding", "roleRef": reference, "subjects": [subject]}

@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 
 from tests.cli import objects
-from tests.cli.commands.test_namespace_users import BINDING
-from tests.cli.harness import Cluster, cluster
-from tests.waiting import until
+from tests.support.hollow_cluster import HollowCluster, hollow_cluster
+from tests.support.manifests import BINDING
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.timeout(180)
 
@@ -66,11 +66,11 @@ def directory(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture(scope="module")
-def audited(directory: Path) -> Iterator[Cluster]:
+def audited(directory: Path) -> Iterator[HollowCluster]:
     """Yield a cluster with an audit log, two pods that must not be disrupted, and two users."""
     (policy := directory / "policy.yaml").write_text(AUDIT_POLICY)
     flags = ("--audit-policy-file", str(policy), "--audit-log-path", str(directory / "audit.log"))
-    with cluster(directory, *flags) as instance:
+    with hollow_cluster(directory, *flags) as instance:
         text = "---\n".join((objects.SECRET, objects.DEPLOYMENT, NO_REBOOT, BUDGET))
         instance.run("apply", "-f", "-", stdin=text)
         for user, role in (("editor", "edit"), ("viewer", "view")):
@@ -80,7 +80,7 @@ def audited(directory: Path) -> Iterator[Cluster]:
         yield instance
 
 
-def test_a_failure_is_shown_explained_and_audited(audited: Cluster, directory: Path) -> None:
+def test_a_failure_is_shown_explained_and_audited(audited: HollowCluster, directory: Path) -> None:
     result = audited.attempt(
         "--as=editor", "operation", "run", "deployment/web", "--name=hi", "--", "echo", "-n", "hi"
     )
@@ -104,17 +104,17 @@ def test_a_failure_is_shown_explained_and_audited(audited: Cluster, directory: P
     }
 
 
-def test_admission_of_exec_applies_to_the_creator(audited: Cluster) -> None:
+def test_admission_of_exec_applies_to_the_creator(audited: HollowCluster) -> None:
     result = audited.attempt("--as=editor", "operation", "run", "-l", "app=web", "--", "reboot")
     assert "editors must not reboot" in result.out
 
 
-def test_viewers_can_neither_read_nor_create_operations(audited: Cluster) -> None:
+def test_viewers_can_neither_read_nor_create_operations(audited: HollowCluster) -> None:
     assert "forbidden" in audited.refused("--as=viewer", "get", "operations")
     assert "forbidden" in audited.refused("--as=viewer", "operation", "restart", "deployment/web")
 
 
-def test_server_side_apply_needs_exec_too(audited: Cluster) -> None:
+def test_server_side_apply_needs_exec_too(audited: HollowCluster) -> None:
     binding = BINDING.format(user="no-exec", kind="Role", role="no-exec")
     audited.run("apply", "-f", "-", stdin=f"{NO_EXEC}---\n{binding}")
     text = RESTART.replace("name: restart", "name: applied")
@@ -122,7 +122,7 @@ def test_server_side_apply_needs_exec_too(audited: Cluster) -> None:
     assert "needs the permission to exec" in result.err
 
 
-def test_a_restart_is_planned_waits_for_its_budget_and_is_cancelled(audited: Cluster) -> None:
+def test_a_restart_is_planned_waits_for_its_budget_and_is_cancelled(audited: HollowCluster) -> None:
     plan = audited.attempt("plan", "-f", "-", stdin=RESTART).out
     assert "operation/restart: it would affect 2 pods, 1 at a time (restart): web-" in plan
     assert "it would wait for the disruption budget web" in plan
@@ -136,7 +136,7 @@ def test_a_restart_is_planned_waits_for_its_budget_and_is_cancelled(audited: Clu
     assert "had already finished" in audited.run("operation", "cancel", "restart")
 
 
-def test_bad_arguments(audited: Cluster) -> None:
+def test_bad_arguments(audited: HollowCluster) -> None:
     assert "a command" in audited.refused("operation", "run", "deployment/web", code=2)
     assert "exactly one way" in audited.refused("operation", "restart", code=2)
     for pods in (("-l", "app=web", "web-0"), ("web-0", "web-1"), ()):
@@ -145,7 +145,7 @@ def test_bad_arguments(audited: Cluster) -> None:
     assert "no pod matches" in audited.refused("operation", "restart", "-l", "app=none")
 
 
-def test_a_workload_does_not_stand_for_others_with_its_labels(audited: Cluster) -> None:
+def test_a_workload_does_not_stand_for_others_with_its_labels(audited: HollowCluster) -> None:
     audited.run("create", "namespace", "shared")
     database = objects.DEPLOYMENT.replace("Deployment", "StatefulSet").replace(
         "name: web", "name: db"

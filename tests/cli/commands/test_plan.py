@@ -13,20 +13,20 @@ import json
 from collections import Counter
 
 from tests.cli import objects
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
 
 WEB = objects.DEPLOYMENT.replace("name: web", "name: shop").replace("app: web", "app: shop")
 HUGE = objects.pod("huge") + "    resources: {requests: {cpu: 100}}\n"
 ALL = "---\n".join((objects.SECRET, WEB, objects.STATEFUL_SET, objects.DAEMON_SET, HUGE))
 
 
-def pods(cluster: Cluster) -> Counter[tuple[str, bool]]:
+def pods(cluster: HollowCluster) -> Counter[tuple[str, bool]]:
     """Count the pods by their `app` label and by whether they are scheduled."""
     items = json.loads(cluster.run("get", "pods", "-o", "json"))["items"]
     return Counter((pod["metadata"]["labels"]["app"], "nodeName" in pod["spec"]) for pod in items)
 
 
-def test_plan_matches_the_outcome_of_apply(local_cluster: Cluster) -> None:
+def test_plan_matches_the_outcome_of_apply(local_cluster: HollowCluster) -> None:
     planned = local_cluster.attempt("plan", "-f", "-", stdin=ALL)
     assert planned.code == 3, planned.err
     assert "+  password: '***'" in planned.out
@@ -64,7 +64,7 @@ def test_plan_matches_the_outcome_of_apply(local_cluster: Cluster) -> None:
     )
 
 
-def test_invalid_input_is_rejected(local_cluster: Cluster) -> None:
+def test_invalid_input_is_rejected(local_cluster: HollowCluster) -> None:
     invalid = objects.DEPLOYMENT.replace("matchLabels: {app: web}", "matchLabels: {app: other}")
     result = local_cluster.attempt("plan", "-f", "-", stdin=invalid)
     assert result.code == 1

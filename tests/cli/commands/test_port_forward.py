@@ -14,7 +14,7 @@ import subprocess
 
 import pytest
 
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
 
 
 def exchange(port: int, text: bytes) -> bytes:
@@ -28,7 +28,7 @@ def exchange(port: int, text: bytes) -> bytes:
     return received
 
 
-def test_data_is_forwarded_in_both_directions(web: Cluster) -> None:
+def test_data_is_forwarded_in_both_directions(web: HollowCluster) -> None:
     forwarding = web.process("port-forward", "deployment/web", ":7", ":9")
     assert forwarding.stdout is not None
     try:
@@ -57,7 +57,7 @@ def test_data_is_forwarded_in_both_directions(web: Cluster) -> None:
     assert forwarding.returncode == 130
 
 
-def test_invalid_targets_are_rejected(web: Cluster) -> None:
+def test_invalid_targets_are_rejected(web: HollowCluster) -> None:
     assert "not found" in web.refused("port-forward", "none", "80")
     assert "no port 9" in web.refused("port-forward", "svc/web", "9")
     web.refused("port-forward", "deployment/web", "80:", code=2)

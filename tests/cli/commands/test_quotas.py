@@ -9,10 +9,10 @@ from __future__ import annotations
 
 import json
 
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
 
 
-def test_quota_blocks_a_replica_until_it_is_raised(local_cluster: Cluster) -> None:
+def test_quota_blocks_a_replica_until_it_is_raised(local_cluster: HollowCluster) -> None:
     team = local_cluster.inside("quota-team")  # Its commands run in this new namespace.
     team.run("create", "quota", "few", "--hard=pods=2,limits.cpu=3,count/secrets=9")
     assert team.run("get", "quota").splitlines()[1].split()[:-1] == (
@@ -46,7 +46,7 @@ def test_quota_blocks_a_replica_until_it_is_raised(local_cluster: Cluster) -> No
     team.run("wait", "deployment/web", "--for=condition=Available", "--timeout=40s")
 
 
-def test_create_quota_with_scopes(local_cluster: Cluster) -> None:
+def test_create_quota_with_scopes(local_cluster: HollowCluster) -> None:
     command = ("create", "quota", "some", "--dry-run=server")
     spec = local_cluster.run(
         *command, "--hard=pods=2", "--scopes=BestEffort", "-o", "jsonpath={.spec}"

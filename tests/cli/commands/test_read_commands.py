@@ -17,18 +17,18 @@ from pathlib import Path
 import pytest
 
 from tests.cli import objects
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
 
 
 @pytest.fixture(scope="module")
-def configs(local_cluster: Cluster) -> Cluster:
+def configs(local_cluster: HollowCluster) -> HollowCluster:
     """Create the ConfigMaps `a` and `b`, and label `b`."""
     local_cluster.run("apply", "-f", "-", stdin=objects.config("a") + "---\n" + objects.config("b"))
     local_cluster.run("label", "cm", "b", "tier=db")
     return local_cluster
 
 
-def test_get_shows_a_table_with_kubectls_columns(configs: Cluster) -> None:
+def test_get_shows_a_table_with_kubectls_columns(configs: HollowCluster) -> None:
     header, *rows = configs.run("get", "cm").splitlines()
     assert header.split() == ["NAME", "DATA", "AGE"]
     assert {"a", "b"} <= {row.split()[0] for row in rows}
@@ -36,7 +36,7 @@ def test_get_shows_a_table_with_kubectls_columns(configs: Cluster) -> None:
     assert configs.namespace in configs.run("get", "cm", "-A")
 
 
-def test_get_by_name_by_slash_by_list_and_by_file(configs: Cluster, files: Path) -> None:
+def test_get_by_name_by_slash_by_list_and_by_file(configs: HollowCluster, files: Path) -> None:
     (files / "a.yaml").write_text(objects.config("a"))
     assert configs.run("get", "configmap", "b", "a", "--no-headers").split()[0] == "b"
     assert "configmap/a" in configs.run("get", "cm/a", "ns/default")
@@ -44,13 +44,13 @@ def test_get_by_name_by_slash_by_list_and_by_file(configs: Cluster, files: Path)
     assert configs.run("get", "-f", "a.yaml", "-o", "name") == "configmap/a\n"
 
 
-def test_a_cluster_has_the_dns_service(local_cluster: Cluster) -> None:
+def test_a_cluster_has_the_dns_service(local_cluster: HollowCluster) -> None:
     assert "53/UDP,53/TCP" in local_cluster.eventually(
         "kube-dns", "get", "services", "-n", "kube-system"
     )
 
 
-def test_global_flags_may_precede_the_command(configs: Cluster) -> None:
+def test_global_flags_may_precede_the_command(configs: HollowCluster) -> None:
     assert "configmap/a\n" not in configs.run("-n", "kube-system", "get", "cm", "-o", "name")
     assert configs.run("-n", "kube-system", "get", "cm", "a", "-n", configs.namespace)
     out = configs.run(
@@ -59,7 +59,7 @@ def test_global_flags_may_precede_the_command(configs: Cluster) -> None:
     assert "namespace: kube-system" in out
 
 
-def test_get_formats(configs: Cluster) -> None:
+def test_get_formats(configs: HollowCluster) -> None:
     assert configs.run("get", "cm", "a", "-o", "name") == "configmap/a\n"
     tree = json.loads(configs.run("get", "cm", "a", "-o", "json"))
     assert (tree["kind"], tree["apiVersion"], tree["data"]) == ("ConfigMap", "v1", {"color": "red"})
@@ -71,13 +71,13 @@ def test_get_formats(configs: Cluster) -> None:
     )
 
 
-def test_managed_fields_are_shown_when_asked_for(configs: Cluster) -> None:
+def test_managed_fields_are_shown_when_asked_for(configs: HollowCluster) -> None:
     for form in ("yaml", "json"):
         assert "managedFields" not in configs.run("get", "cm/a", f"-o={form}")
         assert "fieldsV1" in configs.run("get", "cm/a", f"-o={form}", "--show-managed-fields")
 
 
-def test_get_selects_and_sorts(configs: Cluster) -> None:
+def test_get_selects_and_sorts(configs: HollowCluster) -> None:
     assert configs.run("get", "cm", "-l", "tier=db", "-o", "name") == "configmap/b\n"
     assert configs.run("get", "cm", "--field-selector", "metadata.name=a", "-o", "name") == (
         "configmap/a\n"
@@ -88,7 +88,7 @@ def test_get_selects_and_sorts(configs: Cluster) -> None:
     assert configs.run("get", "cm", "b", "--show-labels", "--no-headers").split()[-1] == "tier=db"
 
 
-def test_get_prints_existing_objects_and_reports_missing_ones(configs: Cluster) -> None:
+def test_get_prints_existing_objects_and_reports_missing_ones(configs: HollowCluster) -> None:
     result = configs.attempt("get", "cm", "a", "gone")
     assert result.code == 1
     assert "a " in result.out
@@ -96,7 +96,7 @@ def test_get_prints_existing_objects_and_reports_missing_ones(configs: Cluster) 
     assert configs.attempt("get", "cm", "gone", "--ignore-not-found").code == 0
 
 
-def test_describe_a_pod(web: Cluster) -> None:
+def test_describe_a_pod(web: HollowCluster) -> None:
     first_name_path = "jsonpath={.items[0].metadata.name}"
     pod = web.run("get", "pods", "-l", "app=web", "-o", first_name_path)
     text = web.run("describe", "pod", pod)
@@ -115,7 +115,7 @@ def test_describe_a_pod(web: Cluster) -> None:
     assert "Name:             " + pod in web.run("describe", "pod", pod[:-1])
 
 
-def test_describe_says_plainly_why_a_pod_is_pending(local_cluster: Cluster) -> None:
+def test_describe_says_plainly_why_a_pod_is_pending(local_cluster: HollowCluster) -> None:
     text = objects.pod("big").replace(
         "image: demo", "image: demo\n    resources: {requests: {cpu: 900}}"
     )
@@ -127,7 +127,7 @@ def test_describe_says_plainly_why_a_pod_is_pending(local_cluster: Cluster) -> N
     assert "nodes" in line and "cpu" in line
 
 
-def test_describe_workloads_and_services(web: Cluster) -> None:
+def test_describe_workloads_and_services(web: HollowCluster) -> None:
     text = web.run("describe", "deployment/web")
     assert "2 desired | 2 updated | 2 total | 2 available | 0 unavailable" in text
     assert "OldReplicaSets:" in text and "(2/2 replicas created)" in text
@@ -141,13 +141,13 @@ def test_describe_workloads_and_services(web: Cluster) -> None:
     assert "Involved Object:" in web.run("describe", events[0])
 
 
-def test_describe_shows_no_secret(web: Cluster) -> None:
+def test_describe_shows_no_secret(web: HollowCluster) -> None:
     text = web.run("describe", "secret/keys")
     assert "password:  11 bytes" in text
     assert "open-sesame" not in text
 
 
-def test_describe_other_kinds(configs: Cluster) -> None:
+def test_describe_other_kinds(configs: HollowCluster) -> None:
     local_cluster = configs
     assert "color:  red" in local_cluster.run("describe", "cm/a")
     assert "Status:           Active" in local_cluster.run(
@@ -158,13 +158,15 @@ def test_describe_other_kinds(configs: Cluster) -> None:
     assert "Allocated resources:" in node and "hollow" in node
 
 
-def test_events_about_one_object(web: Cluster) -> None:
+def test_events_about_one_object(web: HollowCluster) -> None:
     web.eventually("ScalingReplicaSet", "events", "--for", "deployment/web")
     assert "No events" in web.attempt("events", "--for", "deployment/web", "--types=Warning").err
 
 
 @pytest.mark.parametrize("command", ["events", "get events"])
-def test_watched_events_are_printed_as_yaml_documents(local_cluster: Cluster, command: str) -> None:
+def test_watched_events_are_printed_as_yaml_documents(
+    local_cluster: HollowCluster, command: str
+) -> None:
     cluster = local_cluster.inside(f"watched-{command.replace(' ', '-')}")
 
     def create_event(name: str) -> None:
@@ -191,7 +193,7 @@ def test_watched_events_are_printed_as_yaml_documents(local_cluster: Cluster, co
     assert lines[-1] == "message: watched-message\n"
 
 
-def test_wait_for_condition_jsonpath_create_and_delete(local_cluster: Cluster) -> None:
+def test_wait_for_condition_jsonpath_create_and_delete(local_cluster: HollowCluster) -> None:
     local_cluster.run("apply", "-f", "-", stdin=objects.pod("one"))
     local_cluster.run("wait", "pod/one", "--for=condition=Ready", "--timeout=20s")
     local_cluster.run("wait", "pod", "-l", "app=one", "--for=jsonpath={.status.phase}=Running")
@@ -201,13 +203,13 @@ def test_wait_for_condition_jsonpath_create_and_delete(local_cluster: Cluster) -
     assert "not found" in local_cluster.refused("wait", "pod/one", "--for=condition=Ready")
 
 
-def test_wait_timeout_names_the_pending_objects(configs: Cluster) -> None:
+def test_wait_timeout_names_the_pending_objects(configs: HollowCluster) -> None:
     for timeout in ("0s", "0.1s"):
         error = configs.refused("wait", "cm/a", "--for=condition=Ready", f"--timeout={timeout}")
         assert "condition=Ready" in error and "configmap/a" in error
 
 
-def test_explain_reads_the_schema(local_cluster: Cluster) -> None:
+def test_explain_reads_the_schema(local_cluster: HollowCluster) -> None:
     text = local_cluster.run("explain", "pods.spec.containers")
     assert "FIELD:    containers <[]Container>" in text
     assert "merged by containerPort" in text
@@ -221,7 +223,7 @@ def test_explain_reads_the_schema(local_cluster: Cluster) -> None:
     assert error == 'pods.spec has no field "container", did you mean "containers"?'
 
 
-def test_api_resources(local_cluster: Cluster) -> None:
+def test_api_resources(local_cluster: HollowCluster) -> None:
     assert "deployments" in local_cluster.run("api-resources", "--api-group=apps")
     assert "componentstatuses" in local_cluster.run("api-resources", "--all", "-o", "name")
     assert "nodes" in local_cluster.run(

@@ -14,7 +14,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.cli import objects
-from tests.cli.harness import Cluster, cluster
+from tests.support.hollow_cluster import HollowCluster, hollow_cluster
 
 # Four pods that request 7 cores each, which nearly fill one node.
 FULL = (
@@ -29,19 +29,19 @@ FULL = (
 
 
 @pytest.fixture(scope="module")
-def local_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+def local_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[HollowCluster]:
     """Start a separate cluster, because the pods of other tests would affect the result."""
-    with cluster(tmp_path_factory.mktemp("cluster")) as instance:
+    with hollow_cluster(tmp_path_factory.mktemp("cluster")) as instance:
         yield instance.inside("moves")
 
 
-def pods_per_node(local_cluster: Cluster) -> Counter[str]:
+def pods_per_node(local_cluster: HollowCluster) -> Counter[str]:
     """Count the pods with the label app=full on each node."""
     pods = json.loads(local_cluster.run("get", "pods", "-l", "app=full", "-o", "json"))["items"]
     return Counter(pod["spec"].get("nodeName", "") for pod in pods)
 
 
-def test_pods_move_to_an_uncordoned_node(local_cluster: Cluster) -> None:
+def test_pods_move_to_an_uncordoned_node(local_cluster: HollowCluster) -> None:
     local_cluster.run("cordon", "node-1")
     try:
         local_cluster.run("apply", "-f", "-", stdin=objects.SECRET + "---\n" + FULL)

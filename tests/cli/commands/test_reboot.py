@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
 
 
 def test_a_machine_that_is_not_installed_reports_but_does_not_reboot(
-    local_cluster: Cluster,
+    local_cluster: HollowCluster,
 ) -> None:
     table = local_cluster.eventually(" Ready", "get", "machines", "--no-headers")
     (name,) = (line.split()[0] for line in table.splitlines())  # Hollow nodes have no Machine.
@@ -23,7 +23,7 @@ def test_a_machine_that_is_not_installed_reports_but_does_not_reboot(
         assert "forbidden" in local_cluster.refused("reboot", name, *caller)
 
 
-def test_one_command_sets_the_window(local_cluster: Cluster) -> None:
+def test_one_command_sets_the_window(local_cluster: HollowCluster) -> None:
     local_cluster.run("maintenance-window", "set", "--start=22:00", "--time-zone=Asia/Tokyo")
     local_cluster.run("maintenance-window", "set", "--start=3:00", "--days=saturday-Mon")
     row = local_cluster.run("get", "maintenancewindows", "--no-headers").split()
@@ -42,7 +42,9 @@ def test_one_command_sets_the_window(local_cluster: Cluster) -> None:
         ("--days=Sat-", "--days", 2),
     ],
 )
-def test_a_bad_window_is_refused(local_cluster: Cluster, flag: str, field: str, code: int) -> None:
+def test_a_bad_window_is_refused(
+    local_cluster: HollowCluster, flag: str, field: str, code: int
+) -> None:
     assert field in local_cluster.refused(
         "maintenance-window", "set", "--start=03:00", flag, code=code
     )

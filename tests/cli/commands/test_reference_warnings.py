@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
 
 
 def manifest(kind: str, name: str, api_version: str = "v1", **fields: Any) -> dict[str, Any]:
@@ -31,7 +31,7 @@ def reads(name: str, key: str, source: str = "configMapKeyRef", **extra: Any) ->
     return {"env": [{"name": "A", "valueFrom": {source: {"name": name, "key": key, **extra}}}]}
 
 
-def warnings(cluster: Cluster, command: str, *objects: dict[str, Any]) -> list[str]:
+def warnings(cluster: HollowCluster, command: str, *objects: dict[str, Any]) -> list[str]:
     stdin = "\n---\n".join(map(json.dumps, objects))
     result = cluster.attempt(*command.split(), "-f", "-", stdin=stdin)
     assert result.code == 0, result.err
@@ -39,7 +39,7 @@ def warnings(cluster: Cluster, command: str, *objects: dict[str, Any]) -> list[s
 
 
 @pytest.fixture(scope="module")
-def cluster(local_cluster: Cluster) -> Cluster:
+def cluster(local_cluster: HollowCluster) -> HollowCluster:
     assert not warnings(
         local_cluster,
         "apply",
@@ -85,19 +85,21 @@ VOLUME = {"name": "v", "persistentVolumeClaim": {"claimName": "data"}}
         (ingress("shop", "web", ingressClassName="zz"), 'IngressClass "zz" exists'),
     ],
 )
-def test_a_broken_reference_warns(cluster: Cluster, written: dict[str, Any], expected: str) -> None:
+def test_a_broken_reference_warns(
+    cluster: HollowCluster, written: dict[str, Any], expected: str
+) -> None:
     (warning,) = warnings(cluster, "apply --dry-run=server", written)
     assert warning.startswith(f"{written['kind'].lower()}/a: ")
     assert warning.endswith(expected)
 
 
-def test_optional_and_unchanged_references_do_not_warn(cluster: Cluster) -> None:
+def test_optional_and_unchanged_references_do_not_warn(cluster: HollowCluster) -> None:
     assert not warnings(cluster, "apply", deployment("b", reads("none", "x", optional=True)))
     assert warnings(cluster, "apply", deployment("b", reads("none", "x")))
     assert not warnings(cluster, "apply", deployment("b", reads("none", "x") | {"image": "web:2"}))
 
 
-def test_pods_with_the_same_spec_each_warn(cluster: Cluster) -> None:
+def test_pods_with_the_same_spec_each_warn(cluster: HollowCluster) -> None:
     spec = {"containers": [{"name": "c", "image": "web:1", **reads("none", "x")}]}
     pods = [manifest("Pod", name, spec=spec) for name in "ab"]
     assert warnings(cluster, "create --dry-run=server", *pods) == [
@@ -106,7 +108,7 @@ def test_pods_with_the_same_spec_each_warn(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("command", ["apply", "apply --server-side", "create"])
-def test_the_other_objects_of_the_command_count(cluster: Cluster, command: str) -> None:
+def test_the_other_objects_of_the_command_count(cluster: HollowCluster, command: str) -> None:
     command += " --dry-run=server"
     later = manifest("ConfigMap", "later", data={"color": "red"})
     assert not warnings(
@@ -116,7 +118,7 @@ def test_the_other_objects_of_the_command_count(cluster: Cluster, command: str) 
     assert warning.endswith('"later" has the key "colr"; did you mean "color"?')
 
 
-def test_a_caller_learns_nothing_about_objects_that_it_may_not_read(cluster: Cluster) -> None:
+def test_a_caller_learns_nothing_about_objects_that_it_may_not_read(cluster: HollowCluster) -> None:
     rules = [
         {"apiGroups": ["", "apps"], "resources": ["services", "deployments"], "verbs": ["create"]},
         {"apiGroups": [""], "resources": ["configmaps"], "verbs": ["get"]},
@@ -135,12 +137,12 @@ def test_a_caller_learns_nothing_about_objects_that_it_may_not_read(cluster: Clu
     ) == ['deployment/f: its pods cannot start until the ConfigMap "setings" exists']
 
 
-def test_warnings_are_limited(cluster: Cluster) -> None:
+def test_warnings_are_limited(cluster: HollowCluster) -> None:
     container = {"envFrom": [{"secretRef": {"name": f"s{n}"}} for n in range(300)]}
     assert len(warnings(cluster, "apply --dry-run=server", deployment("h", container))) == 10
 
 
-def test_annotations_without_effect_warn(cluster: Cluster) -> None:
+def test_annotations_without_effect_warn(cluster: HollowCluster) -> None:
     written = deployment("i", {})
     written["metadata"]["annotations"] = {
         "holdfast.dev/roll-on-changes": "true",

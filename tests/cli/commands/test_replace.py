@@ -14,7 +14,7 @@ import pytest
 import yaml
 
 from tests.cli import objects
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
 
 NODE_PORT = objects.SERVICE.replace("spec:\n", "spec:\n  type: NodePort\n")
 SLICE = """apiVersion: discovery.k8s.io/v1
@@ -43,7 +43,7 @@ MANIFESTS_BY_OBJECT = {
 
 
 @pytest.fixture(scope="module")
-def exported(local_cluster: Cluster) -> str:
+def exported(local_cluster: HollowCluster) -> str:
     """Return a List with one object of each kind, as `get -o yaml` prints it."""
     local_cluster.run("apply", "-f", "-", stdin="---\n".join(MANIFESTS_BY_OBJECT.values()))
     local_cluster.run("rollout", "status", "deployment/web", "--timeout=20s")
@@ -51,13 +51,13 @@ def exported(local_cluster: Cluster) -> str:
     return local_cluster.run("get", *MANIFESTS_BY_OBJECT, "-o", "yaml")
 
 
-def uids(cluster: Cluster) -> set[str]:
+def uids(cluster: HollowCluster) -> set[str]:
     return set(
         cluster.run("get", *MANIFESTS_BY_OBJECT, "-o", "jsonpath={.items[*].metadata.uid}").split()
     )
 
 
-def test_exported_objects_are_recreated(local_cluster: Cluster, exported: str) -> None:
+def test_exported_objects_are_recreated(local_cluster: HollowCluster, exported: str) -> None:
     before = uids(local_cluster)
     out = local_cluster.run("replace", "--force", "-f", "-", stdin=exported)
     assert out.count(" replaced\n") == len(MANIFESTS_BY_OBJECT)
@@ -66,7 +66,9 @@ def test_exported_objects_are_recreated(local_cluster: Cluster, exported: str) -
     local_cluster.run("rollout", "status", "deployment/web", "--timeout=20s")
 
 
-def test_exported_objects_are_applied_and_created(local_cluster: Cluster, exported: str) -> None:
+def test_exported_objects_are_applied_and_created(
+    local_cluster: HollowCluster, exported: str
+) -> None:
     assert "error" not in local_cluster.attempt("apply", "-f", "-", stdin=exported).err
     local_cluster.run("delete", "-f", "-", stdin=exported)
     assert local_cluster.run("create", "-f", "-", stdin=exported).count(" created\n") == len(
@@ -79,7 +81,7 @@ def test_exported_objects_are_applied_and_created(local_cluster: Cluster, export
 
 
 def test_exported_nodes_namespaces_and_events_are_recreated(
-    local_cluster: Cluster, exported: str
+    local_cluster: HollowCluster, exported: str
 ) -> None:
     node = "apiVersion: v1\nkind: Node\nmetadata: {name: of-a-file}\n"
     local_cluster.run("create", "-f", "-", stdin=node)
@@ -95,7 +97,9 @@ def test_exported_nodes_namespaces_and_events_are_recreated(
     assert " replaced\n" in local_cluster.run("replace", "--force", "-f", "-", stdin=text)
 
 
-def test_nothing_is_deleted_if_any_new_object_would_be_rejected(local_cluster: Cluster) -> None:
+def test_nothing_is_deleted_if_any_new_object_would_be_rejected(
+    local_cluster: HollowCluster,
+) -> None:
     local_cluster.run("apply", "-f", "-", stdin=objects.config("kept"))
     invalid = objects.config("other").replace("name: other", "name: other\n  labels: {a: b c}")
     result = local_cluster.attempt(
@@ -110,7 +114,7 @@ def test_nothing_is_deleted_if_any_new_object_would_be_rejected(local_cluster: C
     )
 
 
-def test_a_pod_keeps_its_grace_period(local_cluster: Cluster) -> None:
+def test_a_pod_keeps_its_grace_period(local_cluster: HollowCluster) -> None:
     """The pod's node has no agent, so nothing completes the deletion early."""
     local_cluster.run(
         "create", "-f", "-", stdin="apiVersion: v1\nkind: Node\nmetadata: {name: silent}\n"
@@ -125,7 +129,7 @@ def test_a_pod_keeps_its_grace_period(local_cluster: Cluster) -> None:
 
 
 def test_old_object_is_restored_if_the_new_one_is_rejected(
-    local_cluster: Cluster, files: Path
+    local_cluster: HollowCluster, files: Path
 ) -> None:
     """While a finalizer holds the old Service, another Service takes the new one's node port.
 
@@ -154,7 +158,7 @@ def test_old_object_is_restored_if_the_new_one_is_rejected(
 
 
 def test_interrupted_replace_lists_the_objects_not_yet_recreated(
-    local_cluster: Cluster, files: Path
+    local_cluster: HollowCluster, files: Path
 ) -> None:
     with_finalizer = objects.config("held").replace(
         "name: held\n", "name: held\n  finalizers: [a.io/b]\n", 1
@@ -170,7 +174,9 @@ def test_interrupted_replace_lists_the_objects_not_yet_recreated(
     local_cluster.run("patch", "cm/held", "--type=merge", "-p", '{"metadata":{"finalizers":null}}')
 
 
-def test_namespace_is_recreated_with_its_contents(local_cluster: Cluster, files: Path) -> None:
+def test_namespace_is_recreated_with_its_contents(
+    local_cluster: HollowCluster, files: Path
+) -> None:
     namespaced = objects.config("inside").replace("name: inside", "name: inside\n  namespace: anew")
     namespace = "apiVersion: v1\nkind: Namespace\nmetadata: {name: anew}\n"
     (files / "n.yaml").write_text(f"{namespace}---\n{namespaced}")
@@ -180,7 +186,7 @@ def test_namespace_is_recreated_with_its_contents(local_cluster: Cluster, files:
     local_cluster.run("delete", "-f", "n.yaml")
 
 
-def test_replace_updates_the_last_applied_configuration(local_cluster: Cluster) -> None:
+def test_replace_updates_the_last_applied_configuration(local_cluster: HollowCluster) -> None:
     """A field that `replace` added is removed when the next applied manifest lacks it."""
     local_cluster.run("apply", "-f", "-", stdin=objects.config("known"))
     text = local_cluster.run("get", "cm", "known", "-o", "yaml")

@@ -12,9 +12,9 @@ from holdfast.api.errors import ApiError
 from holdfast.api.features.storagepool import describe, disks, pools, progress
 from holdfast.api.storagepools.v1.storagepools_pb2 import PoolDisk, StoragePool
 from holdfast.cli.features.storagepool.changes import PoolChange
-from tests.cli.harness import Cluster
 from tests.control.rpc.server import site
 from tests.features.storagepool.samples import GI, NODES, failed, healthy, store
+from tests.support.hollow_cluster import HollowCluster
 
 
 def _given(text: str) -> list[PoolDisk]:
@@ -39,7 +39,7 @@ def _spec(pool: StoragePool) -> str:
         ("remove disk-1", 1, "storage enable"),
     ],
 )
-def test_mistakes(local_cluster: Cluster, arguments: str, code: int, error: str) -> None:
+def test_mistakes(local_cluster: HollowCluster, arguments: str, code: int, error: str) -> None:
     assert error in local_cluster.refused("storage", *arguments.split(), code=code)
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.cli.features.support.redaction import BundleRedactor
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
 
 OBJECTS = """
 {apiVersion: v1, kind: Secret, metadata: {name: db}, stringData: {password: hush-in-secret}}
@@ -42,7 +42,7 @@ def read(path: Path) -> dict[str, str]:
 
 
 @pytest.mark.timeout(300)
-def test_a_bundle_has_the_state_and_no_secret(local_cluster: Cluster, tmp_path: Path) -> None:
+def test_a_bundle_has_the_state_and_no_secret(local_cluster: HollowCluster, tmp_path: Path) -> None:
     local_cluster.run("apply", "-f-", stdin=OBJECTS.replace("NAMESPACE", local_cluster.namespace))
     (tmp_path / "logs").mkdir()
     (tmp_path / "logs/node.log").write_text("cannot log in with hush-in-env\n")
@@ -67,7 +67,7 @@ def test_a_bundle_has_the_state_and_no_secret(local_cluster: Cluster, tmp_path: 
 
 
 @pytest.mark.timeout(300)
-def test_a_bundle_needs_no_cluster(local_cluster: Cluster, tmp_path: Path) -> None:
+def test_a_bundle_needs_no_cluster(local_cluster: HollowCluster, tmp_path: Path) -> None:
     path = tmp_path / "bundle.tar.gz"
     flags = f"--data-dir={tmp_path}", f"--kubeconfig={tmp_path}/none"
     assert local_cluster.attempt("support-bundle", str(path), *flags).code == 0

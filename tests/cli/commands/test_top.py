@@ -18,10 +18,10 @@ from holdfast.api.describe.table import format_table
 from holdfast.api.rpc.v1 import usage_pb2 as wire
 from holdfast.api.rpc.v1.usage_history_pb2 import UsageSeries
 from holdfast.cli.features.usage import history_tables, tables
-from tests.cli.harness import NODES, Cluster
+from tests.support.hollow_cluster import NODES, HollowCluster
 
 
-def test_pods(web: Cluster) -> None:
+def test_pods(web: HollowCluster) -> None:
     summed = web.eventually("50m", "top", "pods", "--sum")
     assert summed.splitlines()[-1].split() == ["50m", "16Mi"]
     rows = web.run("top", "pods").splitlines()
@@ -36,7 +36,7 @@ def test_pods(web: Cluster) -> None:
     assert "SENT/s" in web.run("top", "pods", "-o", "wide")
 
 
-def test_nodes(web: Cluster) -> None:
+def test_nodes(web: HollowCluster) -> None:
     rows = web.eventually("%", "top", "nodes").splitlines()
     assert rows[0].split() == ["NAME", "CPU(cores)", "CPU(%)", "MEMORY(bytes)", "MEMORY(%)"]
     assert [row.split()[0] for row in rows[1:]] == list(NODES)
@@ -44,7 +44,7 @@ def test_nodes(web: Cluster) -> None:
     assert len(row.split()) == 9
 
 
-def test_invalid_arguments_are_rejected(local_cluster: Cluster) -> None:
+def test_invalid_arguments_are_rejected(local_cluster: HollowCluster) -> None:
     assert local_cluster.refused("top", "pod", "none") == 'pods "none" not found'
     assert "not both" in local_cluster.refused("top", "pod", "web", "-l", "app=web", code=2)
     empty = local_cluster.attempt("top", "pods", "-n", "kube-public")
@@ -70,7 +70,7 @@ def test_unknown_usage_is_marked_and_sorted_last() -> None:
     ]
 
 
-def test_history(web: Cluster) -> None:
+def test_history(web: HollowCluster) -> None:
     rows = web.eventually("50m", "top", "deploy/web", "--since", "10s").splitlines()
     assert rows[0].split() == ["METRIC", "MEAN", "PEAK", "TOTAL"]
     assert rows[-1].split() == ["Restarts", "-", "-", "0"]
@@ -95,23 +95,23 @@ def test_history(web: Cluster) -> None:
         ("deployments --advice", "WORKLOAD"),
     ],
 )
-def test_the_subcommand_may_be_implied(web: Cluster, arguments: str, heading: str) -> None:
+def test_the_subcommand_may_be_implied(web: HollowCluster, arguments: str, heading: str) -> None:
     assert web.eventually(heading, "top", *arguments.split()).startswith(heading)
 
 
-def test_history_as_yaml_has_a_time_in_utc(web: Cluster) -> None:
+def test_history_as_yaml_has_a_time_in_utc(web: HollowCluster) -> None:
     output = web.run("top", "nodes", "--since=1h", "-o", "yaml")
     assert re.search(r"^startTime: .?\d{4}-.*T.*Z", output, re.MULTILINE)
 
 
-def test_advice(web: Cluster) -> None:
+def test_advice(web: HollowCluster) -> None:
     rows = web.eventually("8Mi", "top", "--advice").splitlines()
     assert rows[1].split()[:2] == ["deployment/web", "main"]
     reply = json.loads(web.run("top", "--advice", "deploy/web", "-o", "json"))
     assert reply["items"][0]["containers"][0]["requests"]["cpuMillis"] == 50
 
 
-def test_invalid_history_arguments_are_rejected(local_cluster: Cluster) -> None:
+def test_invalid_history_arguments_are_rejected(local_cluster: HollowCluster) -> None:
     refused = local_cluster.refused
     assert refused("top", "deploy/none") == 'deployments.apps "none" not found'
     assert refused("top", "--advice", "sts/none") == 'statefulsets.apps "none" not found'

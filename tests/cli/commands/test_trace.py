@@ -11,10 +11,10 @@ import click
 
 from holdfast.api.rpc.v1.traces_pb2 import ChangeTrace
 from holdfast.cli.features.tracing.waterfall import format_waterfall
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
 
 
-def test_a_rollout_on_simulated_nodes(web: Cluster) -> None:
+def test_a_rollout_on_simulated_nodes(web: HollowCluster) -> None:
     web.eventually(" took ", "trace", "deploy/web")
     result = web.attempt("trace", "deploy/web")
     assert "Scheduler" in result.out and "no steps were reported by node-" in result.err
@@ -24,7 +24,7 @@ def test_a_rollout_on_simulated_nodes(web: Cluster) -> None:
     assert "not found" in web.refused("trace", "deploy/missing")
 
 
-def test_a_rejected_pod_fails_the_controllers_step(shared_cluster: Cluster) -> None:
+def test_a_rejected_pod_fails_the_controllers_step(shared_cluster: HollowCluster) -> None:
     cluster = shared_cluster.inside("trace-quota")
     quota = {"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "none"}}
     cluster.run("apply", "-f", "-", stdin=json.dumps(quota | {"spec": {"hard": {"pods": "0"}}}))
@@ -32,7 +32,7 @@ def test_a_rejected_pod_fails_the_controllers_step(shared_cluster: Cluster) -> N
     assert "failing after" in cluster.eventually("exceeded quota", "trace", "deploy/web")
 
 
-def test_a_rest_write_continues_the_callers_trace(local_cluster: Cluster) -> None:
+def test_a_rest_write_continues_the_callers_trace(local_cluster: HollowCluster) -> None:
     cluster, trace_id = local_cluster, secrets.token_hex(16)
     cluster.run("create", "deployment", "rest", "--image=web", "--replicas=0")
     binding = {

@@ -11,7 +11,7 @@ import yaml
 
 from holdfast.api import kubeconfig
 from holdfast.cli import help_sections, main
-from tests.alert_sinks import LoopbackProxy
+from tests.support.alert_sinks import LoopbackProxy
 
 pytestmark = pytest.mark.timeout(120)
 HOST_POD = """

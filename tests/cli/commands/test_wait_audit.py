@@ -11,8 +11,8 @@ import pytest
 from holdfast.api import kubeconfig
 from holdfast.api.client import Client
 from holdfast.api.rpc.v1 import resources_pb2 as wire
-from tests.cli.harness import cluster
-from tests.waiting import until
+from tests.support.hollow_cluster import hollow_cluster
+from tests.support.waiting import until
 
 POLICY = """apiVersion: audit.k8s.io/v1
 kind: Policy
@@ -26,7 +26,7 @@ def test_reading_a_secret_by_waiting_for_it_is_audited(tmp_path_factory) -> None
     (policy := directory / "policy.yaml").write_text(POLICY)
     log = directory / "audit.log"
     flags = ("--audit-policy-file", str(policy), "--audit-log-path", str(log))
-    with cluster(directory, *flags) as instance:
+    with hollow_cluster(directory, *flags) as instance:
         instance.run("create", "secret", "generic", "key", "--from-literal=a=b", "-n", "default")
         target = wire.WaitTarget(resource="secrets", namespace="default", name="key")
 

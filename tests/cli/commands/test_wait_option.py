@@ -19,8 +19,8 @@ from holdfast.api.client import Client
 from holdfast.api.errors import ApiError, CauseReason, Reason
 from holdfast.api.rpc.v1 import resources_pb2 as wire
 from tests.cli import objects
-from tests.cli.commands.test_apply_wait import FAILING_JOB, web
-from tests.cli.harness import Cluster
+from tests.cli.commands.waited_objects import FAILING_JOB, web
+from tests.support.hollow_cluster import HollowCluster
 
 pytestmark = pytest.mark.timeout(180)
 RESOURCES = "/holdfast.api.rpc.v1.Resources/"
@@ -43,7 +43,7 @@ subjects: [{kind: User, name: ann}]
 
 
 @pytest.fixture
-async def client(local_cluster: Cluster) -> AsyncIterator[Client]:
+async def client(local_cluster: HollowCluster) -> AsyncIterator[Client]:
     async with Client.connect(kubeconfig.load((local_cluster.kubeconfig,), None)) as connected:
         yield connected
 
@@ -53,7 +53,7 @@ def message(resource: str, text: str) -> Any:
 
 
 async def test_the_client_waits_for_create_scale_and_delete(
-    client: Client, local_cluster: Cluster
+    client: Client, local_cluster: HollowCluster
 ) -> None:
     resource, namespace = "deployments.apps", local_cluster.namespace
     created = await client.create(resource, message(resource, web()), namespace, wait=90)
@@ -68,7 +68,9 @@ async def test_the_client_waits_for_create_scale_and_delete(
         await client.get(resource, "web", namespace)
 
 
-async def test_grpc_says_that_the_write_was_made(client: Client, local_cluster: Cluster) -> None:
+async def test_grpc_says_that_the_write_was_made(
+    client: Client, local_cluster: HollowCluster
+) -> None:
     request = wire.CreateRequest(
         resource="jobs.batch",
         namespace=local_cluster.namespace,
@@ -87,7 +89,7 @@ async def test_grpc_says_that_the_write_was_made(client: Client, local_cluster: 
         await client.unary(RESOURCES + "Batch", batch, wire.BatchReply.FromString)
 
 
-async def test_reasons_respect_permissions(client: Client, local_cluster: Cluster) -> None:
+async def test_reasons_respect_permissions(client: Client, local_cluster: HollowCluster) -> None:
     namespace = local_cluster.namespace
     await asyncio.to_thread(local_cluster.run, "apply", "-f", "-", stdin=UNSCHEDULABLE)
     target = wire.WaitTarget(resource="deployments.apps", namespace=namespace, name="big")
@@ -105,7 +107,7 @@ async def test_reasons_respect_permissions(client: Client, local_cluster: Cluste
         assert raised.value.reason is Reason.FORBIDDEN
 
 
-def test_rest(local_cluster: Cluster, files: Path) -> None:
+def test_rest(local_cluster: HollowCluster, files: Path) -> None:
     config = yaml.safe_load(local_cluster.kubeconfig.read_text())
     server, user = config["clusters"][0]["cluster"], config["users"][0]["user"]
     pem = (base64.b64decode(user[f"client-{part}-data"]) for part in ("certificate", "key"))

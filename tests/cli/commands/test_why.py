@@ -10,12 +10,12 @@ from __future__ import annotations
 import shlex
 
 from tests.cli import objects
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
 
 LARGE = objects.DEPLOYMENT.replace("name: web\n", "name: large\n").replace("app: web", "app: large")
 
 
-def test_suggested_command_fixes_an_unschedulable_pod(local_cluster: Cluster) -> None:
+def test_suggested_command_fixes_an_unschedulable_pod(local_cluster: HollowCluster) -> None:
     text = LARGE.replace("cpu: 50m", 'cpu: "33"').replace("replicas: 2", "replicas: 1")
     local_cluster.run("apply", "-f", "-", stdin=objects.SECRET + "---\n" + text)
     local_cluster.eventually("none of 2 nodes can take it", "why", "deployment/large")
@@ -32,11 +32,11 @@ def test_suggested_command_fixes_an_unschedulable_pod(local_cluster: Cluster) ->
     local_cluster.eventually("no problems found", "why", "deployment/large")
 
 
-def test_invalid_arguments_are_rejected(local_cluster: Cluster) -> None:
+def test_invalid_arguments_are_rejected(local_cluster: HollowCluster) -> None:
     assert local_cluster.refused("why", "pod/none") == 'pods "none" not found'
     assert local_cluster.refused("why", "service/web") == 'services "web" not found'
     assert "TYPE/NAME" in local_cluster.refused("why", "pods", code=2)
 
 
-def test_a_missing_namespace_is_not_reported_as_healthy(local_cluster: Cluster) -> None:
+def test_a_missing_namespace_is_not_reported_as_healthy(local_cluster: HollowCluster) -> None:
     assert local_cluster.refused("why", "-n", "typo") == 'namespaces "typo" not found'

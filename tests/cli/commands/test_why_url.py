@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import json
 
-from tests.cli.harness import Cluster
 from tests.features.gateway.controllers.ingress.cluster import backend, ingress, path
+from tests.support.hollow_cluster import HollowCluster
 
 
-def test_an_ingress_is_planned_described_and_explained(web: Cluster) -> None:
+def test_an_ingress_is_planned_described_and_explained(web: HollowCluster) -> None:
     tree = ingress("explained", path("/cart"), path("/old", to=backend("gone")), host="why.example")
     del tree["metadata"]["namespace"]
     manifest = json.dumps({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", **tree})

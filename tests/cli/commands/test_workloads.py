@@ -14,21 +14,21 @@ from pathlib import Path
 import pytest
 
 from tests.cli import objects
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
 
 
-def deployment(web: Cluster, path: str) -> str:
+def deployment(web: HollowCluster, path: str) -> str:
     """Return the field of the Deployment "web" that the JSONPath `path` selects."""
     return web.run("get", "deployment/web", "-o", f"jsonpath={{{path}}}")
 
 
 @pytest.fixture(autouse=True, scope="module")
-def rolled_out(web: Cluster) -> Cluster:
+def rolled_out(web: HollowCluster) -> HollowCluster:
     """Roll out the Deployment "web" before any test of this module runs."""
     return web
 
 
-def test_scale(web: Cluster) -> None:
+def test_scale(web: HollowCluster) -> None:
     assert web.run("scale", "deployment/web", "--replicas=3") == "deployment.apps/web scaled\n"
     assert deployment(web, ".spec.replicas") == "3"
     assert "has 3 replicas" in web.refused(
@@ -38,7 +38,7 @@ def test_scale(web: Cluster) -> None:
     web.run("scale", "deployment/web", "--replicas=2", "--current-replicas=3")
 
 
-def test_deployment_rollout_and_undo(web: Cluster) -> None:
+def test_deployment_rollout_and_undo(web: HollowCluster) -> None:
     web.run("annotate", "deployment/web", "kubernetes.io/change-cause=first", "--overwrite")
     web.eventually("first", "rollout", "history", "deployment/web")
     before = deployment(web, ".spec.template.spec.containers[0].image")
@@ -62,7 +62,7 @@ def test_deployment_rollout_and_undo(web: Cluster) -> None:
     assert "revision 99" in web.refused("rollout", "undo", "deploy/web", "--to-revision=99")
 
 
-def test_rollout_pause_resume_restart(web: Cluster) -> None:
+def test_rollout_pause_resume_restart(web: HollowCluster) -> None:
     web.run("rollout", "pause", "deployment/web")
     assert "is paused" in web.refused("rollout", "undo", "deployment/web")
     web.run("rollout", "resume", "deployment/web")
@@ -74,7 +74,7 @@ def test_rollout_pause_resume_restart(web: Cluster) -> None:
     )
 
 
-def test_daemonset_rollout_and_undo(local_cluster: Cluster) -> None:
+def test_daemonset_rollout_and_undo(local_cluster: HollowCluster) -> None:
     local_cluster.run("apply", "-f", "-", stdin=objects.DAEMON_SET)
     output = local_cluster.run("rollout", "status", "ds/agent", "--timeout=20s")
     assert output.endswith('daemon set "agent" successfully rolled out\n')
@@ -94,7 +94,7 @@ def test_daemonset_rollout_and_undo(local_cluster: Cluster) -> None:
     local_cluster.run("delete", "ds", "agent")
 
 
-def test_a_stateful_set(local_cluster: Cluster) -> None:
+def test_a_stateful_set(local_cluster: HollowCluster) -> None:
     local_cluster.run("apply", "-f", "-", stdin=objects.STATEFUL_SET)
     local_cluster.run("rollout", "status", "sts/db", "--timeout=20s")
     assert local_cluster.run("get", "sts", "db", "-o", "jsonpath={.status.readyReplicas}") == "2"
@@ -105,7 +105,7 @@ def test_a_stateful_set(local_cluster: Cluster) -> None:
     local_cluster.run("delete", "sts", "db")
 
 
-def test_a_job(local_cluster: Cluster) -> None:
+def test_a_job(local_cluster: HollowCluster) -> None:
     local_cluster.run("create", "job", "once", "--image=demo", "--", "sleep", "1000")
     local_cluster.eventually("once-", "get", "pods", "-l", "job-name=once")
     assert re.search("once +Running +0/1", local_cluster.run("get", "jobs"))
@@ -114,7 +114,7 @@ def test_a_job(local_cluster: Cluster) -> None:
     local_cluster.run("wait", "--for=delete", "pod", "-l", "job-name=once", "--timeout=20s")
 
 
-def test_set_env_and_resources(web: Cluster) -> None:
+def test_set_env_and_resources(web: HollowCluster) -> None:
     web.run("set", "env", "deployment/web", "NEW=1", "MODE-")
     names = deployment(web, ".spec.template.spec.containers[0].env[*].name")
     assert "NEW" in names and "MODE" not in names
@@ -123,7 +123,7 @@ def test_set_env_and_resources(web: Cluster) -> None:
     assert "no such container; it has main" in web.refused("set", "image", "deploy/web", "x=y")
 
 
-def test_set_env_switches_between_value_and_value_from(web: Cluster) -> None:
+def test_set_env_switches_between_value_and_value_from(web: HollowCluster) -> None:
     web.run("set", "env", "deployment/web", "PASSWORD=plain")
     path = ".spec.template.spec.containers[0].env[?(@.name=='PASSWORD')]"
     assert deployment(web, path) == '{"name":"PASSWORD","value":"plain"}'
@@ -133,14 +133,14 @@ def test_set_env_switches_between_value_and_value_from(web: Cluster) -> None:
     assert "# PASSWORD <set to the key 'password' in secret 'keys'>" in output
 
 
-def test_set_local_does_not_change_the_cluster(web: Cluster, files: Path) -> None:
+def test_set_local_does_not_change_the_cluster(web: HollowCluster, files: Path) -> None:
     (files / "web.yaml").write_text(objects.DEPLOYMENT)
     out = web.run("set", "image", "-f", "web.yaml", "main=other:3", "--local", "-o=yaml")
     assert "image: other:3" in out
     assert deployment(web, ".spec.template.spec.containers[0].image") != "other:3"
 
 
-def test_rollout_reports_why_new_pods_are_not_running(local_cluster: Cluster) -> None:
+def test_rollout_reports_why_new_pods_are_not_running(local_cluster: HollowCluster) -> None:
     text = objects.DEPLOYMENT.replace("name: web\n", "name: stuck\n", 1)
     local_cluster.run("apply", "-f", "-", stdin=text.replace("cpu: 50m", "cpu: 900"))
     result = local_cluster.attempt("rollout", "status", "deployment/stuck", "--timeout=3s")
@@ -151,7 +151,7 @@ def test_rollout_reports_why_new_pods_are_not_running(local_cluster: Cluster) ->
     local_cluster.run("delete", "deployment/stuck")
 
 
-def test_expose_and_run(web: Cluster) -> None:
+def test_expose_and_run(web: HollowCluster) -> None:
     assert web.run("expose", "deployment/web", "--name=other", "--port=80") == (
         "service/other created\n"
     )
@@ -169,7 +169,7 @@ def test_expose_and_run(web: Cluster) -> None:
     assert web.run("get", "pod/two", "-o", "jsonpath={..imagePullPolicy}") == "Never"
 
 
-def test_logs_and_exec_name_what_is_missing(web: Cluster) -> None:
+def test_logs_and_exec_name_what_is_missing(web: HollowCluster) -> None:
     assert web.refused("logs", "gone") == (
         'pods "gone" not found; to read the logs of deleted pods, add --search'
     )

@@ -14,15 +14,15 @@ from pathlib import Path
 import pytest
 
 from tests.cli import objects
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
 
 
-def color(cluster: Cluster, name: str) -> str:
+def color(cluster: HollowCluster, name: str) -> str:
     return cluster.run("get", "cm", name, "-o", "jsonpath={.data.color}")
 
 
 def test_apply_creates_updates_and_skips_unchanged_objects(
-    local_cluster: Cluster, files: Path
+    local_cluster: HollowCluster, files: Path
 ) -> None:
     path = files / "c.yaml"
     path.write_text(objects.config("c"))
@@ -43,7 +43,9 @@ def test_apply_creates_updates_and_skips_unchanged_objects(
     )
 
 
-def test_apply_takes_directories_and_standard_input(local_cluster: Cluster, files: Path) -> None:
+def test_apply_takes_directories_and_standard_input(
+    local_cluster: HollowCluster, files: Path
+) -> None:
     (files / "below").mkdir()
     (files / "d1.yaml").write_text(objects.config("d1"))
     (files / "below/d2.json").write_text(
@@ -59,7 +61,7 @@ def test_apply_takes_directories_and_standard_input(local_cluster: Cluster, file
     )
 
 
-def test_apply_continues_after_a_rejected_object(local_cluster: Cluster, files: Path) -> None:
+def test_apply_continues_after_a_rejected_object(local_cluster: HollowCluster, files: Path) -> None:
     names = ("e1", "Not_A_Name", "e2")
     (files / "e.yaml").write_text("---\n".join(map(objects.config, names)))
     result = local_cluster.attempt("apply", "-f", "e.yaml")
@@ -70,7 +72,9 @@ def test_apply_continues_after_a_rejected_object(local_cluster: Cluster, files: 
     )
 
 
-def test_apply_reads_every_file_before_the_first_write(local_cluster: Cluster, files: Path) -> None:
+def test_apply_reads_every_file_before_the_first_write(
+    local_cluster: HollowCluster, files: Path
+) -> None:
     (files / "1.yaml").write_text(objects.config("never"))
     (files / "2.yaml").write_text(objects.config("x").replace("\ndata:", "\ndta:"))
     (files / "3.yaml").write_text("a: [")
@@ -80,7 +84,7 @@ def test_apply_reads_every_file_before_the_first_write(local_cluster: Cluster, f
     local_cluster.refused("get", "cm", "never")
 
 
-def test_apply_dry_runs_change_nothing(local_cluster: Cluster) -> None:
+def test_apply_dry_runs_change_nothing(local_cluster: HollowCluster) -> None:
     for mode, suffix in (("client", "dry run"), ("server", "server dry run")):
         out = local_cluster.run(
             "apply", "-f", "-", f"--dry-run={mode}", stdin=objects.config("dry")
@@ -89,7 +93,7 @@ def test_apply_dry_runs_change_nothing(local_cluster: Cluster) -> None:
     local_cluster.refused("get", "cm", "dry")
 
 
-def test_apply_prunes_objects_that_are_no_longer_in_the_files(local_cluster: Cluster) -> None:
+def test_apply_prunes_objects_that_are_no_longer_in_the_files(local_cluster: HollowCluster) -> None:
     manifests = "---\n".join(
         objects.config(name).replace("\ndata:", "\n  labels: {set: p}\ndata:")
         for name in ("p1", "p2")
@@ -102,7 +106,7 @@ def test_apply_prunes_objects_that_are_no_longer_in_the_files(local_cluster: Clu
     local_cluster.refused("get", "cm", "p2")
 
 
-def test_apply_prunes_nothing_after_a_misspelled_kind(local_cluster: Cluster) -> None:
+def test_apply_prunes_nothing_after_a_misspelled_kind(local_cluster: HollowCluster) -> None:
     first, second = (
         objects.config(name).replace("\ndata:", "\n  labels: {set: typo}\ndata:")
         for name in ("t1", "t2")
@@ -115,7 +119,7 @@ def test_apply_prunes_nothing_after_a_misspelled_kind(local_cluster: Cluster) ->
     local_cluster.run("delete", "cm", "t1", "t2")
 
 
-def test_create_from_a_file_and_from_flags(local_cluster: Cluster, files: Path) -> None:
+def test_create_from_a_file_and_from_flags(local_cluster: HollowCluster, files: Path) -> None:
     (files / "f.yaml").write_text(objects.config("f"))
     (files / "env").write_text("# a comment\nA=1\n\nB=2=3\n")
     assert local_cluster.run("create", "-f", "f.yaml") == "configmap/f created\n"
@@ -129,7 +133,7 @@ def test_create_from_a_file_and_from_flags(local_cluster: Cluster, files: Path) 
     assert (data["B"], data["g"]) == ("2=3", objects.config("f"))
 
 
-def test_create_secrets_service_accounts_and_services(local_cluster: Cluster) -> None:
+def test_create_secrets_service_accounts_and_services(local_cluster: HollowCluster) -> None:
     local_cluster.run("create", "secret", "generic", "s", "--from-literal=k=v")
     assert local_cluster.run("get", "secret", "s", "-o", "jsonpath={.data.k}") == "dg=="
     local_cluster.run("create", "serviceaccount", "robot")
@@ -138,7 +142,7 @@ def test_create_secrets_service_accounts_and_services(local_cluster: Cluster) ->
     assert (port["port"], port["targetPort"]) == (80, 8080)
 
 
-def test_create_shows_what_it_would_send(local_cluster: Cluster) -> None:
+def test_create_shows_what_it_would_send(local_cluster: HollowCluster) -> None:
     out = local_cluster.run(
         "create", "deployment", "d", "--image=a/b:1", "--dry-run=client", "-o", "yaml", "--", "sh"
     )
@@ -146,7 +150,9 @@ def test_create_shows_what_it_would_send(local_cluster: Cluster) -> None:
     local_cluster.refused("get", "deployment", "d")
 
 
-def test_replace_needs_the_current_resource_version(local_cluster: Cluster, files: Path) -> None:
+def test_replace_needs_the_current_resource_version(
+    local_cluster: HollowCluster, files: Path
+) -> None:
     local_cluster.run("apply", "-f", "-", stdin=objects.config("r"))
     text = local_cluster.run("get", "cm", "r", "-o", "yaml")
     (files / "r.yaml").write_text(text.replace("color: red", "color: green"))
@@ -162,7 +168,7 @@ def test_replace_needs_the_current_resource_version(local_cluster: Cluster, file
 
 
 def test_edit_sends_what_was_changed(
-    local_cluster: Cluster, files: Path, monkeypatch: pytest.MonkeyPatch
+    local_cluster: HollowCluster, files: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     local_cluster.run("apply", "-f", "-", stdin=objects.config("ed"))
     monkeypatch.setenv("KUBE_EDITOR", "sed -i s/red/violet/")
@@ -176,7 +182,7 @@ def test_edit_sends_what_was_changed(
     assert "cannot start the editor" in local_cluster.refused("edit", "cm/ed")
 
 
-def test_all_patch_types_and_patch_file(local_cluster: Cluster, files: Path) -> None:
+def test_all_patch_types_and_patch_file(local_cluster: HollowCluster, files: Path) -> None:
     local_cluster.run("apply", "-f", "-", stdin=objects.config("pa"))
     local_cluster.run("patch", "cm", "pa", "-p", "data: {color: one}")
     assert color(local_cluster, "pa") == "one"
@@ -189,7 +195,7 @@ def test_all_patch_types_and_patch_file(local_cluster: Cluster, files: Path) -> 
     assert "color: three" in local_cluster.run("patch", "cm/pa", "-p", "{}", "-o", "yaml")
 
 
-def test_label_and_annotate(local_cluster: Cluster) -> None:
+def test_label_and_annotate(local_cluster: HollowCluster) -> None:
     local_cluster.run("apply", "-f", "-", stdin=objects.config("la"))
     assert local_cluster.run("label", "cm/la", "a=1", "b=2") == "configmap/la labeled\n"
     assert local_cluster.run("label", "cm/la", "a=1") == "configmap/la not labeled\n"
@@ -208,7 +214,7 @@ def test_label_and_annotate(local_cluster: Cluster) -> None:
     )
 
 
-def test_diff_shows_what_apply_would_change(local_cluster: Cluster, files: Path) -> None:
+def test_diff_shows_what_apply_would_change(local_cluster: HollowCluster, files: Path) -> None:
     (files / "di.yaml").write_text(objects.config("di"))
     result = local_cluster.attempt("diff", "-f", "di.yaml")
     assert result.code == 1 and "+  color: red" in result.out
@@ -220,7 +226,7 @@ def test_diff_shows_what_apply_would_change(local_cluster: Cluster, files: Path)
     local_cluster.refused("diff", "-f", "missing.yaml", code=2)
 
 
-def test_diff_masks_the_values_of_secrets(local_cluster: Cluster) -> None:
+def test_diff_masks_the_values_of_secrets(local_cluster: HollowCluster) -> None:
     secret = objects.SECRET.replace("name: keys", "name: masked")
     result = local_cluster.attempt("diff", "-f", "-", stdin=secret)
     assert result.code == 1 and "+  password: '***'" in result.out
@@ -237,7 +243,7 @@ def test_diff_masks_the_values_of_secrets(local_cluster: Cluster) -> None:
     )
 
 
-def test_delete_by_name_by_selector_and_by_file(local_cluster: Cluster, files: Path) -> None:
+def test_delete_by_name_by_selector_and_by_file(local_cluster: HollowCluster, files: Path) -> None:
     (files / "x.yaml").write_text("---\n".join(map(objects.config, ("x1", "x2", "x3", "x4"))))
     local_cluster.run("apply", "-f", "x.yaml")
     assert local_cluster.run("delete", "cm", "x1", "--dry-run=server") == (
@@ -251,14 +257,14 @@ def test_delete_by_name_by_selector_and_by_file(local_cluster: Cluster, files: P
     assert "x4 deleted" in local_cluster.run("delete", "-f", "x.yaml", "--ignore-not-found")
 
 
-def test_delete_waits_until_a_pod_is_gone(local_cluster: Cluster) -> None:
+def test_delete_waits_until_a_pod_is_gone(local_cluster: HollowCluster) -> None:
     local_cluster.run("apply", "-f", "-", stdin=objects.pod("ends"))
     local_cluster.run("wait", "pod/ends", "--for=condition=Ready", "--timeout=20s")
     assert local_cluster.run("delete", "pod/ends", "--now") == "pod/ends deleted\n"
     local_cluster.refused("get", "pod/ends")
 
 
-def test_non_utf8_file_goes_into_binary_data(local_cluster: Cluster, files: Path) -> None:
+def test_non_utf8_file_goes_into_binary_data(local_cluster: HollowCluster, files: Path) -> None:
     (files / "blob").write_bytes(b"\xff\x00")
     local_cluster.run("create", "configmap", "bin", "--from-file=blob")
     output = local_cluster.run("get", "cm", "bin", "-o", "jsonpath={.binaryData.blob}")
@@ -269,7 +275,7 @@ def test_create_by_short_names_and_without_a_cluster(
     files: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("HOME", str(files))
-    unconfigured = Cluster(files / "none", 0)
+    unconfigured = HollowCluster(files / "none", 0)
     for kind in ("ns", "sa", "cm"):
         assert "x created (dry run)" in unconfigured.run("create", kind, "x", "--dry-run=client")
     registry = ("--docker-username=ann", "--docker-password=s3cret", "--docker-server=r.example")
@@ -281,7 +287,7 @@ def test_create_by_short_names_and_without_a_cluster(
     assert "there is no kubeconfig" in unconfigured.refused("create", "ns", "x")
 
 
-def test_repeated_server_warning_is_printed_once(local_cluster: Cluster) -> None:
+def test_repeated_server_warning_is_printed_once(local_cluster: HollowCluster) -> None:
     team = local_cluster.inside("warned")
     team.run("label", "namespace", "warned", "pod-security.kubernetes.io/warn=baseline")
     pod = "apiVersion: v1\nkind: Pod\nmetadata: {name: NAME}\nspec:\n  hostNetwork: true\n"

@@ -23,8 +23,8 @@ from holdfast.api.objects.labels import LAST_APPLIED
 from holdfast.cli.input import last_applied
 from holdfast.cli.input.manifests import ObjectManifest
 from tests.api.objects.allocation_kinds import ALLOCATION_OBJECTS
-from tests.certificates import certificate_request
 from tests.control.rpc.server import Site, site
+from tests.support.certificates import certificate_request
 
 Tree = dict[str, Any]
 

@@ -13,11 +13,11 @@ import yaml
 
 from holdfast.cli.cluster import network
 from holdfast.cli.cluster.settings import LocalClusterSettings
-from tests import waiting
 from tests.clients.addons import builds
 from tests.clients.conformance import registry
-from tests.machines.light.clusters import HOLDFAST, Cluster, cluster, node_address
 from tests.machines.namespaces import Namespace
+from tests.support import waiting
+from tests.support.cluster import HOLDFAST, Cluster, cluster, node_address
 
 TEST_TIMEOUT_S = 3 * 3600
 """The limit for a test, which builds its programs the first time."""

@@ -14,9 +14,9 @@ from holdfast.runtime.images.archive import LayerEntry
 from tests.clients.addons import builds
 from tests.clients.addons.clusters import TEST_TIMEOUT_S, AddonCluster, addon_cluster, until
 from tests.integration.data_protection.storage_servers import s3_server
-from tests.machines.light.clusters import NODE_ADDRESS
 from tests.machines.light.public_images import Recipe
 from tests.suites import ROOT
+from tests.support.cluster import NODE_ADDRESS
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(TEST_TIMEOUT_S)]
 

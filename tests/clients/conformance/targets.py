@@ -15,11 +15,11 @@ from holdfast.node import cgroups
 from tests.clients.conformance.groups import ZONES, E2eGroup
 from tests.integration.ansible.playbooks import bundle, run_playbook
 from tests.machines import sets
-from tests.machines.light.clusters import Cluster, cluster
 from tests.machines.namespaces import Namespace
 from tests.machines.networks import topologies
 from tests.machines.networks.clusters import cluster_on
 from tests.machines.networks.topologies import TOPOLOGIES
+from tests.support.cluster import Cluster, cluster
 
 LOOP_DEVICES = 16
 """How many loop devices a test machine has, for the 12 tests of local volumes that each use one."""

@@ -18,7 +18,7 @@ from holdfast.api.objects import load_balancer_pool
 from holdfast.cli.cluster.network import LAN
 from tests.clients.conformance.results import compare
 from tests.clients.gateway_api import programs
-from tests.machines.light.clusters import Cluster, cluster
+from tests.support.cluster import Cluster, cluster
 
 PASSING = Path(__file__).with_name("passing.txt")
 PROFILES = ("GATEWAY-HTTP", "GATEWAY-GRPC", "GATEWAY-TLS", "GATEWAY-TCP", "GATEWAY-UDP")

@@ -19,7 +19,7 @@ from holdfast.api.identity import Identity, for_controller, for_node
 from holdfast.api.objects.storage.claims import NODE_DATA_FINALIZER
 from holdfast.control.access import decide
 from holdfast.control.access.node_authorizer import LEASES_NAMESPACE
-from tests.control.access.world import World
+from tests.support.fake_cache import FakeCache
 
 VERBS = ["get", "list", "watch", "create", "update", "patch", "delete", "deletecollection"]
 READS = {"get", "list", "watch"}
@@ -77,9 +77,9 @@ def _volume_with_directory(node: str, state: str) -> core.PersistentVolume:
 
 
 @pytest.fixture(scope="module")
-def world() -> World:
+def world() -> FakeCache:
     """Return a fake cache with the nodes n1 and n2, a pod and volume on each, and a pending pod."""
-    world = World()
+    world = FakeCache()
     for node in ("n1", "n2"):
         world.add("nodes", _node(node))
         world.add("pods", _pod(f"pod-{node}", node))
@@ -106,7 +106,7 @@ def test_administrators_and_controllers_are_allowed_everything(verb: str) -> Non
     "identity",
     [Identity("joe"), Identity("system:node:n1"), Identity("n1", ("system:nodes",))],
 )
-def test_other_identities_are_denied(identity: Identity, world: World) -> None:
+def test_other_identities_are_denied(identity: Identity, world: FakeCache) -> None:
     for verb in VERBS:
         for resource in ("pods", "nodes", "namespaces"):
             assert not _may(identity, verb, resource, name="n1", view=world)
@@ -165,7 +165,7 @@ def test_other_identities_are_denied(identity: Identity, world: World) -> None:
     ],
 )
 def test_allowed_node_requests(
-    world: World, verb: str, resource: str, details: dict[str, Any]
+    world: FakeCache, verb: str, resource: str, details: dict[str, Any]
 ) -> None:
     decision = decide(N1, verb, resource, view=world, **details)
     assert decision.allowed, decision.reason
@@ -286,14 +286,14 @@ def _node_with_cidr() -> core.Node:
     ],
 )
 def test_denied_node_requests(
-    world: World, verb: str, resource: str, details: dict[str, Any], why: str
+    world: FakeCache, verb: str, resource: str, details: dict[str, Any], why: str
 ) -> None:
     decision = decide(N1, verb, resource, view=world, **details)
     assert not decision.allowed
     assert why in decision.reason
 
 
-def test_a_node_may_register_with_unrestricted_labels_and_taints(world: World) -> None:
+def test_a_node_may_register_with_unrestricted_labels_and_taints(world: FakeCache) -> None:
     node = _node_with_labels(
         **{"kubernetes.io__hostname": "n1", "disk": "ssd", "example.com__x": "1"}
     )
@@ -302,7 +302,7 @@ def test_a_node_may_register_with_unrestricted_labels_and_taints(world: World) -
     assert decision.allowed, decision.reason
 
 
-def test_denial_uses_kubernetes_wording_and_gives_the_reason(world: World) -> None:
+def test_denial_uses_kubernetes_wording_and_gives_the_reason(world: FakeCache) -> None:
     decision = decide(N1, "list", "pods", view=world)
     assert decision.reason == (
         'pods is forbidden: User "system:node:n1" cannot list resource "pods" in API group "" '
@@ -358,7 +358,7 @@ def _request_object(resource: str, name: str, host: str) -> Any:
     sent=st.none() | st.tuples(NAMES, NODES),
 )
 def test_i9_node_changes_only_its_own_objects(
-    world: World,
+    world: FakeCache,
     verb: str,
     resource: str,
     subresource: str,
@@ -402,7 +402,8 @@ PODS = st.sampled_from(["pod-n1", "pod-n2", "pending", "gone"])
     audience=st.just("") | PODS.map("vault-of-{}".format),
 )
 def test_a_node_gets_tokens_only_for_pods_bound_to_it(
-    world: World, verb: str, account: tuple[str, str], kind: str, pod: str, uid: str, audience: str
+    world: FakeCache, verb: str, account: tuple[str, str], kind: str,
+    pod: str, uid: str, audience: str,
 ) -> None:  # fmt: skip
     request = authentication.TokenRequest()
     bound = request.spec.boundObjectRef
@@ -417,7 +418,7 @@ def test_a_node_gets_tokens_only_for_pods_bound_to_it(
     assert _may(N1, verb, "serviceaccounts", view=world, **details) == expected
 
 
-def test_a_node_gets_the_token_of_its_pod(world: World) -> None:
+def test_a_node_gets_the_token_of_its_pod(world: FakeCache) -> None:
     request = authentication.TokenRequest()
     bound = request.spec.boundObjectRef
     bound.kind, bound.name, bound.uID = "Pod", "pod-n1", "uid-pod-n1"

@@ -23,13 +23,13 @@ from holdfast.control.access.long_running import AccessMonitor, authorize_contin
 from holdfast.control.access.revocations import Revocations
 from holdfast.control.access.service_accounts import ISSUER, BoundObject, ServiceAccountTokens
 from tests.control.registry.webhooks import listening
-from tests.control.registry.world import World, config_map, pod, world
 from tests.control.webhooks.pods import FakeAgent, expose_as_service
 from tests.kubernetes.rest.harness import gateway_of, over_http
+from tests.support.registry import RegistryLab, config_map, pod, registry_lab
 
 
 class MonitoredCluster:
-    def __init__(self, env: World, path: Path) -> None:
+    def __init__(self, env: RegistryLab, path: Path) -> None:
         self.env, self.monitor = env, AccessMonitor(env.cache)
         clock, rng = lambda: env.now, random.Random(1)
         self.ca = open_ca(path, clock, rng)
@@ -69,7 +69,7 @@ class MonitoredCluster:
 
 @pytest.fixture
 async def cluster(tmp_path: Path) -> AsyncIterator[MonitoredCluster]:
-    async with world(tmp_path / "data") as env:
+    async with registry_lab(tmp_path / "data") as env:
         instance = MonitoredCluster(env, tmp_path)
         task = asyncio.create_task(instance.monitor.run())
         yield instance

@@ -11,7 +11,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.identity import for_node
 from holdfast.api.objects.pods import mirrors
 from holdfast.control.access import decide
-from tests.control.access.test_authorization import World
+from tests.support.fake_cache import FakeCache
 
 NODE = core.Node()
 NODE.metadata.name, NODE.metadata.uid = "n1", "uid-n1"
@@ -27,7 +27,7 @@ def _mirror() -> core.Pod:
 
 def _denial_reason(pod: core.Pod) -> str:
     """Return why the node n1 may not create `pod`, or "" if it may."""
-    world = World()
+    world = FakeCache()
     world.add("nodes", NODE)
     decision = decide(for_node("n1"), "create", "pods", new=pod, namespace="default", view=world)
     return "" if decision.allowed else decision.reason
@@ -58,7 +58,7 @@ def test_node_may_not_create_other_pods(change: Callable[[core.Pod], object], wh
 
 
 def test_a_mirror_pod_grants_its_node_no_token_or_secret() -> None:
-    world, pod = World(), _mirror()
+    world, pod = FakeCache(), _mirror()
     pod.metadata.uid = "uid-of-mirror"
     pod.spec.imagePullSecrets.add(name="pull")  # Even if a stored mirror pod refers to a Secret.
     world.add("pods", pod)

@@ -14,7 +14,7 @@ from holdfast.api.identity import Identity
 from holdfast.control.access.oidc.authenticator import OidcAuthenticator
 from holdfast.control.access.oidc.keys import REFETCH_MIN_S, REFRESH_S
 from holdfast.control.access.oidc.settings import ClaimMapping, OidcIssuer, issuer_from_flags
-from tests import issuer as issuers
+from tests.support import issuer as issuers
 
 
 @dataclass

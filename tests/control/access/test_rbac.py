@@ -15,7 +15,7 @@ from holdfast.control.access.rbac import defaults
 from holdfast.control.access.rbac.escalation import COMPARISONS_MAX, missing_permissions
 from holdfast.control.access.rbac.reconciliation import needs_recreation, reconcile_default
 from holdfast.control.access.rbac.rules import RbacRule
-from tests.control.access.world import World
+from tests.support.fake_cache import FakeCache
 
 JANE = Identity("jane", ("devs",))
 
@@ -36,9 +36,9 @@ def _make_binding(name: str, role: str, kind: str, subject: str, namespace: str 
 
 
 @pytest.fixture
-def world() -> World:
+def world() -> FakeCache:
     """Return a fake cache with the default roles, where the group "devs" may read pods in "a"."""
-    world = World()
+    world = FakeCache()
     for role in defaults.cluster_roles():
         world.add(CLUSTER_ROLES, role)
     for binding in defaults.cluster_bindings():
@@ -48,7 +48,7 @@ def world() -> World:
     return world
 
 
-def test_role_applies_only_where_it_is_bound(world: World) -> None:
+def test_role_applies_only_where_it_is_bound(world: FakeCache) -> None:
     decision = decide(JANE, "list", "pods", namespace="a", view=world)
     assert decision.allowed
     assert decision.reason == 'RBAC: allowed by RoleBinding "a/readers" of ClusterRole "reader"'
@@ -60,7 +60,7 @@ def test_role_applies_only_where_it_is_bound(world: World) -> None:
 @pytest.mark.parametrize("granted_group", ["", "events.k8s.io"])
 @pytest.mark.parametrize("resource", ["events", "events.events.k8s.io"])
 def test_a_rule_for_events_covers_both_of_their_groups(
-    world: World, granted_group: str, resource: str
+    world: FakeCache, granted_group: str, resource: str
 ) -> None:
     role = _role("recorder", "create", "*")
     role.rules[0].apiGroups[:] = [granted_group]
@@ -76,7 +76,7 @@ def test_a_rule_for_events_covers_both_of_their_groups(
     assert allows("create", "secrets") == (granted_group == "")
 
 
-def test_bindings_of_other_subjects_are_not_read(world: World) -> None:
+def test_bindings_of_other_subjects_are_not_read(world: FakeCache) -> None:
     def count_reads() -> int:
         before = world.objects_read
         decide(JANE, "delete", "pods", namespace="a", view=world)
@@ -89,7 +89,7 @@ def test_bindings_of_other_subjects_are_not_read(world: World) -> None:
     assert count_reads() == baseline
 
 
-def test_authenticated_users_may_read_discovery(world: World) -> None:
+def test_authenticated_users_may_read_discovery(world: FakeCache) -> None:
     for identity in map(
         with_authenticated_group, (JANE, for_service_account("a", "robot"), for_node("n1"))
     ):
@@ -98,7 +98,7 @@ def test_authenticated_users_may_read_discovery(world: World) -> None:
         assert f'User "{identity.name}" cannot get path "/metrics"' in denied.reason
 
 
-def test_roles_give_a_node_nothing(world: World) -> None:
+def test_roles_give_a_node_nothing(world: FakeCache) -> None:
     """A node can access only its own objects, whatever roles are bound to it.
 
     This is I9 in docs/ARCHITECTURE.md.
@@ -107,7 +107,7 @@ def test_roles_give_a_node_nothing(world: World) -> None:
     assert not decide(for_node("n1"), "delete", "nodes", name="n2", view=world).allowed
 
 
-def test_missing_role_is_named_in_the_denial(world: World) -> None:
+def test_missing_role_is_named_in_the_denial(world: FakeCache) -> None:
     world.add(BINDINGS, _make_binding("typo", "raeder", "User", "jane", "b"))
     reason = decide(JANE, "list", "pods", namespace="b", view=world).reason
     assert reason.endswith(

@@ -12,7 +12,7 @@ from holdfast.api.rbac.v1 import rbac_pb2 as rbac
 from holdfast.control.access import authorize
 from holdfast.control.access.rbac_cache import CachingAuthorizer
 from holdfast.control.cache import Cache
-from tests.control.registry.world import world
+from tests.support.registry import registry_lab
 
 REQUESTS = list(
     product(
@@ -51,7 +51,7 @@ def count_allowed(authorizer: CachingAuthorizer, cache: Cache) -> int:
 
 
 async def test_decisions_follow_every_change_of_roles_and_bindings(tmp_path: Path) -> None:
-    async with world(tmp_path) as env:
+    async with registry_lab(tmp_path) as env:
         authorizer = CachingAuthorizer(env.cache)
         for roles, role_type, bindings, binding_type, namespace in (
             (ROLES, rbac.Role, BINDINGS, rbac.RoleBinding, "default"),

@@ -19,9 +19,9 @@ from holdfast.api.client import Client, Endpoint
 from holdfast.api.rpc.v1 import resources_pb2, resources_pb2_grpc, sessions_pb2_grpc
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.runtime.hollow_processes import ECHO_PORT
-from tests.cli import harness
 from tests.control.dashboard.browser import Browser, browser_at
 from tests.integration.workers.nodes import control_node
+from tests.support import hollow_cluster
 
 END_S = 25
 """Less than the interval at which a watch checks whether its credentials have expired."""
@@ -39,7 +39,7 @@ _CODES = {grpc.StatusCode.UNAUTHENTICATED: 401, grpc.StatusCode.PERMISSION_DENIE
 def control_plane(tmp_path_factory):
     """Yield a cluster, and the ports of its leader and of a follower that has an API worker."""
     directory = tmp_path_factory.mktemp("cluster")
-    with harness.cluster(directory) as cluster:
+    with hollow_cluster.hollow_cluster(directory) as cluster:
         join = re.findall(r"--join (\S+)", cluster.run("member", "add"))[0]
         with control_node(directory / "second", 1, "--name", "second", "--join", join) as second:
             yield cluster, {"leader": cluster.port, "follower": second.cli.port}
@@ -49,7 +49,7 @@ def control_plane(tmp_path_factory):
 class User:
     """The ServiceAccount "ann", which may edit a namespace with the pod "web"."""
 
-    cluster: harness.Cluster
+    cluster: hollow_cluster.HollowCluster
     browser: Browser
     client: Client
     token: str
@@ -101,7 +101,7 @@ async def last_event(watch: aiohttp.ClientResponse) -> dict:
         return json.loads((await watch.read()).splitlines()[-1])["object"]
 
 
-def prepare(cluster: harness.Cluster) -> tuple[harness.Cluster, str]:
+def prepare(cluster: hollow_cluster.HollowCluster) -> tuple[hollow_cluster.HollowCluster, str]:
     cluster = cluster.inside(f"team-{next(_numbers)}")
     cluster.run("create", "serviceaccount", "ann")
     bind(cluster, "ann")
@@ -110,7 +110,7 @@ def prepare(cluster: harness.Cluster) -> tuple[harness.Cluster, str]:
     return cluster, cluster.run("create", "token", "ann").strip()
 
 
-def bind(cluster: harness.Cluster, name: str, account: str = "ann") -> None:
+def bind(cluster: hollow_cluster.HollowCluster, name: str, account: str = "ann") -> None:
     binding = {
         "apiVersion": "rbac.authorization.k8s.io/v1",
         "kind": "RoleBinding",

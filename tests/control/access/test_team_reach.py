@@ -12,8 +12,8 @@ from holdfast.api.errors import ApiError
 from holdfast.api.objects import scrape_annotations
 from holdfast.control.access.rbac.defaults import cluster_roles
 from holdfast.control.registry.intents import Intent, IntentVerb
-from tests.control.controllers.world import World
-from tests.control.registry.world import pod
+from tests.support.registry import pod
+from tests.support.world import World
 
 
 def test_a_namespace_admin_writes_nothing_that_can_name_any_address() -> None:

@@ -30,11 +30,11 @@ from holdfast.control.controllers.namespace import NamespaceController
 from holdfast.control.rest.aggregated.proxy import WAITING_MAX
 from holdfast.control.taskgroup import run_together
 from tests.control.aggregation.shop import CARTS, NAME, ROOT, Shop, registration, tls
-from tests.control.controllers.test_runner import running
 from tests.control.registry.webhooks import listening
-from tests.control.registry.world import World, namespace, world
 from tests.control.webhooks.pods import FakeAgent, expose_as_service
 from tests.kubernetes.rest.harness import gateway_of, over_http
+from tests.support.controller_runner import running
+from tests.support.registry import RegistryLab, namespace, registry_lab
 
 API_SERVICES_PATH = "/apis/apiregistration.k8s.io/v1/apiservices"
 """The URL path of the APIService collection."""
@@ -45,7 +45,7 @@ AGGREGATED_DISCOVERY = {
 JANE = {"Authorization": "Bearer jane"}
 
 
-async def until(cluster: World, predicate: Callable[[], Any]) -> None:
+async def until(cluster: RegistryLab, predicate: Callable[[], Any]) -> None:
     """Advance the test clock until the predicate is true."""
     async with asyncio.timeout(30):
         while not predicate():
@@ -57,7 +57,7 @@ async def until(cluster: World, predicate: Callable[[], Any]) -> None:
 class Scene:
     """A cluster with an HTTP client of its API, and the extension API server `shop`."""
 
-    env: World
+    env: RegistryLab
     client: aiohttp.ClientSession
     shop: Shop
 
@@ -109,7 +109,7 @@ async def scene(tmp_path: Path) -> AsyncIterator[Scene]:
     """Yield a running cluster and extension API server. The APIService is not registered yet."""
     async with contextlib.AsyncExitStack() as stack:
         enter, shop = stack.enter_async_context, Shop()
-        cluster = await enter(world(tmp_path, now=time.time()))
+        cluster = await enter(registry_lab(tmp_path, now=time.time()))
         gateway, catalog = stack.enter_context(gateway_of(cluster, tmp_path, FakeAgent()))
         trust = AuthenticationTrustController(catalog.backends.front.authentication_config)
         await enter(

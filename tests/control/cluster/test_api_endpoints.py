@@ -16,7 +16,7 @@ import pytest
 
 from holdfast.control.cluster import api_endpoints
 from holdfast.control.cluster.api_endpoints import SLICES, ApiEndpointsReconciler, desired_slices
-from tests.control.registry.world import World, world
+from tests.support.registry import RegistryLab, registry_lab
 
 SliceSummary = dict[str, tuple[int, list[str]]]
 """The port and the addresses of each EndpointSlice, by name."""
@@ -57,7 +57,7 @@ def test_endpoint_slices_for_the_gateway_addresses(
     assert _summarize(addresses, rest_port) == wanted
 
 
-async def _until(cluster: World, expected: dict[str, int]) -> None:
+async def _until(cluster: RegistryLab, expected: dict[str, int]) -> None:
     """Wait until the EndpointSlices have the `expected` numbers of endpoints, by slice name."""
     async with asyncio.timeout(10):
         changed = asyncio.Event()
@@ -70,7 +70,7 @@ async def _until(cluster: World, expected: dict[str, int]) -> None:
 
 
 async def test_leader_keeps_the_slices_up_to_date(tmp_path: Path) -> None:
-    async with world(tmp_path / "data") as cluster:
+    async with registry_lab(tmp_path / "data") as cluster:
         reconciler = ApiEndpointsReconciler(cluster.cache, cluster.registry, None)
         reconciler.set_addresses(("10.0.0.1:6444", "10.0.0.1:7444"))
         leading = asyncio.create_task(reconciler.lead(0))
@@ -87,7 +87,7 @@ async def test_a_gateway_that_does_not_answer_is_dropped_until_it_does(tmp_path:
     async def is_ready(host: str, _port: int) -> bool:
         return host not in unreachable
 
-    async with world(tmp_path / "data") as cluster:
+    async with registry_lab(tmp_path / "data") as cluster:
         reconciler = ApiEndpointsReconciler(cluster.cache, cluster.registry, None, is_ready)
         reconciler.set_addresses(("10.0.0.1:6444", "10.0.0.2:6444", "10.0.0.3:6444"))
         leading = asyncio.create_task(reconciler.lead(0))
@@ -107,7 +107,7 @@ async def test_deleted_slice_of_a_single_server_is_restored(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(api_endpoints, "RESYNC_S", 0.02)
-    async with world(tmp_path / "data") as cluster:
+    async with registry_lab(tmp_path / "data") as cluster:
         reconciler = ApiEndpointsReconciler(cluster.cache, cluster.registry, None)
         reconciler.set_addresses(("10.0.0.1:6444",))
         leading = asyncio.create_task(reconciler.lead(0))

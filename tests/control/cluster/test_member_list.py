@@ -1,6 +1,6 @@
 """Tests for the list of control nodes: notifying subscribers, promoting learners and removal.
 
-`World` is the test cluster: a registry (the API server's write path) on a real store and cache.
+`RegistryLab` is a registry (the API server's write path) on a real store and cache.
 A member's "row" is its record in the store, with its name and addresses, which `announce` writes.
 The last argument of `MemberStatus` is the fraction of the log that the member has. Setting
 `group.member` to 99, an ID that is not in the list, simulates the removal of the local member.
@@ -18,7 +18,7 @@ from holdfast.control.cluster import member_list as module
 from holdfast.control.cluster.member_list import MemberList
 from holdfast.control.raft.shell.interfaces import MemberState
 from holdfast.control.store.replicated.members import MemberRole, MemberStatus, RaftMember
-from tests.control.registry.world import World, world
+from tests.support.registry import RegistryLab, registry_lab
 
 Notifications = list[tuple[str, ...]]
 """The lists of API addresses that a subscriber has received, in order."""
@@ -27,7 +27,7 @@ Notifications = list[tuple[str, ...]]
 class Group:
     """A Raft group for `MemberList`: a real one-member engine with additional fake learners."""
 
-    def __init__(self, env: World) -> None:
+    def __init__(self, env: RegistryLab) -> None:
         self.engine = env.engine
         self.member = env.engine.member
         self.learners: dict[int, MemberStatus] = {}
@@ -52,7 +52,7 @@ class Group:
 @asynccontextmanager
 async def running_member_list(path: Path) -> AsyncIterator[tuple[Group, MemberList, Notifications]]:
     """Yield the Raft group, its `MemberList` running as leader, and the notifications received."""
-    async with world(path) as cluster:
+    async with registry_lab(path) as cluster:
         group = Group(cluster)
         local_member = RaftMember(group.member, "control-1", "p:1", ("h:1", "h2:1"))
         member_list, notified = MemberList(group, cluster.cache, local_member), []
@@ -82,7 +82,7 @@ async def test_leader_writes_its_own_row(tmp_path: Path) -> None:
 
 async def test_own_outdated_row_is_never_published(tmp_path: Path) -> None:
     """After a restart with other flags, subscribers must see only the new address."""
-    async with world(tmp_path) as cluster:
+    async with registry_lab(tmp_path) as cluster:
         group, notified = Group(cluster), []
         await group.announce(RaftMember(group.member, "old", "p:9", ("old:9",)))
         member_list = MemberList(

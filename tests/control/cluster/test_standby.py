@@ -19,8 +19,9 @@ from holdfast.control.informer import Informer
 from holdfast.control.recorder import EventRecorder
 from holdfast.control.registry import IdGenerator
 from holdfast.control.scheduler.loop import SchedulerLoop
-from tests.control.controllers.test_runner import create_config_map, until
-from tests.control.controllers.world import World, deployment, replica_set
+from tests.support.controller_runner import create_config_map, until
+from tests.support.objects import deployment, replica_set
+from tests.support.world import World
 
 
 @pytest.fixture(autouse=True)

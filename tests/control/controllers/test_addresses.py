@@ -15,7 +15,7 @@ from holdfast.api.objects.rules.addresses import ADDRESSES, CIDRS
 from holdfast.control.controllers.ipaddresses import IpAddressController
 from holdfast.control.controllers.servicecidr import ServiceCidrController
 from tests.api.objects.allocation_kinds import ALLOCATION_OBJECTS
-from tests.control.controllers.world import World
+from tests.support.world import World
 
 
 @pytest.fixture

@@ -11,11 +11,11 @@ import pytest
 
 from holdfast.control.controllers import create_controllers
 from holdfast.control.registry import Propagation
-from tests.control.controllers import test_cronjob as cron
-from tests.control.controllers.test_daemonset import daemon_set
-from tests.control.controllers.test_job import finish_pod, job
-from tests.control.controllers.test_statefulset import CLAIMS, SETS, put, stateful_set
-from tests.control.controllers.world import World, deployment, replica_set, template
+from tests.control.controllers import cron_jobs as cron
+from tests.control.controllers.jobs import finish_pod, job
+from tests.control.controllers.stateful_sets import CLAIMS, SETS, put, stateful_set
+from tests.support.objects import daemon_set, deployment, replica_set, template
+from tests.support.world import World
 
 REVISIONS = "controllerrevisions.apps"
 DEPENDENTS = ("pods", "replicasets.apps", REVISIONS, CLAIMS, cron.JOBS)

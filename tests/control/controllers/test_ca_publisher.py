@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.control.controllers.ca_publisher import RootCaPublisher
-from tests.control.controllers.world import World
+from tests.support.world import World
 
 
 async def test_root_ca_is_published_in_every_namespace_and_restored(world: World) -> None:

@@ -20,8 +20,8 @@ from holdfast.api.tls import certificates
 from holdfast.control.access.ca import open_ca
 from holdfast.control.access.client_signer import issue_certificate
 from holdfast.control.controllers.certificates import CsrCleanerController, CsrSigningController
-from tests.certificates import certificate_request
-from tests.control.controllers.world import World
+from tests.support.certificates import certificate_request
+from tests.support.world import World
 
 CLIENT_SIGNER = "kubernetes.io/kube-apiserver-client"
 

@@ -9,7 +9,7 @@ from typing import Any
 
 from holdfast.api.objects.rbac_subjects import CLUSTER_ROLES
 from holdfast.control.controllers.clusterroleaggregation import ClusterRoleAggregationController
-from tests.control.controllers.world import World
+from tests.support.world import World
 
 
 def _role(name: str, resource: str = "", **labels: str) -> dict[str, Any]:

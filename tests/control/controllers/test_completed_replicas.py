@@ -7,7 +7,8 @@ from typing import Any
 import pytest
 
 from holdfast.control.controllers import create_controllers
-from tests.control.controllers.world import World, deployment
+from tests.support.objects import deployment
+from tests.support.world import World
 
 DEPLOYMENTS = "deployments.apps"
 

@@ -16,12 +16,13 @@ import random
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from holdfast.api.errors import ApiError
 from holdfast.api.objects import readiness
 from holdfast.control.controllers import create_controllers
 from holdfast.control.registry import Intent, IntentVerb
-from tests.control.controllers.endpointslice.test_controller import service, state
-from tests.control.controllers.world import ADMIN, World, deployment, pod
+from tests.control.controllers.endpointslice.services import service, state
+from tests.control.controllers.writes import write
+from tests.support.objects import deployment, pod
+from tests.support.world import World
 
 DISTURBANCES = (
     "scale",
@@ -91,12 +92,6 @@ def _stray(rng: random.Random) -> object:
     from holdfast.api.core.v1 import core_pb2 as core
 
     return codec.from_json(core.Pod, pod(f"stray-{rng.randrange(4)}"))[0]
-
-
-async def write(world: World, intent: Intent) -> None:
-    """Commit the write. It may be rejected, but not with an internal error."""
-    (result,) = await world.registry.commit([intent], ADMIN)
-    assert not isinstance(result, ApiError) or result.reason != "InternalError"
 
 
 def check(world: World) -> None:

@@ -16,10 +16,8 @@ from holdfast.control.controllers.crd import CrdController
 from holdfast.control.controllers.reconcile import ClusterView, Controller, Decision, ReconcileKey
 from holdfast.control.registry import Intent, IntentVerb
 from tests.api.crd.definition import Tree, read, tree_of
-from tests.control.controllers.world import ADMIN, World
-
-OPEN: Tree = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
-"""A schema that accepts any object."""
+from tests.support.custom_resources import OPEN
+from tests.support.world import ADMIN, World
 
 
 def crd_named(plural: str, **names: Any) -> Tree:

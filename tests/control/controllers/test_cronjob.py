@@ -12,16 +12,9 @@ import pytest
 
 from holdfast.control.controllers.cronjob import CronJobController
 from holdfast.control.controllers.garbagecollector import GarbageCollector
-from tests.control.controllers.world import START, World, owned_by
-
-RESOURCE, JOBS = "cronjobs.batch", "jobs.batch"
-HOUR = 3600
-
-
-def cron_job(**spec: Any) -> dict[str, Any]:
-    template = {"spec": {"restartPolicy": "Never", "containers": [{"name": "main", "image": "w"}]}}
-    wanted = {"schedule": "0 * * * *", "jobTemplate": {"spec": {"template": template}}, **spec}
-    return {"metadata": {"name": "hourly", "namespace": "default"}, "spec": wanted}
+from tests.control.controllers.cron_jobs import HOUR, JOBS, RESOURCE, cron_job, names
+from tests.support.objects import owned_by
+from tests.support.world import START, World
 
 
 async def start_cluster(**spec: Any) -> World:
@@ -44,10 +37,6 @@ async def finish(world: World, name: str, kind: str = "Complete") -> None:
 
     await world.change(JOBS, name, add_condition, "status")
     await world.settle()
-
-
-def names(world: World) -> list[str]:
-    return sorted(job.metadata.name for job in world.all(JOBS))
 
 
 def name_at(timestamp: float) -> str:

@@ -19,15 +19,11 @@ from holdfast.control.controllers.crd import CrdController
 from holdfast.control.controllers.disruption import DisruptionController
 from holdfast.control.registry import Intent, IntentVerb
 from tests.api.crd.definition import read, tree_of
-from tests.control.controllers import test_disruption as budgets
-from tests.control.controllers.hpa.test_controller import (
-    RESOURCE,
-    RecordingHpaController,
-    ScaledDeployment,
-    autoscaler,
-)
-from tests.control.controllers.test_crd import OPEN
-from tests.control.controllers.world import World, owned_by, pod
+from tests.control.controllers import budgets
+from tests.support.autoscaling import RESOURCE, RecordingHpaController, ScaledDeployment, autoscaler
+from tests.support.custom_resources import OPEN
+from tests.support.objects import owned_by, pod
+from tests.support.world import World
 
 WIDGETS = "widgets.example.com"
 SCALE = {

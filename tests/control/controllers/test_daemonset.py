@@ -18,19 +18,10 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects import readiness
 from holdfast.control.controllers.daemonset import DaemonSetController
 from holdfast.control.controllers.garbagecollector import GarbageCollector
-from tests.control.controllers.world import World, template
+from tests.support.objects import daemon_set, rolling
+from tests.support.world import World
 
 SETS, REVISIONS = "daemonsets.apps", "controllerrevisions.apps"
-
-
-def daemon_set(**spec: Any) -> dict[str, Any]:
-    wanted = {"selector": {"matchLabels": {"app": "web"}}, "template": template(), **spec}
-    return {"metadata": {"name": "agent", "namespace": "default"}, "spec": wanted}
-
-
-def rolling(**limits: int) -> dict[str, Any]:
-    """Return the spec fields of a rolling update with these limits."""
-    return {"updateStrategy": {"rollingUpdate": limits}}
 
 
 def nodes_with_pods(world: World) -> list[str]:

@@ -11,8 +11,9 @@ from holdfast.control.access import node_certificates, revocations
 from holdfast.control.controllers.nodelifecycle import QUARANTINE_S, NodeLifecycleController
 from holdfast.control.registry import Intent, IntentVerb, deleted_nodes
 from holdfast.control.store.commands import ANY, Commit, Key, StoreWrite
-from tests.control.controllers.test_nodelifecycle import mark_unreachable, taints
-from tests.control.controllers.world import ADMIN, World, owned_by, pod
+from tests.support.node_failures import mark_unreachable, taints
+from tests.support.objects import owned_by, pod
+from tests.support.world import ADMIN, World
 
 
 async def register(world: World, name: str) -> core.Node:

@@ -15,7 +15,8 @@ from holdfast.api.objects import readiness
 from holdfast.control.controllers.deployment import DeploymentController, revisions
 from holdfast.control.controllers.garbagecollector import GarbageCollector
 from holdfast.control.controllers.replicaset import ReplicaSetController
-from tests.control.controllers.world import World, deployment, replica_set, sizes, template
+from tests.support.objects import deployment, replica_set, template
+from tests.support.world import World, sizes
 
 RESOURCE = "deployments.apps"
 SETS = "replicasets.apps"

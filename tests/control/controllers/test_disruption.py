@@ -20,14 +20,9 @@ from holdfast.control.controllers import create_controllers
 from holdfast.control.controllers.disruption import DisruptionController
 from holdfast.control.controllers.replicaset import ReplicaSetController
 from holdfast.control.registry import Intent, IntentVerb
-from tests.control.controllers.world import ADMIN, World, deployment, pod, replica_set
-
-RESOURCE = "poddisruptionbudgets.policy"
-
-
-def budget(name: str = "web", **spec: Any) -> dict[str, Any]:
-    spec = {"selector": {"matchLabels": {"app": "web"}}, **spec}
-    return {"metadata": {"name": name, "namespace": "default"}, "spec": spec}
+from tests.control.controllers.budgets import RESOURCE, budget, counts
+from tests.support.objects import deployment, pod, replica_set
+from tests.support.world import ADMIN, World
 
 
 def eviction(name: str, **options: Any) -> Intent:
@@ -39,17 +34,6 @@ async def evict(world: World, *names: str) -> list[Reason | None]:
     """Evict the pods in one batch, and return the error reason for each, or None on success."""
     results = await world.registry.commit([eviction(name) for name in names], ADMIN)
     return [result.reason if isinstance(result, ApiError) else None for result in results]
-
-
-def counts(world: World, name: str = "web") -> tuple[int, int, int, int]:
-    """Return the budget's expectedPods, desiredHealthy, currentHealthy and disruptionsAllowed."""
-    status = world.get(RESOURCE, name).status
-    condition = conditions.condition(status.conditions, "DisruptionAllowed")
-    assert (condition.status == "True") == (status.disruptionsAllowed > 0)
-    return (
-        status.expectedPods, status.desiredHealthy, status.currentHealthy,
-        status.disruptionsAllowed,
-    )  # fmt: skip
 
 
 async def cluster(replicas: int, **spec: Any) -> World:

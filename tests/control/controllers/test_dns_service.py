@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import pytest
 
 from holdfast.api.errors import ApiError
@@ -12,9 +10,8 @@ from holdfast.api.objects.rules.addresses import ADDRESSES
 from holdfast.control.controllers import create_controllers
 from holdfast.control.controllers.dns_service import RECREATE_AFTER_S
 from holdfast.control.registry import Intent, IntentVerb
-from tests.control.controllers.world import World
-
-DNS_IP = "10.96.0.10"
+from tests.support.cluster_dns import DNS_IP, manifest
+from tests.support.world import World
 
 
 async def become_leader(world: World) -> None:
@@ -22,11 +19,6 @@ async def become_leader(world: World) -> None:
     await world.boot()
     world.start(*create_controllers(dns_ip=DNS_IP))
     await world.settle()
-
-
-def manifest(name: str = NAME, **spec: Any) -> dict[str, Any]:
-    metadata = {"name": name, "namespace": NAMESPACE}
-    return {"metadata": metadata, "spec": {"ports": [{"port": 53}], **spec}}
 
 
 async def test_the_service_has_the_dns_address_and_no_endpoints(world: World) -> None:

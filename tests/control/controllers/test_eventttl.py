@@ -13,7 +13,7 @@ from holdfast.control.controllers.eventttl import (
     STALE_ENTRIES_MAX,
     EventTtlController,
 )
-from tests.control.controllers.world import START, World
+from tests.support.world import START, World
 
 
 def event(name: str, timestamp: float) -> dict[str, Any]:

@@ -23,17 +23,18 @@ from holdfast.control.controllers.statefulset import StatefulSetController
 from holdfast.control.controllers.tainteviction import FAILOVER_S
 from holdfast.control.sessions.drivers import CsiDriverError
 from tests.control.controllers.csi.fake_driver import UNAVAILABLE, FakeCsiDriver, register
-from tests.control.controllers.csi.test_volumes import sync_node_finalizers
+from tests.control.controllers.csi.storage_world import sync_node_finalizers
 from tests.control.controllers.persistentvolume.storage import (
     claim,
     mounting,
     storage_class,
     volume,
 )
-from tests.control.controllers.test_unreachable import lose_node, recover_node, taint
-from tests.control.controllers.world import World, pod, replica_set
-from tests.control.planning.test_diagnosis import why
-from tests.control.planning.test_plan import plan
+from tests.support.diagnosis import why
+from tests.support.node_failures import lose_node, recover_node, taint
+from tests.support.objects import pod, replica_set
+from tests.support.plans import plan
+from tests.support.world import World
 
 FOREVER = {"key": taints.UNREACHABLE, "operator": "Exists", "effect": "NoExecute"}
 SHORT = {**FOREVER, "tolerationSeconds": 5}

@@ -11,7 +11,8 @@ import pytest
 
 from holdfast.control.controllers.garbagecollector import GarbageCollector
 from holdfast.control.registry import Propagation
-from tests.control.controllers.world import World, owned_by, replica_set
+from tests.support.objects import owned_by, replica_set
+from tests.support.world import World
 
 
 def config_map(name: str, *owners: dict[str, Any]) -> dict[str, Any]:

@@ -20,17 +20,10 @@ from holdfast.api.objects import readiness
 from holdfast.control.controllers.garbagecollector import GarbageCollector
 from holdfast.control.controllers.job import JobController, indexes, pods
 from holdfast.control.registry import Propagation
-from tests.control.controllers.world import World
+from tests.control.controllers.jobs import finish_pod, job
+from tests.support.world import World
 
 RESOURCE = "jobs.batch"
-
-
-def job(**spec: Any) -> dict[str, Any]:
-    template = {"spec": {"restartPolicy": "Never", "containers": [{"name": "main", "image": "w"}]}}
-    return {
-        "metadata": {"name": "work", "namespace": "default"},
-        "spec": {"template": template, **spec},
-    }
 
 
 async def start_job(**spec: Any) -> World:
@@ -40,18 +33,6 @@ async def start_job(**spec: Any) -> World:
     await world.create(RESOURCE, job(**spec))
     await world.settle()
     return world
-
-
-async def finish_pod(world: World, pod: core.Pod, code: int = 0) -> None:
-    """Report that the pod's container exited with `code`."""
-
-    def set_terminated(target: core.Pod) -> None:
-        target.status.phase = "Failed" if code else "Succeeded"
-        terminated = target.status.containerStatuses.add(name="main").state.terminated
-        terminated.exitCode, terminated.finishedAt.seconds = code, int(world.now)
-        terminated.reason = "Error" if code else "Completed"
-
-    await world.change("pods", pod.metadata.name, set_terminated, "status")
 
 
 def active_pods(world: World) -> list[core.Pod]:

@@ -17,7 +17,7 @@ from holdfast.api.objects import load_balancer_pool
 from holdfast.api.objects.conditions import condition
 from holdfast.control.controllers.loadbalancer import LoadBalancerController
 from holdfast.control.registry import Intent, IntentVerb
-from tests.control.controllers.world import World
+from tests.support.world import World
 
 
 async def _set_pool(world: World, text: str, namespace: str = "kube-system") -> None:

@@ -10,7 +10,8 @@ from holdfast.api.objects import readiness
 from holdfast.control.controllers.namespace import NamespaceController
 from holdfast.control.controllers.serviceaccount import ServiceAccountController
 from holdfast.control.registry import Intent, IntentVerb
-from tests.control.controllers.world import World, pod
+from tests.support.objects import pod
+from tests.support.world import World
 
 
 async def create_config_map(world: World, name: str, **meta: list[str]) -> None:

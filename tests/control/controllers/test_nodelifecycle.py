@@ -13,9 +13,9 @@ from holdfast.api.objects import readiness
 from holdfast.api.objects.taints import LEASE_OVER
 from holdfast.control.controllers.nodelifecycle import NodeLifecycleController
 from holdfast.control.controllers.replicaset import ReplicaSetController
-from tests.control.controllers.world import World, pod, replica_set
-
-UNREACHABLE = "node.kubernetes.io/unreachable"
+from tests.support.node_failures import UNREACHABLE, mark_unreachable, taints
+from tests.support.objects import pod, replica_set
+from tests.support.world import World
 
 
 async def start_with_pods(world: World, *pods: dict[str, Any]) -> None:
@@ -25,24 +25,6 @@ async def start_with_pods(world: World, *pods: dict[str, Any]) -> None:
         await world.create("pods", manifest)
     await world.create("replicasets.apps", replica_set(replicas=2))
     await world.settle()
-
-
-async def mark_unreachable(world: World, name: str = "n1") -> None:
-    """Write the condition and taints that the leader sets when a node's heartbeats stop."""
-    await world.ready(name, "Unknown")
-
-    def taint(node: core.Node) -> None:
-        for effect in ("NoSchedule", "NoExecute"):
-            node.spec.taints.add(key=UNREACHABLE, effect=effect).timeAdded.seconds = int(world.now)
-
-    await world.change("nodes", name, taint)
-
-
-def taints(world: World, name: str = "n1") -> list[tuple[str, str]]:
-    return [
-        (taint.key.removeprefix("node.kubernetes.io/"), taint.effect)
-        for taint in world.get("nodes", name).spec.taints
-    ]
 
 
 async def test_node_taints_follow_its_status(world: World) -> None:

@@ -26,7 +26,8 @@ from holdfast.control.controllers.replicaset import (
     count_replicas,
 )
 from holdfast.control.registry import Propagation
-from tests.control.controllers.world import START, World, pod, replica_set
+from tests.support.objects import pod, replica_set
+from tests.support.world import START, World
 
 
 async def test_creates_its_replicas_and_reports_them_in_the_status(world: World) -> None:

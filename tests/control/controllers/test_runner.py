@@ -7,9 +7,6 @@ request to the API server.
 from __future__ import annotations
 
 import asyncio
-import random
-from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import asynccontextmanager
 from typing import Any
 
 import pytest
@@ -21,7 +18,6 @@ from holdfast.control.controllers import runner as runner_module
 from holdfast.control.controllers.reconcile import (
     WRITES_MAX,
     ClusterView,
-    Controller,
     CsiCall,
     Decision,
     ReconcileKey,
@@ -29,45 +25,10 @@ from holdfast.control.controllers.reconcile import (
     own_key,
 )
 from holdfast.control.controllers.replicaset import ReplicaSetController
-from holdfast.control.controllers.runner import ControllerRunner
-from holdfast.control.event_budget import EventBudget
-from holdfast.control.recorder import EventRecorder
-from holdfast.control.registry import IdGenerator, Intent, IntentVerb
-from tests.control.controllers.world import World, deployment, replica_set
-
-
-@asynccontextmanager
-async def running(
-    world: World, controllers: Sequence[Controller], drivers: Any = None, **options: Any
-) -> AsyncIterator[tuple[ControllerRunner, EventRecorder]]:
-    """Run the controllers in the background, and yield their runner and its Event recorder."""
-    recorder = EventRecorder(
-        EventBudget(lambda: world.cache.revision, lambda: world.now),
-        world.registry,
-        lambda: world.now,
-        IdGenerator(random.Random(1)),
-    )
-    runner = ControllerRunner(
-        world.cache, world.registry, controllers, lambda: world.now, recorder, drivers
-    )
-    task = asyncio.create_task(runner.run(**options))
-    try:
-        yield runner, recorder
-        assert not task.done()
-    finally:
-        task.cancel()
-        await asyncio.gather(task, return_exceptions=True)
-        world.cache.verify()
-
-
-async def until(world: World, predicate: Callable[[], Any]) -> None:
-    """Poll `predicate` up to 400 times, advancing the test clock by 10 ms each time."""
-    for _ in range(400):
-        if predicate():
-            return
-        world.now += 0.01
-        await asyncio.sleep(0.001)
-    raise AssertionError("the condition did not become true in time")
+from holdfast.control.registry import Intent, IntentVerb
+from tests.support.controller_runner import create_config_map, running, until
+from tests.support.objects import deployment, replica_set
+from tests.support.world import World
 
 
 class Copier:
@@ -96,11 +57,6 @@ class Copier:
         return Decision(
             [WriteAction(Intent(IntentVerb.CREATE, "secrets", key.namespace, "", secret))]
         )
-
-
-async def create_config_map(world: World, name: str) -> None:
-    """Create an empty ConfigMap."""
-    await world.create("configmaps", {"metadata": {"name": name, "namespace": "default"}})
 
 
 async def test_reconciles_existing_and_new_objects() -> None:

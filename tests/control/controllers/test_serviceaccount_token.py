@@ -8,7 +8,7 @@ Such a Secret is populated with a token, and is deleted with its ServiceAccount.
 from __future__ import annotations
 
 from holdfast.control.controllers.serviceaccount_token import ACCOUNT_WAIT_S, TokenSecretController
-from tests.control.controllers.world import World
+from tests.support.world import World
 
 ACCOUNT = {"metadata": {"name": "ci", "namespace": "default"}}
 SECRET = {

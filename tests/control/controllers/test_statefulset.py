@@ -18,18 +18,9 @@ from holdfast.api.objects import readiness
 from holdfast.control.controllers.garbagecollector import GarbageCollector
 from holdfast.control.controllers.persistentvolume import ClaimBinder
 from holdfast.control.controllers.statefulset import StatefulSetController
-from tests.control.controllers.test_daemonset import rolling
-from tests.control.controllers.world import World, template
-
-SETS, CLAIMS = "statefulsets.apps", "persistentvolumeclaims"
-
-
-def stateful_set(replicas: int = 3, **spec: Any) -> dict[str, Any]:
-    base_spec = {"selector": {"matchLabels": {"app": "web"}}, "template": template()}
-    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-    base_spec["volumeClaimTemplates"] = [{"metadata": {"name": "data"}, "spec": claim}]
-    metadata = {"name": "db", "namespace": "default"}
-    return {"metadata": metadata, "spec": {**base_spec, "replicas": replicas, **spec}}
+from tests.control.controllers.stateful_sets import CLAIMS, SETS, put, stateful_set
+from tests.support.objects import rolling, template
+from tests.support.world import World
 
 
 async def start_cluster(**spec: Any) -> World:
@@ -48,18 +39,6 @@ def names(world: World, resource: str = "pods") -> list[str]:
 def images(world: World) -> list[str]:
     pods = sorted(world.all("pods"), key=lambda pod: pod.metadata.name)
     return [pod.spec.containers[0].image for pod in pods]
-
-
-async def put(world: World, image: str = "", **fields: Any) -> None:
-    """Update the StatefulSet's image, if given, and the spec fields in `fields`."""
-
-    def change(message: Any) -> None:
-        if image:
-            message.spec.template.spec.containers[0].image = image
-        for name, value in fields.items():
-            setattr(message.spec, name, value)
-
-    await world.change(SETS, "db", change)
 
 
 async def test_pods_are_created_in_order_and_deleted_in_reverse() -> None:

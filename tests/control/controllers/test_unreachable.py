@@ -29,9 +29,10 @@ from holdfast.control.controllers.replicaset import ReplicaSetController
 from holdfast.control.controllers.statefulset import StatefulSetController
 from holdfast.control.controllers.tainteviction import DefaultTolerations
 from holdfast.control.registry import Intent, IntentVerb
-from tests.control.controllers.endpointslice.test_controller import service, state
-from tests.control.controllers.test_nodelifecycle import mark_unreachable
-from tests.control.controllers.world import World, pod, replica_set
+from tests.control.controllers.endpointslice.services import service, state
+from tests.support.node_failures import lose_node, recover_node, taint
+from tests.support.objects import pod, replica_set
+from tests.support.world import World
 
 SETS = "replicasets.apps"
 FENCING = {fencing.ANNOTATION: "true"}
@@ -65,12 +66,6 @@ def alive(world: World) -> set[str]:
     return {p.metadata.uid for p in world.all("pods") if readiness.pod_active(p)}
 
 
-async def lose_node(world: World) -> None:
-    """Mark the node n1 as unreachable, and run the controllers."""
-    await mark_unreachable(world)
-    await world.settle(agents=False)
-
-
 async def report_running(world: World, name: str) -> None:
     """Report the pod as running, as its agent would, but keep its Replacing condition.
 
@@ -89,18 +84,6 @@ async def start_one_elsewhere(world: World) -> None:
     bound = core.Pod(spec=core.PodSpec(nodeName="n2"))
     await world.do(Intent(IntentVerb.UPDATE, "pods", "default", name, bound, "binding"))
     await report_running(world, name)
-    await world.settle(agents=False)
-
-
-async def recover_node(world: World) -> None:
-    """Make the node n1 ready and untainted again, and run the controllers."""
-    await world.change("nodes", "n1", lambda node: node.spec.ClearField("taints"))
-    await world.ready("n1", "True")
-    await world.settle(agents=False)
-
-
-async def taint(world: World, key: str, effect: str) -> None:
-    await world.change("nodes", "n1", lambda node: node.spec.taints.add(key=key, effect=effect))
     await world.settle(agents=False)
 
 

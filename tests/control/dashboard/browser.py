@@ -16,7 +16,7 @@ from urllib.parse import parse_qs
 import aiohttp
 
 from holdfast.api import kubeconfig
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
 
 REPLY_S = 40
 
@@ -76,11 +76,11 @@ class Browser:
         async with self.http.post(f"/dashboard/api/{path}", json=body, headers=headers) as response:
             return response.status, await response.json()
 
-    async def login_code(self, cluster: Cluster) -> str:
+    async def login_code(self, cluster: HollowCluster) -> str:
         link = await asyncio.to_thread(cluster.run, "dashboard")
         return parse_qs(link.strip().partition("#/login?")[2])["code"][0]
 
-    async def sign_in(self, cluster: Cluster) -> str:
+    async def sign_in(self, cluster: HollowCluster) -> str:
         """Follow a login link, and return the token."""
         status, reply = await self.post("login", code=await self.login_code(cluster))
         assert status == 200, reply
@@ -105,7 +105,7 @@ class Browser:
 
 
 @contextlib.asynccontextmanager
-async def browser_for(cluster: Cluster) -> AsyncIterator[Browser]:
+async def browser_for(cluster: HollowCluster) -> AsyncIterator[Browser]:
     async with browser_at(cluster.port - 1, cluster.kubeconfig) as browser:
         yield browser
 

@@ -9,9 +9,9 @@ from dataclasses import replace
 import pytest
 import yaml
 
-from tests import issuer as issuers
-from tests.cli import harness
 from tests.control.dashboard.browser import browser_for
+from tests.support import hollow_cluster
+from tests.support import issuer as issuers
 
 AUDIT_POLICY = "{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: Metadata}]}"
 _numbers = itertools.count(1)
@@ -37,7 +37,7 @@ def shared_cluster(tmp_path_factory, issuer):
     for flag, text in files.items():
         (directory / flag).write_text(text)
         flags.append(f"--{flag}={directory / flag}")
-    with harness.cluster(directory, *flags) as instance:
+    with hollow_cluster.hollow_cluster(directory, *flags) as instance:
         yield instance
 
 

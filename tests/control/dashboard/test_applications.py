@@ -7,7 +7,7 @@ import json
 import pytest
 import yaml
 
-from tests.control.dashboard.test_forms import act, rejected, stored
+from tests.control.dashboard.actions import act, rejected, stored
 
 pytestmark = pytest.mark.timeout(240)
 

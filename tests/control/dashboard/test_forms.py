@@ -7,19 +7,8 @@ import json
 
 import pytest
 
-from tests.alert_sinks import WebhookSink
-
-
-async def act(page, verb, **fields):
-    """Run an action, and return its last reply, if any."""
-    return [None, *await page.results(action={"verb": verb, **fields})][-1]
-
-
-async def rejected(page, verb, **fields):
-    """Return the messages of a rejected action by their fields."""
-    error = (await page.reply(await page.send(action={"verb": verb, **fields})))["error"]
-    assert "causes" in error, error
-    return {cause["field"]: cause["message"] for cause in error["causes"]}
+from tests.control.dashboard.actions import act, rejected, stored
+from tests.support.alert_sinks import WebhookSink
 
 
 @pytest.fixture
@@ -33,11 +22,6 @@ def form(cluster):
         "host": f"{namespace}.example",
         "issuer": "cluster-ca",
     }
-
-
-async def stored(page, resource, namespace, name):
-    target = {"resource": resource, "namespace": namespace, "name": name}
-    return (await page.reply(await page.send(object=target)))["data"]["object"]
 
 
 async def test_the_form_creates_what_the_command_line_would(page, form, run, tmp_path):

@@ -25,8 +25,8 @@ from holdfast.control.access.ca import open_ca
 from holdfast.control.access.dashboard_sessions import ROWS_PER_USER_MAX
 from holdfast.control.restore import restore
 from holdfast.control.store.replicated.loader import InitialState
-from tests.cli import harness
 from tests.control.dashboard.browser import REPLY_S, browser_for
+from tests.support import hollow_cluster
 
 
 def as_user(cluster, name, lifetime_s=3600):
@@ -143,7 +143,7 @@ def test_a_restore_brings_back_no_session_or_link(cluster, tmp_path):
     token, code = asyncio.run(sign_in())
     cluster.run("backup", "save", str(tmp_path / "backup"))
     restore(tmp_path / "backup", tmp_path, InitialState("new", 1, (1,)))
-    with harness.cluster(tmp_path) as restored:
+    with hollow_cluster.hollow_cluster(tmp_path) as restored:
         assert asyncio.run(statuses(restored)) == (401, 401)
 
 
@@ -222,6 +222,6 @@ def test_a_disabled_dashboard_says_so(tmp_path):
         async with browser_for(cluster) as browser, browser.http.get("/dashboard/") as response:
             return response.status
 
-    with harness.cluster(tmp_path, "--no-dashboard") as cluster:
+    with hollow_cluster.hollow_cluster(tmp_path, "--no-dashboard") as cluster:
         assert "the dashboard is disabled" in cluster.refused("dashboard")
         assert asyncio.run(status(cluster)) == 401

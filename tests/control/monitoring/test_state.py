@@ -13,11 +13,12 @@ from holdfast.api.codec import decode_object
 from holdfast.api.errors import ApiError
 from holdfast.control.access.request_credentials import RequestCredentials
 from holdfast.control.cache import Cache
-from holdfast.control.monitoring.state import cluster, pods, samples, workloads
+from holdfast.control.monitoring.state import cluster, pods, workloads
 from holdfast.control.monitoring.state.endpoint import SCRAPES_MAX, StateEndpoint
 from holdfast.control.monitoring.state.samples import StateKind
 from holdfast.control.rest.messages import RestRequest, RestResponse
-from tests.control.controllers.world import World
+from tests.support.state_metrics import render
+from tests.support.world import World
 
 KINDS = (*cluster.KINDS, *workloads.KINDS, pods.PODS, cluster.TLS_SECRETS)
 
@@ -26,11 +27,6 @@ KINDS = (*cluster.KINDS, *workloads.KINDS, pods.PODS, cluster.TLS_SECRETS)
 async def world() -> World:
     """Return a bootstrapped in-memory cluster."""
     return await World().boot()
-
-
-def render(kind: StateKind, message: Any) -> str:
-    objects = [(kind.identity(message), message)]
-    return "".join(samples.header(kind, f) + samples.lines(kind, f, objects) for f in kind.families)
 
 
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.prefix)

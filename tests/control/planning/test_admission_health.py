@@ -20,11 +20,12 @@ from holdfast.control.registry.admission.bound_policies import (
 from holdfast.control.registry.admission.webhooks import VALIDATING
 from holdfast.control.webhooks.client import WebhookClient
 from holdfast.control.webhooks.prober import WebhookProber
-from tests.control.controllers.world import World, replica_set
-from tests.control.planning.test_survey import SurveyLab
-from tests.control.registry.test_webhooks import JANE, MAPS, attempt, ok
+from tests.control.registry.webhook_configurations import JANE, MAPS, attempt, ok
 from tests.control.registry.webhooks import serving
-from tests.control.registry.world import NoNodes, config_map
+from tests.support.objects import replica_set
+from tests.support.registry import NoNodes, config_map
+from tests.support.survey import SurveyLab
+from tests.support.world import World
 
 HOOK, BINDING = f"{VALIDATING}//guard", f"{VALIDATING_BINDINGS}//guard"
 GONE = {"service": {"namespace": "operator", "name": "gone"}}

@@ -5,8 +5,6 @@ from __future__ import annotations
 from typing import Any
 
 from holdfast.api.objects.dependencies import DEPLOYMENTS, JOBS
-from tests.control.planning.test_plan import creation, plan
-from tests.control.planning.test_why import cluster, node_manifest, why_reply
 from tests.features.dependencies.manifests import (
     job,
     pods,
@@ -15,6 +13,8 @@ from tests.features.dependencies.manifests import (
     settle,
     workload,
 )
+from tests.support.placement import cluster, node_manifest, why_reply
+from tests.support.plans import creation, plan
 
 
 async def test_why_follows_the_chain_to_the_failing_pod() -> None:

@@ -10,97 +10,31 @@ from __future__ import annotations
 
 import json
 import shlex
-from datetime import UTC, datetime
 from typing import Any
 
 import pytest
 
-from holdfast.api import codec, kinds, patches
-from holdfast.api.rpc.v1 import planning_pb2 as wire
-from holdfast.cli.commands.why import format_diagnosis
+from holdfast.api import codec, patches
 from holdfast.control.controllers.cronjob import CronJobController
 from holdfast.control.controllers.persistentvolume import ClaimBinder
-from holdfast.control.planning.planner import Planner
-from holdfast.control.scheduler.placement import PlacementView
-from tests.control.controllers.world import START, World, deployment, pod
-from tests.control.planning.test_plan import dependencies
-from tests.control.planning.test_why import bound_claim, cluster, node_manifest, pod_requesting
+from tests.support.diagnosis import (
+    BACKING_OFF,
+    MOUNTS,
+    UP,
+    claim,
+    named_manifest,
+    report,
+    running_pod,
+    set_status,
+    terminated_state,
+    why,
+    why_reply,
+)
+from tests.support.objects import deployment, pod
+from tests.support.placement import bound_claim, cluster, node_manifest, pod_requesting
+from tests.support.world import World
 
-READY = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
 AUTOSCALERS = "horizontalpodautoscalers.autoscaling"
-
-
-def ago(seconds: float) -> str:
-    """Return the timestamp that lies `seconds` before the start of the test clock."""
-    return datetime.fromtimestamp(START - seconds, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-
-
-def named_manifest(name: str, **rest: Any) -> dict[str, Any]:
-    return {"metadata": {"name": name, "namespace": "default"}, **rest}
-
-
-async def why_reply(world: World, resource: str, name: str) -> wire.WhyReply:
-    """Return the server's reply to `holdfast why` for the object."""
-    planner, view = Planner(world.cache, dependencies(world)), PlacementView()
-    for entry in world.cache.list("nodes"):
-        view.table.set_node(entry.message)
-    planner.lead(view.table)
-    namespace = "default" if kinds.by_resource(resource).namespaced else ""
-    # The last argument says whether the caller may read a namespace. `bool` allows any named one.
-    return await planner.why(resource, namespace, name, bool)
-
-
-async def why(world: World, resource: str, name: str) -> str:
-    """Return the text that `holdfast why` prints for the object."""
-    subject = f"{kinds.by_resource(resource).singular}/{name}"
-    return "\n".join(format_diagnosis(subject, await why_reply(world, resource, name)))
-
-
-async def set_status(world: World, resource: str, name: str, status: dict[str, Any]) -> None:
-    message, causes = codec.from_json(kinds.by_resource(resource).message, {"status": status})
-    assert not causes
-    await world.change(resource, name, lambda obj: obj.status.CopyFrom(message.status), "status")
-
-
-async def report(
-    world: World,
-    subject: Any,
-    reason: str,
-    message: str,
-    container: str = "",
-    age_s: float = 1,
-    annotations: tuple[tuple[str, str], ...] = (),
-) -> None:
-    """Record a warning Event as a node agent or a controller would."""
-    involved = {"namespace": "default", "name": subject.metadata.name, "uid": subject.metadata.uid}
-    involved |= {"fieldPath": f"spec.containers{{{container}}}"} if container else {}
-    event = {"involvedObject": involved, "reason": reason, "message": message, "type": "Warning"}
-    manifest = named_manifest(f"event-{world.cache.revision}", **event, lastTimestamp=ago(age_s))
-    manifest["metadata"]["annotations"] = dict(annotations)
-    await world.create("events", manifest)
-
-
-def terminated_state(code: int, age_s: float = 5, **extra: Any) -> dict[str, Any]:
-    """Return the state of a container that exited with `code`, `age_s` seconds ago."""
-    times = {"startedAt": ago(age_s + 4), "finishedAt": ago(age_s)}
-    return {"terminated": {"exitCode": code, **times, **extra}}
-
-
-async def running_pod(world: World, state: dict[str, Any], **container: Any) -> Any:
-    """Create the pod "p" on the node n1, with `state` as the status of its only container."""
-    manifest = pod("p", nodeName="n1")
-    manifest["spec"]["containers"][0] |= container
-    created = await world.create("pods", manifest)
-    status = READY if state.get("ready") else {"phase": "Running"}
-    await set_status(
-        world, "pods", "p", {**status, "containerStatuses": [{"name": "main", **state}]}
-    )
-    return created
-
-
-UP = {"state": {"running": {}}, "ready": True, "started": True}
-"""The status of a container that is running and ready."""
-BACKING_OFF = {"state": {"waiting": {"reason": "CrashLoopBackOff"}}, "restartCount": 2}
 
 
 @pytest.mark.parametrize(
@@ -188,15 +122,6 @@ async def test_control_characters_in_container_messages_are_replaced() -> None:
         world, {**BACKING_OFF, "lastState": terminated_state(1, message="a\x1b[2Jb\nc")}
     )
     assert '"a [2Jb c"' in await why(world, "pods", "p")
-
-
-def claim(**spec: Any) -> dict[str, Any]:
-    default_spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-    return named_manifest("data", spec=default_spec | spec)
-
-
-MOUNTS = [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]
-"""The `volumes` of a pod that uses the claim "data"."""
 
 
 @pytest.mark.parametrize(

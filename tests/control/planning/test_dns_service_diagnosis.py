@@ -7,9 +7,9 @@ import pytest
 from holdfast.api.objects.dns_service import KEY
 from holdfast.control.planning.planner import Planner
 from holdfast.control.scheduler.placement import PlacementView
-from tests.control.controllers.test_dns_service import DNS_IP, manifest
-from tests.control.controllers.world import World
-from tests.control.planning.test_plan import dependencies
+from tests.support.cluster_dns import DNS_IP, manifest
+from tests.support.plans import dependencies
+from tests.support.world import World
 
 
 @pytest.mark.parametrize(

@@ -14,16 +14,12 @@ from holdfast.api.rpc.v1.overview_pb2 import OverviewRequest
 from holdfast.cli.checks.objects import ObjectsFact, check_objects
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.readiness.targets import wait_result
-from tests.control.controllers.world import World, pod, replica_set
-from tests.control.planning.test_diagnosis import (
-    ago,
-    claim,
-    named_manifest,
-    report,
-    set_status,
-    why_reply,
-)
-from tests.control.planning.test_overview import (
+from tests.control.planning.statuses import OBJECTIVE, condition, container, with_object
+from tests.features.gateway.controllers.ingress.cluster import backend, ingress, path
+from tests.features.gateway.explained import ExplainedWorld, populate
+from tests.support.diagnosis import ago, claim, named_manifest, report, why_reply
+from tests.support.objects import pod, replica_set
+from tests.support.overview import (
     CRASHING,
     DEPLOYMENTS,
     HEALTHY,
@@ -32,28 +28,11 @@ from tests.control.planning.test_overview import (
     OverviewLab,
     with_web,
 )
-from tests.control.planning.test_why import cluster, node_manifest
-from tests.features.gateway.controllers.ingress.cluster import backend, ingress, path
-from tests.features.gateway.test_gateway import ExplainedWorld, populate
+from tests.support.placement import cluster, node_manifest
+from tests.support.world import World
 
 AGE_S = 40
 FAILED, WAITS, READY = wire.WAIT_FAILED, wire.WAIT_IN_PROGRESS, wire.WAIT_READY
-
-
-def container(**status: Any) -> dict[str, Any]:
-    return {"phase": "Running", "containerStatuses": [{"name": "main", **status}]}
-
-
-def condition(name: str, status: str, **rest: str) -> dict[str, Any]:
-    return {"conditions": [{"type": name, "status": status, "lastTransitionTime": ago(0), **rest}]}
-
-
-async def with_object(manifest: dict[str, Any], status: dict[str, Any], resource: str) -> World:
-    world = await cluster(node_manifest("n1"))
-    created = await world.create(resource, manifest)
-    if status:
-        await set_status(world, resource, created.metadata.name, status)
-    return world
 
 
 async def with_pods(status: dict[str, Any], _resource: str) -> World:
@@ -84,7 +63,6 @@ OVER_QUOTA = {
     **condition("ReplicaFailure", "True", message="exceeded quota: small, requested: pods=1"),
 }
 SERVICE = named_manifest("web", spec={"selector": {"app": "none"}, "ports": [{"port": 80}]})
-OBJECTIVE = named_manifest("fast", spec={"selector": {"a": "b"}, "latency": "1s", "percent": "99%"})
 CASES = {
     "ContainerExited": (DEPLOYMENTS, FAILED, partial(with_pods, CRASHING)),
     "ImagePullFailed": (

@@ -7,6 +7,7 @@ import random
 from typing import Any
 
 from holdfast.api.concurrency import in_background
+from holdfast.api.objects.dependencies import DEPLOYMENTS
 from holdfast.api.objects.rules.apiservices import RESOURCE as API_SERVICES
 from holdfast.control.controllers.cronjob import CronJobController
 from holdfast.control.controllers.job.controller import JobController
@@ -16,13 +17,13 @@ from holdfast.control.event_budget import EventBudget
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.recorder import EventRecorder
 from holdfast.control.registry import IdGenerator
-from tests.control.controllers.world import World
-from tests.control.planning.test_dependencies import DEPLOYMENTS, running_world, settle, workload
-from tests.control.planning.test_diagnosis import named_manifest, set_status
-from tests.control.planning.test_health_readers import condition
-from tests.control.planning.test_overview import JOB_SPEC
-from tests.control.planning.test_survey import SurveyLab
-from tests.control.planning.test_why import cluster, node_manifest
+from tests.control.planning.statuses import condition
+from tests.features.dependencies.manifests import running_world, settle, workload
+from tests.support.diagnosis import named_manifest, set_status
+from tests.support.overview import JOB_SPEC
+from tests.support.placement import cluster, node_manifest
+from tests.support.survey import SurveyLab
+from tests.support.world import World
 
 CRON_JOBS, JOBS, HOURLY = "cronjobs.batch", "jobs.batch", "cronjobs.batch/default/hourly"
 HOUR_S = 3600

@@ -19,9 +19,10 @@ from holdfast.control.planning.rebalancer import EVERY_S, RETRY_AFTER_S, SINCE, 
 from holdfast.control.planning.rebalancing import plan_moves
 from holdfast.control.scheduler.affinity_terms import traits_of
 from holdfast.control.scheduler.placement import PlacementView, place
-from tests.control.controllers.world import World, owned_by, replica_set
-from tests.control.planning.test_why import cluster, node_manifest, pod_requesting
 from tests.control.scheduler.clusters import node, pending, pod, rng
+from tests.support.objects import owned_by, replica_set
+from tests.support.placement import cluster, node_manifest, pod_requesting
+from tests.support.world import World
 
 CPUS = st.sampled_from(["100m", "500m", "1", "2", "3"])
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from holdfast.api.objects import unreachable
 from holdfast.api.objects.node_network import CLONES, NETPROXY_DOWN
-from tests.control.controllers.test_nodelifecycle import mark_unreachable
-from tests.control.planning.test_diagnosis import why
-from tests.control.planning.test_why import cluster, node_manifest
+from tests.support.diagnosis import why
+from tests.support.node_failures import mark_unreachable
+from tests.support.placement import cluster, node_manifest
 
 
 async def test_removal_is_proposed_last_and_only_after_a_long_silence():

@@ -15,7 +15,8 @@ from holdfast.api import codec
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.control.planning import pod_problems, workloads
 from holdfast.control.planning.event_history import latest_warnings
-from tests.control.controllers.world import World, deployment, pod
+from tests.support.objects import deployment, pod
+from tests.support.world import World
 
 READY = {"conditions": [{"type": "Ready", "status": "True"}]}
 

@@ -10,16 +10,12 @@ from holdfast.control.controllers.namespace import NamespaceController
 from holdfast.control.planning.diagnosis import signals
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.registry import Intent, IntentVerb
-from tests.control.controllers.world import START, pod
-from tests.control.planning.test_diagnosis import (
-    ago,
-    named_manifest,
-    report,
-    set_status,
-    why,
-    why_reply,
-)
-from tests.control.planning.test_overview import (
+from tests.features.gateway.controllers.gateway_api.cluster import terminating
+from tests.features.gateway.controllers.ingress.cluster import ingress, key_pair
+from tests.features.gateway.explained import TLS, ExplainedWorld, populate
+from tests.support.diagnosis import ago, named_manifest, report, set_status, why, why_reply
+from tests.support.objects import named, pod
+from tests.support.overview import (
     CRASHING,
     DEPLOYMENTS,
     HEALTHY,
@@ -30,10 +26,7 @@ from tests.control.planning.test_overview import (
     set_pods,
     with_web,
 )
-from tests.features.gateway.controllers.gateway_api.cluster import terminating
-from tests.features.gateway.controllers.ingress.cluster import ingress, key_pair
-from tests.features.gateway.test_gateway import TLS, ExplainedWorld, populate
-from tests.features.networkpolicy.test_connections import named
+from tests.support.world import START
 
 CENTURY_S = 100 * 365 * 86400
 

@@ -6,13 +6,12 @@ from typing import Any
 
 import pytest
 
-from holdfast.api.rpc.v1.resources_pb2 import WaitState, WaitTarget
 from holdfast.control.controllers import create_controllers
 from holdfast.control.planning.diagnosis import generic
-from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState
-from holdfast.control.planning.readiness.targets import wait_result
-from tests.control.controllers.world import World, deployment, pod, replica_set
+from tests.support.objects import deployment, pod, replica_set
+from tests.support.plans import state
+from tests.support.world import World
 
 DEPLOYMENTS = "deployments.apps"
 
@@ -23,18 +22,6 @@ async def world() -> World:
     await cluster.node()
     cluster.start(*create_controllers())
     return cluster
-
-
-def state(
-    world: World, resource: str, name: str = "web", waited_s: float = 0.0, programmed: int = 1 << 60
-) -> str:
-    """Evaluate an object after a wait that begins now."""
-    context = DiagnosisContext(world.cache, world.now + waited_s)
-    context.is_brief, context.waited_s = True, waited_s
-    context.proxies_revision = context.gateways_revision = programmed
-    result = wait_result(context, WaitTarget(resource=resource, namespace="default", name=name))
-    words = WaitState.Name(result.state).removeprefix("WAIT_").replace("_", " ").lower()
-    return f"{words}: {result.reason}".removesuffix(": ")
 
 
 async def break_pods(world: World, reason: str, restarts: int = 0, ended_s_ago: int = 0) -> None:

@@ -10,16 +10,10 @@ from holdfast.api.errors import ApiError
 from holdfast.api.objects import probe_failures, terminations
 from holdfast.api.objects.first_request import FIRST_REQUEST
 from holdfast.control.planning.diagnosis.start_failures import StartFailure, classify, hint
-from tests.control.controllers.world import deployment, pod
-from tests.control.planning.test_diagnosis import (
-    BACKING_OFF,
-    report,
-    running_pod,
-    terminated_state,
-    why,
-)
-from tests.control.planning.test_readiness import state
-from tests.control.planning.test_why import cluster, node_manifest
+from tests.support.diagnosis import BACKING_OFF, report, running_pod, terminated_state, why
+from tests.support.objects import deployment, pod
+from tests.support.placement import cluster, node_manifest
+from tests.support.plans import state
 
 RUNC = "OCI runtime create failed: runc create failed: unable to start container process: "
 MESSAGES = [

@@ -19,33 +19,14 @@ from holdfast.control.planning.diagnosis.context import DiagnosisContext, load_r
 from holdfast.control.planning.diagnosis.result import Diagnosis, HealthProblem
 from holdfast.control.planning.diagnosis.rules import HealthRules
 from holdfast.control.planning.overview.root_causes import CauseGraph, ProblemKey
-from holdfast.control.planning.overview.survey import AFTERMATH_S, ProblemSurvey, ProblemSurveyor
-from holdfast.control.planning.planner import Planner
+from holdfast.control.planning.overview.survey import AFTERMATH_S
 from holdfast.control.store.commands import Key
-from tests.control.controllers.world import World, pod
-from tests.control.planning.test_diagnosis import set_status
-from tests.control.planning.test_health_readers import condition, container
-from tests.control.planning.test_overview import CRASHING, HEALTHY, OverviewLab, set_pods, with_web
-from tests.control.planning.test_plan import dependencies
-
-WEB, NODE = "deployments.apps/default/web", "nodes//n1"
-NO_IMAGE = container(state={"waiting": {"reason": "ErrImagePull"}})
-
-
-class SurveyLab:
-    """A surveyor of a `World`, which has led for `age_s`."""
-
-    def __init__(self, world: World, age_s: float = 40, live: object = None) -> None:
-        planner = Planner(world.cache, dependencies(world))
-        planner.hooks.live_data.append(lambda: live)
-        self._surveyor = ProblemSurveyor(world.cache, planner, lambda: world.now)
-        self.last = ProblemSurvey([])
-        world.now += age_s
-
-    async def reasons(self, namespace: str = "") -> dict[str, str]:
-        self.last = await self._surveyor.survey(namespace)
-        assert all(problem.since and problem.step.text for problem in self.last.problems)
-        return {problem.key: problem.reason for problem in self.last.problems}
+from tests.control.planning.statuses import condition, container
+from tests.support.diagnosis import set_status
+from tests.support.objects import pod
+from tests.support.overview import CRASHING, HEALTHY, OverviewLab, set_pods, with_web
+from tests.support.survey import NO_IMAGE, NODE, WEB, SurveyLab
+from tests.support.world import World
 
 
 @pytest.fixture

@@ -11,17 +11,11 @@ from holdfast.api.features.objectives import slo
 from holdfast.api.objects.storage.claims import CLAIMS
 from holdfast.control.features.gateway.certificates.secrets import ORDER_ANNOTATION
 from holdfast.control.planning.diagnosis.autoscalers import AUTOSCALERS
-from tests.control.controllers.world import World
-from tests.control.planning.test_diagnosis import claim, named_manifest, report
-from tests.control.planning.test_health_readers import OBJECTIVE, condition, with_object
-from tests.control.planning.test_overview import CRASHING, DEPLOYMENTS, HEALTHY, set_pods, with_web
-from tests.control.planning.test_survey import NO_IMAGE, WEB, SurveyLab
-from tests.control.planning.test_why import cluster
-from tests.features.backups.test_backup_schedules import hourly, take
+from tests.control.planning.statuses import OBJECTIVE, condition, with_object
+from tests.features.backups.backup_objects import hourly, take
 from tests.features.dependencies import manifests
 from tests.features.gateway.controllers.ingress.cluster import ingress, key_pair
-from tests.features.gateway.objects import annotate, label_node
-from tests.features.gateway.test_gateway import (
+from tests.features.gateway.explained import (
     ISSUER,
     REFUSAL,
     TLS,
@@ -29,6 +23,12 @@ from tests.features.gateway.test_gateway import (
     fail_order,
     populate,
 )
+from tests.features.gateway.objects import annotate, label_node
+from tests.support.diagnosis import claim, named_manifest, report
+from tests.support.overview import CRASHING, DEPLOYMENTS, HEALTHY, set_pods, with_web
+from tests.support.placement import cluster
+from tests.support.survey import NO_IMAGE, WEB, SurveyLab
+from tests.support.world import World
 
 DAY_S = 86400
 CERTIFICATE = f"{INGRESSES}/default/shop/certificate"

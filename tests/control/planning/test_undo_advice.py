@@ -7,8 +7,8 @@ import re
 import pytest
 
 from holdfast.api.rollout import history, status
-from tests.control.planning.test_diagnosis import why
 from tests.features.rollouts.releases import DEPLOYMENTS, Release
+from tests.support.diagnosis import why
 
 
 async def stuck_release(mistakes: int) -> Release:

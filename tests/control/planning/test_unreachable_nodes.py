@@ -19,10 +19,11 @@ from holdfast.api.rpc.v1 import planning_pb2, resources_pb2
 from holdfast.control.controllers.tainteviction import DefaultTolerations
 from holdfast.control.planning.planner import Planner
 from holdfast.control.scheduler.placement import PlacementView
-from tests.control.controllers.world import START, World, pod
-from tests.control.planning.test_diagnosis import MOUNTS, why
-from tests.control.planning.test_plan import dependencies, plan, settle, workload
-from tests.control.planning.test_why import bound_claim, cluster, node_manifest
+from tests.support.diagnosis import MOUNTS, why
+from tests.support.objects import pod
+from tests.support.placement import bound_claim, cluster, node_manifest
+from tests.support.plans import dependencies, plan, settle, workload
+from tests.support.world import START, World
 
 OUT_OF_SERVICE = "holdfast taint nodes n1 node.kubernetes.io/out-of-service=off:NoExecute"
 """The command that `holdfast why` suggests to mark the node as out of service."""

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.control.registry.world import World, world
+from tests.support.registry import RegistryLab, registry_lab
 
 
 @pytest.fixture
-async def env(tmp_path: Path) -> AsyncIterator[World]:
+async def env(tmp_path: Path) -> AsyncIterator[RegistryLab]:
     """Yield a bootstrapped registry with a real store and cache, which can call webhooks."""
-    async with world(tmp_path / "data", calls_webhooks=True) as cluster:
+    async with registry_lab(tmp_path / "data", calls_webhooks=True) as cluster:
         yield cluster

@@ -21,7 +21,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.control.registry import AddressRanges, Intent, IntentVerb
 from holdfast.control.registry.addresses.ranges import static_addresses
 from holdfast.control.store.commands import Commit, CommitResult
-from tests.control.registry.world import World, node, pod, service, world
+from tests.support.registry import RegistryLab, node, pod, registry_lab, service
 
 SMALL = AddressRanges(
     services=IPv4Network("10.96.0.0/28"),
@@ -31,7 +31,7 @@ SMALL = AddressRanges(
 )
 
 
-async def test_service_keeps_its_cluster_ip_until_it_is_deleted(env: World) -> None:
+async def test_service_keeps_its_cluster_ip_until_it_is_deleted(env: RegistryLab) -> None:
     created = (await env.create("services", service())).message
     address = created.spec.clusterIP
     assert IPv4Address(address) in IPv4Network("10.96.0.0/16")
@@ -48,7 +48,7 @@ async def test_service_keeps_its_cluster_ip_until_it_is_deleted(env: World) -> N
     assert env.cache.get("~serviceips", "", address) is None
 
 
-async def test_specific_cluster_ip_can_be_requested(env: World) -> None:
+async def test_specific_cluster_ip_can_be_requested(env: RegistryLab) -> None:
     explicit = await env.create("services", service(clusterIP="10.96.0.50"))
     assert explicit.message.spec.clusterIP == "10.96.0.50"
     for wanted, message in [
@@ -65,7 +65,7 @@ async def test_specific_cluster_ip_can_be_requested(env: World) -> None:
     await env.create("services", service("other", clusterIP="10.96.0.50"))
 
 
-async def test_headless_and_external_name_services_have_no_cluster_ip(env: World) -> None:
+async def test_headless_and_external_name_services_have_no_cluster_ip(env: RegistryLab) -> None:
     headless = await env.create("services", service("h", clusterIP="None"))
     assert headless.message.spec.clusterIP == "None"
     external = service("e", type="ExternalName", externalName="example.com")
@@ -74,7 +74,7 @@ async def test_headless_and_external_name_services_have_no_cluster_ip(env: World
     assert env.cache.count("~serviceips") == 2, "only the API and DNS Services hold an address"
 
 
-async def test_change_to_external_name_releases_the_cluster_ip(env: World) -> None:
+async def test_change_to_external_name_releases_the_cluster_ip(env: RegistryLab) -> None:
     created = await env.create("services", service())
     address = created.message.spec.clusterIP
     external = service(type="ExternalName", externalName="example.com")
@@ -85,7 +85,7 @@ async def test_change_to_external_name_releases_the_cluster_ip(env: World) -> No
     assert env.cache.get("~serviceips", "", reverted.message.spec.clusterIP) is not None
 
 
-async def test_node_ports(env: World) -> None:
+async def test_node_ports(env: RegistryLab) -> None:
     created = (await env.create("services", service(type="NodePort"))).message
     port = created.spec.ports[0].nodePort
     assert 30000 <= port <= 32767
@@ -110,7 +110,7 @@ async def test_node_ports(env: World) -> None:
     assert env.cache.count("~nodeports") == 0
 
 
-async def test_node_ports_are_preserved_by_port_name(env: World) -> None:
+async def test_node_ports_are_preserved_by_port_name(env: RegistryLab) -> None:
     """This matches `patchAllocatedValues` in Kubernetes' Service storage."""
     web = service("web", 80, type="NodePort")
     web.spec.ports[0].name = "http"
@@ -132,7 +132,7 @@ async def test_node_ports_are_preserved_by_port_name(env: World) -> None:
 
 async def test_static_band_of_node_ports_is_allocated_last(tmp_path: Path) -> None:
     ranges = AddressRanges(node_ports=(30000, 30031))
-    async with world(tmp_path / "d", ranges=ranges) as cluster:
+    async with registry_lab(tmp_path / "d", ranges=ranges) as cluster:
         port_lists = [
             (await cluster.create("services", service(f"s{n}", type="NodePort"))).message.spec.ports
             for n in range(17)
@@ -158,7 +158,7 @@ def test_the_static_band_of_node_ports(ports: tuple[int, int], static: int) -> N
     assert AddressRanges(node_ports=ports).static_node_ports == static
 
 
-async def test_protocols_of_one_port_share_a_node_port(env: World) -> None:
+async def test_protocols_of_one_port_share_a_node_port(env: RegistryLab) -> None:
     dns = service("dns", 53, type="NodePort")
     dns.spec.ports[0].name = "tcp"
     dns.spec.ports.add(name="udp", port=53, protocol="UDP")
@@ -169,7 +169,7 @@ async def test_protocols_of_one_port_share_a_node_port(env: World) -> None:
     assert env.cache.count("~nodeports") == 0
 
 
-async def test_one_node_port_of_a_service_may_serve_two_protocols(env: World) -> None:
+async def test_one_node_port_of_a_service_may_serve_two_protocols(env: RegistryLab) -> None:
     dns = service("dns", 53, type="NodePort")
     dns.spec.ports[0].name, dns.spec.ports[0].nodePort = "tcp", 30053
     dns.spec.ports.add(name="udp", port=53, protocol="UDP", nodePort=30053)
@@ -178,7 +178,7 @@ async def test_one_node_port_of_a_service_may_serve_two_protocols(env: World) ->
 
 
 async def test_exhausted_ranges_are_reported(tmp_path: Path) -> None:
-    async with world(tmp_path / "d", ranges=SMALL) as cluster:
+    async with registry_lab(tmp_path / "d", ranges=SMALL) as cluster:
         for number in range(2):
             await cluster.create("services", service(f"n{number}", type="NodePort"))
         with pytest.raises(ApiError, match="the range of node ports 30000-30001 is full"):
@@ -193,7 +193,7 @@ async def test_exhausted_ranges_are_reported(tmp_path: Path) -> None:
 
 
 async def test_concurrently_created_services_get_distinct_ips(tmp_path: Path) -> None:
-    async with world(tmp_path / "d", ranges=SMALL) as cluster:
+    async with registry_lab(tmp_path / "d", ranges=SMALL) as cluster:
         created = await asyncio.gather(
             *(cluster.create("services", service(f"s{number}")) for number in range(12))
         )
@@ -202,7 +202,7 @@ async def test_concurrently_created_services_get_distinct_ips(tmp_path: Path) ->
 
 
 async def test_nodes_get_pod_cidrs_in_order_until_the_range_is_exhausted(tmp_path: Path) -> None:
-    async with world(tmp_path / "d", ranges=SMALL) as cluster:
+    async with registry_lab(tmp_path / "d", ranges=SMALL) as cluster:
         created = await asyncio.gather(*(cluster.create("nodes", node(f"n{i}")) for i in range(3)))
         blocks = [entry.message.spec.podCIDR for entry in created]
         assert blocks == ["10.244.0.0/24", "10.244.1.0/24", ""]
@@ -217,7 +217,7 @@ async def test_nodes_get_pod_cidrs_in_order_until_the_range_is_exhausted(tmp_pat
             await cluster.create("nodes", foreign)
 
 
-async def test_pod_ip_may_not_be_in_the_cidr_of_another_node(env: World) -> None:
+async def test_pod_ip_may_not_be_in_the_cidr_of_another_node(env: RegistryLab) -> None:
     for name in ("n1", "n2"):
         await env.create("nodes", node(name))
 
@@ -240,14 +240,14 @@ async def test_pod_ip_may_not_be_in_the_cidr_of_another_node(env: World) -> None
     assert env.get("pods", "thief").status.podIP == ""
 
 
-async def test_node_update_keeps_the_pod_cidr(env: World) -> None:
+async def test_node_update_keeps_the_pod_cidr(env: RegistryLab) -> None:
     created = (await env.create("nodes", node())).message
     bare = node()
     bare.metadata.labels["x"] = "y"
     assert (await env.update("nodes", bare)).message.spec.podCIDR == created.spec.podCIDR
 
 
-async def test_many_services_in_one_batch(env: World) -> None:
+async def test_many_services_in_one_batch(env: RegistryLab) -> None:
     intents = [Intent(IntentVerb.CREATE, "services", "", "", service(f"s{n}")) for n in range(50)]
     results = await env.commit(*intents)
     addresses = {result.entry.message.spec.clusterIP for result in results}  # type: ignore[union-attr]
@@ -266,7 +266,7 @@ def test_invalid_ranges_are_rejected() -> None:
 
 
 async def test_released_pod_cidr_is_reused_once_the_later_ones_are_released(
-    env: World,
+    env: RegistryLab,
 ) -> None:
     for name in ("a", "b", "c"):
         await env.create("nodes", node(name))
@@ -277,7 +277,7 @@ async def test_released_pod_cidr_is_reused_once_the_later_ones_are_released(
     assert (await env.create("nodes", node("e"))).message.spec.podCIDR == "10.244.0.0/24"
 
 
-async def test_services_of_a_batch_are_committed_concurrently(env: World) -> None:
+async def test_services_of_a_batch_are_committed_concurrently(env: RegistryLab) -> None:
     """Each Service needs its own commit. In sequence, each would wait for the disk."""
     in_flight = peak = 0
     commit = env.engine.commit
@@ -307,7 +307,7 @@ async def test_services_of_a_batch_are_committed_concurrently(env: World) -> Non
     assert env.cache.count("~serviceips") == 3  # Two belong to the cluster itself.
 
 
-async def test_node_may_request_its_block_in_pod_cidrs_alone(env: World) -> None:
+async def test_node_may_request_its_block_in_pod_cidrs_alone(env: RegistryLab) -> None:
     requesting = node()
     requesting.spec.podCIDRs.append("10.244.7.0/24")
     spec = (await env.create("nodes", requesting)).message.spec

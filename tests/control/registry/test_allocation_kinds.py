@@ -22,7 +22,7 @@ from holdfast.api.errors import ApiError
 from holdfast.api.objects.quotas.names import DEVICE_CLAIMS
 from holdfast.control.registry import Intent, IntentVerb
 from tests.api.objects.allocation_kinds import ALLOCATION_OBJECTS
-from tests.control.controllers.world import ADMIN, World
+from tests.support.world import ADMIN, World
 
 PRIORITY_LEVEL, RULE = "prioritylevelconfiguration", "spec.rules[0]"
 EXACTLY = "spec.devices.requests[0].exactly"

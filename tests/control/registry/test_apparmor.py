@@ -8,7 +8,7 @@ import pytest
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
-from tests.control.registry.world import pod, world
+from tests.support.registry import pod, registry_lab
 
 PREFIX = "container.apparmor.security.beta.kubernetes.io/"
 
@@ -23,7 +23,7 @@ def annotated_pod(name: str, value: str, container: str = "", field: str = "") -
 
 
 async def test_pods_with_equal_specs_each_get_their_own_profile(tmp_path: Path) -> None:
-    async with world(tmp_path) as cluster:
+    async with registry_lab(tmp_path) as cluster:
         for sent, wanted in (
             (pod("a"), ("", "")),
             (annotated_pod("b", "localhost/strict"), ("Localhost", "strict")),
@@ -48,13 +48,13 @@ async def test_pods_with_equal_specs_each_get_their_own_profile(tmp_path: Path) 
     ],
 )
 async def test_a_wrong_annotation_is_refused(tmp_path: Path, sent: core.Pod, why: str) -> None:
-    async with world(tmp_path) as cluster:
+    async with registry_lab(tmp_path) as cluster:
         with pytest.raises(ApiError, match=why):
             await cluster.create("pods", sent)
 
 
 async def test_the_annotation_cannot_be_added_later(tmp_path: Path) -> None:
-    async with world(tmp_path) as cluster:
+    async with registry_lab(tmp_path) as cluster:
         await cluster.create("pods", pod("a"))
         changed = cluster.copy("pods", "a")
         changed.metadata.annotations[PREFIX + changed.spec.containers[0].name] = "unconfined"

@@ -8,8 +8,8 @@ from holdfast.api.identity import Identity
 from holdfast.api.objects import configuration, dependencies
 from holdfast.api.objects.configuration import ConfigurationRecord, SourceBinding
 from holdfast.api.objects.dependencies import DEPLOYMENTS, JOBS
-from tests.control.registry.test_dependencies import creation
 from tests.features.dependencies.manifests import job, metadata, running_world, workload
+from tests.support.registry import creation
 
 _RENAME = ConfigurationRecord((SourceBinding("secrets", "own", "own", "other", "other"),))
 

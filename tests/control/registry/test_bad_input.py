@@ -19,7 +19,7 @@ from holdfast.api.autoscaling.v1 import autoscaling_pb2 as autoscaling
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.control.registry import Intent, IntentVerb, bootstrap
-from tests.control.registry.world import World, config_map, deployment, node, pod, service
+from tests.support.registry import RegistryLab, config_map, deployment, node, pod, service
 
 
 def _create(message: Any, resource: str) -> Intent:
@@ -217,7 +217,7 @@ BAD: list[tuple[str, Intent, Reason, str]] = [
     ("intent", "reason", "text"), [case[1:] for case in BAD], ids=[case[0] for case in BAD]
 )
 async def test_bad_write_is_rejected_and_changes_nothing(
-    env: World, intent: Intent, reason: Reason, text: str
+    env: RegistryLab, intent: Intent, reason: Reason, text: str
 ) -> None:
     await env.create("configmaps", config_map("here"))
     await env.create("deployments.apps", deployment())
@@ -233,14 +233,14 @@ async def test_bad_write_is_rejected_and_changes_nothing(
     assert len(env.registry._reserved) == 0
 
 
-async def test_bad_options(env: World) -> None:
+async def test_bad_options(env: RegistryLab) -> None:
     with pytest.raises(ApiError, match="16 random bytes"):
         await env.create("configmaps", config_map(), request_id=b"short")
     with pytest.raises(ApiError, match="field_manager"):
         await env.create("configmaps", config_map(), field_manager="m" * 129)
 
 
-async def test_scale(env: World) -> None:
+async def test_scale(env: RegistryLab) -> None:
     await env.create("deployments.apps", deployment())
     scale = autoscaling.Scale(spec=autoscaling.ScaleSpec(replicas=9))
     intent = Intent(IntentVerb.UPDATE, "deployments.apps", "default", "web", scale, "scale")
@@ -252,7 +252,7 @@ async def test_scale(env: World) -> None:
         await env.one(intent)
 
 
-async def test_bootstrap_objects_are_created_once(env: World) -> None:
+async def test_bootstrap_objects_are_created_once(env: RegistryLab) -> None:
     before = env.engine.revision
     await bootstrap(env.registry)
     assert env.engine.revision == before

@@ -20,8 +20,8 @@ from holdfast.api.objects.rbac_subjects import CLUSTER_BINDINGS, CLUSTER_ROLES
 from holdfast.api.objects.rules.certificate_requests import RESOURCE
 from holdfast.api.rbac.v1 import rbac_pb2 as rbac
 from holdfast.control.registry import Intent, IntentVerb, WriteResult
-from tests.certificates import certificate_request
-from tests.control.registry.world import START, World
+from tests.support.certificates import certificate_request
+from tests.support.registry import START, RegistryLab
 
 JANE = with_authenticated_group(Identity("jane", ("devs",), "7", (("from", ("here", "there")),)))
 
@@ -35,11 +35,11 @@ def request(name: str = "jane", *groups: str) -> certificates.CertificateSigning
     return csr
 
 
-async def _as_jane(cluster: World, intent: Intent) -> WriteResult | ApiError:
+async def _as_jane(cluster: RegistryLab, intent: Intent) -> WriteResult | ApiError:
     return (await cluster.registry.commit([intent], JANE))[0]
 
 
-async def _grant(cluster: World, verb: str, name: str) -> None:
+async def _grant(cluster: RegistryLab, verb: str, name: str) -> None:
     """Allow Jane the `verb`, such as "approve" or "sign", on the signer `name`."""
     role, binding = rbac.ClusterRole(), rbac.ClusterRoleBinding()
     role.metadata.name = binding.metadata.name = binding.roleRef.name = verb
@@ -52,7 +52,7 @@ async def _grant(cluster: World, verb: str, name: str) -> None:
     await cluster.create(CLUSTER_BINDINGS, binding)
 
 
-async def test_requester_is_recorded_and_immutable(env: World) -> None:
+async def test_requester_is_recorded_and_immutable(env: RegistryLab) -> None:
     forged = request()
     forged.spec.username, forged.spec.uid, forged.spec.groups[:] = "root", "0", ["system:masters"]
     forged.status.conditions.add(type="Approved", status="True")
@@ -74,20 +74,20 @@ async def test_requester_is_recorded_and_immutable(env: World) -> None:
 
 
 @pytest.mark.parametrize("group", signers.RESERVED)
-async def test_request_for_a_reserved_group_is_forbidden(env: World, group: str) -> None:
+async def test_request_for_a_reserved_group_is_forbidden(env: RegistryLab, group: str) -> None:
     with pytest.raises(ApiError, match=f"signer with {group} group is not allowed") as excinfo:
         await env.create(RESOURCE, request("jane", "devs", group))
     assert excinfo.value.reason is Reason.FORBIDDEN
 
 
-def _with_condition(cluster: World, type_: str) -> Any:
+def _with_condition(cluster: RegistryLab, type_: str) -> Any:
     """Return a copy of Jane's request with a true condition of the given type, such as Approved."""
     message = cluster.copy(RESOURCE, "jane", "")
     message.status.conditions.add(type=type_, status="True")
     return message
 
 
-async def test_approving_needs_its_own_permission(env: World) -> None:
+async def test_approving_needs_its_own_permission(env: RegistryLab) -> None:
     await env.create(RESOURCE, request())
     approval = Intent(
         IntentVerb.UPDATE, RESOURCE, "", "jane", _with_condition(env, "Approved"), "approval"
@@ -107,7 +107,7 @@ async def test_approving_needs_its_own_permission(env: World) -> None:
     assert "mutually exclusive" in result.message
 
 
-async def test_signer_cannot_approve_and_status_updates_are_validated(env: World) -> None:
+async def test_signer_cannot_approve_and_status_updates_are_validated(env: RegistryLab) -> None:
     await env.create(RESOURCE, request())
     await _grant(env, "sign", signers.CLIENTS)
     approval_via_status = Intent(
@@ -131,7 +131,7 @@ async def test_signer_cannot_approve_and_status_updates_are_validated(env: World
 
 
 @pytest.mark.parametrize("subresource", ["approval", "status"])
-async def test_subresource_updates_carry_annotations(env: World, subresource: str) -> None:
+async def test_subresource_updates_carry_annotations(env: RegistryLab, subresource: str) -> None:
     await env.create(RESOURCE, request())
     sent = env.copy(RESOURCE, "jane", "")
     sent.metadata.annotations["by"] = "ann"

@@ -15,7 +15,7 @@ from holdfast.api.meta.v1 import meta_pb2 as meta
 from holdfast.api.node.v1 import node_pb2 as node
 from holdfast.api.scheduling.v1 import scheduling_pb2 as scheduling
 from holdfast.control.registry.strategies.classes import PRIORITIES, RUNTIMES
-from tests.control.registry.world import World, pod
+from tests.support.registry import RegistryLab, pod
 
 
 def pod_with(name: str, **spec: Any) -> core.Pod:
@@ -25,7 +25,7 @@ def pod_with(name: str, **spec: Any) -> core.Pod:
     return message
 
 
-async def priority(cluster: World, name: str, value: int, **extra: Any) -> None:
+async def priority(cluster: RegistryLab, name: str, value: int, **extra: Any) -> None:
     """Create a PriorityClass."""
     priority_class = scheduling.PriorityClass(
         metadata=meta.ObjectMeta(name=name), value=value, **extra
@@ -33,7 +33,7 @@ async def priority(cluster: World, name: str, value: int, **extra: Any) -> None:
     await cluster.create(PRIORITIES, priority_class)
 
 
-async def create_runtime_class(cluster: World, name: str) -> node.RuntimeClass:
+async def create_runtime_class(cluster: RegistryLab, name: str) -> node.RuntimeClass:
     """Create a RuntimeClass with an overhead and scheduling constraints."""
     runtime_class = node.RuntimeClass(metadata=meta.ObjectMeta(name=name), handler="runc")
     runtime_class.overhead.podFixed["memory"].string = "64Mi"
@@ -43,7 +43,7 @@ async def create_runtime_class(cluster: World, name: str) -> node.RuntimeClass:
     return runtime_class
 
 
-async def test_priority_is_resolved_from_the_priority_class(env: World) -> None:
+async def test_priority_is_resolved_from_the_priority_class(env: RegistryLab) -> None:
     await priority(env, "batch", -5, preemptionPolicy="Never")
     spec = (await env.create("pods", pod_with("a", priorityClassName="batch"))).message.spec
     assert (spec.priority, spec.preemptionPolicy) == (-5, "Never")
@@ -55,12 +55,12 @@ async def test_priority_is_resolved_from_the_priority_class(env: World) -> None:
     assert spec.preemptionPolicy == "PreemptLowerPriority"
 
 
-async def test_empty_preemption_policy_is_rejected(env: World) -> None:
+async def test_empty_preemption_policy_is_rejected(env: RegistryLab) -> None:
     with pytest.raises(ApiError, match="preemptionPolicy"):
         await priority(env, "batch", 1, preemptionPolicy="")
 
 
-async def test_default_class_applies_from_the_next_pod_on(env: World) -> None:
+async def test_default_class_applies_from_the_next_pod_on(env: RegistryLab) -> None:
     """A new default class applies although pods with the same spec share a cached validation."""
     await env.create("pods", pod("before"))
     await priority(env, "usual", 7, globalDefault=True)
@@ -70,7 +70,7 @@ async def test_default_class_applies_from_the_next_pod_on(env: World) -> None:
     assert not (await env.create("pods", pod("again"))).message.spec.priority
 
 
-async def test_runtime_class_sets_overhead_and_scheduling(env: World) -> None:
+async def test_runtime_class_sets_overhead_and_scheduling(env: RegistryLab) -> None:
     await create_runtime_class(env, "sandboxed")
     spec = (await env.create("pods", pod_with("a", runtimeClassName="sandboxed"))).message.spec
     assert spec.overhead["memory"].string == "64Mi"
@@ -93,7 +93,7 @@ async def test_runtime_class_sets_overhead_and_scheduling(env: World) -> None:
     ],
 )
 async def test_pod_that_contradicts_its_classes_is_forbidden(
-    env: World, spec: dict[str, Any], why: str
+    env: RegistryLab, spec: dict[str, Any], why: str
 ) -> None:
     await create_runtime_class(env, "sandboxed")
     with pytest.raises(ApiError, match=why) as refused:
@@ -101,14 +101,14 @@ async def test_pod_that_contradicts_its_classes_is_forbidden(
     assert refused.value.reason is Reason.FORBIDDEN
 
 
-async def test_resolved_fields_survive_a_repeated_manifest(env: World) -> None:
+async def test_resolved_fields_survive_a_repeated_manifest(env: RegistryLab) -> None:
     await priority(env, "high", 9)
     message = pod_with("a", priorityClassName="high")
     before = await env.create("pods", message)
     assert (await env.update("pods", message)).message.spec == before.message.spec
 
 
-async def test_pod_of_another_scheduler_names_it_in_a_condition(env: World) -> None:
+async def test_pod_of_another_scheduler_names_it_in_a_condition(env: RegistryLab) -> None:
     status = (await env.create("pods", pod_with("a", schedulerName="mine"))).message.status
     (condition,) = status.conditions
     assert (condition.type, condition.status) == ("PodScheduled", "False")

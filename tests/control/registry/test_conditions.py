@@ -15,12 +15,12 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import for_node
 from holdfast.api.objects import readiness
 from holdfast.control.registry import Intent, IntentVerb
-from tests.control.registry.world import World, node, pod
+from tests.support.registry import RegistryLab, node, pod
 
 NODE = for_node("n1")
 
 
-async def running_pod(cluster: World) -> core.Pod:
+async def running_pod(cluster: RegistryLab) -> core.Pod:
     """Return a running pod as its node last read it, with conditions that others own."""
     await cluster.create("pods", pod("web", node="n1"))
     node_copy = cluster.copy("pods", "web")
@@ -31,7 +31,7 @@ async def running_pod(cluster: World) -> core.Pod:
     return cluster.copy("pods", "web")
 
 
-async def report_as_node(cluster: World, reported: core.Pod) -> dict[str, str]:
+async def report_as_node(cluster: RegistryLab, reported: core.Pod) -> dict[str, str]:
     """Write `reported` as the pod's status on behalf of its node.
 
     Return the stored conditions by type.
@@ -45,7 +45,7 @@ async def report_as_node(cluster: World, reported: core.Pod) -> dict[str, str]:
     }
 
 
-async def test_pod_scheduled_gets_the_generation_that_the_agent_observed(env: World) -> None:
+async def test_pod_scheduled_gets_the_generation_that_the_agent_observed(env: RegistryLab) -> None:
     node_copy = await running_pod(env)
     node_copy.status.observedGeneration = 1
     await report_as_node(env, node_copy)
@@ -53,7 +53,7 @@ async def test_pod_scheduled_gets_the_generation_that_the_agent_observed(env: Wo
     assert readiness.condition(conditions, "PodScheduled").observedGeneration == 1
 
 
-async def test_an_agent_does_not_change_conditions_owned_by_others(env: World) -> None:
+async def test_an_agent_does_not_change_conditions_owned_by_others(env: RegistryLab) -> None:
     node_copy = await running_pod(env)
     patched = env.copy("pods", "web")
     patched.status.conditions[2].status = "True"
@@ -73,7 +73,9 @@ async def test_an_agent_does_not_change_conditions_owned_by_others(env: World) -
     assert env.cache.revision == revision, "omitting the others' conditions must write nothing"
 
 
-async def test_agent_overwrites_disruption_target_only_with_its_own_reason(env: World) -> None:
+async def test_agent_overwrites_disruption_target_only_with_its_own_reason(
+    env: RegistryLab,
+) -> None:
     node_copy = await running_pod(env)
     kind = "DisruptionTarget"
     updated = env.copy("pods", "web")
@@ -87,7 +89,7 @@ async def test_agent_overwrites_disruption_target_only_with_its_own_reason(env: 
     assert (condition.status, condition.reason) == ("False", "TerminationByKubelet")
 
 
-async def test_condition_type_must_be_a_valid_name(env: World) -> None:
+async def test_condition_type_must_be_a_valid_name(env: RegistryLab) -> None:
     node_copy = await running_pod(env)
     node_copy.status.conditions[2].type = "not a name"
     with pytest.raises(ApiError, match=r"status.conditions\[2\].type: Invalid value") as refused:
@@ -95,7 +97,9 @@ async def test_condition_type_must_be_a_valid_name(env: World) -> None:
     assert refused.value.reason is Reason.INVALID
 
 
-async def test_pod_with_scheduling_gates_is_marked_gated_and_cannot_be_bound(env: World) -> None:
+async def test_pod_with_scheduling_gates_is_marked_gated_and_cannot_be_bound(
+    env: RegistryLab,
+) -> None:
     gated = pod("web")
     gated.spec.schedulingGates.add(name="example.com/budget")
     entry = await env.create("pods", gated)
@@ -117,7 +121,7 @@ async def test_pod_with_scheduling_gates_is_marked_gated_and_cannot_be_bound(env
         await env.create("pods", gated)
 
 
-async def report_node_resources(cluster: World, *resources: str) -> core.NodeStatus:
+async def report_node_resources(cluster: RegistryLab, *resources: str) -> core.NodeStatus:
     """Report one unit of each resource on behalf of the node n1, and return its stored status."""
     reported = node()
     reported.status.conditions.add(type="Ready", status="True")
@@ -130,7 +134,7 @@ async def report_node_resources(cluster: World, *resources: str) -> core.NodeSta
     return cluster.copy("nodes", "n1", "").status
 
 
-async def test_an_agent_preserves_node_status_added_by_others(env: World) -> None:
+async def test_an_agent_preserves_node_status_added_by_others(env: RegistryLab) -> None:
     await env.create("nodes", node())
     await report_node_resources(env, "cpu", "a.io/gpu")
     patched = env.copy("nodes", "n1", "")

@@ -13,67 +13,27 @@ from typing import Any
 import pytest
 
 from holdfast.api import codec
-from holdfast.api.apiextensions.v1 import apiextensions_pb2 as wire
 from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.errors import ApiError, Reason
 from holdfast.control.cache.hub import WatchHub
 from holdfast.control.cache.served_kinds import by_resource
 from holdfast.control.registry import Intent, IntentVerb
-from tests.api.crd.definition import Tree, read, tree_of
-from tests.control.registry.world import World, pod, world
-
-WIDGETS = "widgets.example.com"
-SCHEMA: Tree = {
-    "type": "object",
-    "properties": {
-        "spec": {
-            "type": "object",
-            "properties": {
-                "size": {"type": "integer", "minimum": 1, "default": 3},
-                "color": {"type": "string"},
-            },
-        },
-        "status": {"type": "object", "properties": {"ready": {"type": "integer"}}},
-    },
-}
-SUBRESOURCES: Tree = {
-    "subresources": {
-        "status": {},
-        "scale": {"specReplicasPath": ".spec.size", "statusReplicasPath": ".status.ready"},
-    }
-}
+from tests.api.crd.definition import tree_of
+from tests.support.custom_resources import SCHEMA, SUBRESOURCES, WIDGETS, define, widget
+from tests.support.registry import RegistryLab, pod, registry_lab
 
 
-async def define(cluster: World, tree: Tree) -> None:
-    """Create a CRD and mark it as established, as its controller would."""
-    await cluster.create(CRD_RESOURCE, read(tree))
-    message: wire.CustomResourceDefinition = cluster.copy(
-        CRD_RESOURCE, tree["metadata"]["name"], ""
-    )
-    message.status.conditions.add(type="Established", status="True")
-    message.status.acceptedNames.CopyFrom(message.spec.names)
-    await cluster.update(CRD_RESOURCE, message, "status")
-
-
-def widget(cluster: World, version: str = "", **fields: Any) -> Any:
-    kind = by_resource(cluster.cache, WIDGETS, version)
-    tree = {"metadata": {"name": "one", "namespace": "default"}, **fields}
-    message, causes = codec.decode_as(kind, tree)
-    assert not causes
-    return message
-
-
-def widget_json(cluster: World, version: str = "") -> Any:
+def widget_json(cluster: RegistryLab, version: str = "") -> Any:
     return codec.to_json(cluster.get(WIDGETS, "one"), by_resource(cluster.cache, WIDGETS, version))
 
 
 async def test_a_restart_changes_nothing(tmp_path: Path) -> None:
-    async with world(tmp_path / "data") as cluster:
+    async with registry_lab(tmp_path / "data") as cluster:
         await define(cluster, tree_of(SCHEMA, **SUBRESOURCES))
         entry = await cluster.create(WIDGETS, widget(cluster, spec={"color": "red"}))
         data, before = entry.data, widget_json(cluster)
         assert before["spec"] == {"color": "red", "size": 3}
-    async with world(tmp_path / "data") as cluster:
+    async with registry_lab(tmp_path / "data") as cluster:
         reloaded = cluster.cache.get(WIDGETS, "default", "one")
         assert reloaded is not None
         assert reloaded.data == data
@@ -82,7 +42,7 @@ async def test_a_restart_changes_nothing(tmp_path: Path) -> None:
             await cluster.update(WIDGETS, widget(cluster, spec={"size": 0}))
 
 
-async def test_status_and_spec_are_written_separately(env: World) -> None:
+async def test_status_and_spec_are_written_separately(env: RegistryLab) -> None:
     await define(env, tree_of(SCHEMA, **SUBRESOURCES))
     await env.create(WIDGETS, widget(env, spec={}, status={"ready": 9}))
     assert "status" not in widget_json(env)
@@ -96,7 +56,7 @@ async def test_status_and_spec_are_written_separately(env: World) -> None:
     assert tree["metadata"]["generation"] == 2
 
 
-async def test_every_version_shows_the_same_object(env: World) -> None:
+async def test_every_version_shows_the_same_object(env: RegistryLab) -> None:
     tree = tree_of(SCHEMA)
     first = tree["spec"]["versions"][0]
     tree["spec"]["versions"].append({**first, "name": "v2", "storage": False})
@@ -106,7 +66,7 @@ async def test_every_version_shows_the_same_object(env: World) -> None:
     assert widget_json(env, "v2") == {**widget_json(env), "apiVersion": "example.com/v2"}
 
 
-async def test_create_fails_for_a_terminating_or_missing_crd(env: World) -> None:
+async def test_create_fails_for_a_terminating_or_missing_crd(env: RegistryLab) -> None:
     await define(env, tree_of(SCHEMA))
     message = widget(env)
     await env.delete(CRD_RESOURCE, WIDGETS, "")
@@ -117,7 +77,7 @@ async def test_create_fails_for_a_terminating_or_missing_crd(env: World) -> None
         await env.one(Intent(IntentVerb.CREATE, "gadgets.example.com", "default", "", message))
 
 
-async def test_watch_ends_when_its_crd_changes(env: World) -> None:
+async def test_watch_ends_when_its_crd_changes(env: RegistryLab) -> None:
     """The watch first delivers all earlier events. Watches of other resources continue."""
     await define(env, tree_of(SCHEMA))
     hub = WatchHub(env.cache)

@@ -11,8 +11,9 @@ from holdfast.control.planning.overview.survey import ProblemSurveyor
 from holdfast.control.planning.planner import Planner, PlannerHooks
 from holdfast.control.registry.database_quota import DatabaseQuota
 from holdfast.control.registry.memory_quota import MemoryQuota
-from tests.control.controllers.world import World, pod, replica_set
-from tests.control.planning.test_plan import dependencies
+from tests.support.objects import pod, replica_set
+from tests.support.plans import dependencies
+from tests.support.world import World
 
 
 async def test_a_full_database_takes_deletions_edits_and_repairs_only() -> None:

@@ -12,24 +12,16 @@ import pytest
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity, for_controller, for_node
 from holdfast.control.registry import Intent, IntentVerb, Propagation
-from tests.control.registry.world import (
-    START,
-    World,
-    config_map,
-    deployment,
-    namespace,
-    node,
-    pod,
-)
+from tests.support.registry import START, RegistryLab, config_map, deployment, namespace, node, pod
 
 
-async def bound_pod(cluster: World, grace_s: int = 30) -> None:
+async def bound_pod(cluster: RegistryLab, grace_s: int = 30) -> None:
     sent = pod("p", node="n1")
     sent.spec.terminationGracePeriodSeconds = grace_s
     await cluster.create("pods", sent)
 
 
-async def test_a_bound_pod_waits_for_its_node(env: World) -> None:
+async def test_a_bound_pod_waits_for_its_node(env: RegistryLab) -> None:
     await bound_pod(env, grace_s=20)
     marked = await env.delete("pods", "p")
     meta = marked.message.metadata
@@ -42,7 +34,7 @@ async def test_a_bound_pod_waits_for_its_node(env: World) -> None:
     assert env.get("pods", "p") is None
 
 
-async def test_grace_period_can_be_shortened_but_not_lengthened(env: World) -> None:
+async def test_grace_period_can_be_shortened_but_not_lengthened(env: RegistryLab) -> None:
     await bound_pod(env, grace_s=20)
     await env.delete("pods", "p")
     await env.delete("pods", "p", grace_period_s=100)
@@ -54,7 +46,7 @@ async def test_grace_period_can_be_shortened_but_not_lengthened(env: World) -> N
 
 
 @pytest.mark.parametrize("phase", ["", "Succeeded", "Failed"])
-async def test_pod_that_is_not_running_is_deleted_immediately(env: World, phase: str) -> None:
+async def test_pod_that_is_not_running_is_deleted_immediately(env: RegistryLab, phase: str) -> None:
     await env.create("pods", pod("p", node="n1" if phase else ""))
     if phase:
         finished = env.copy("pods", "p")
@@ -64,7 +56,7 @@ async def test_pod_that_is_not_running_is_deleted_immediately(env: World, phase:
     assert env.get("pods", "p") is None
 
 
-async def test_finalizers_block_deletion(env: World) -> None:
+async def test_finalizers_block_deletion(env: RegistryLab) -> None:
     sent = config_map()
     sent.metadata.finalizers.append("example.com/wait")
     await env.create("configmaps", sent)
@@ -79,7 +71,7 @@ async def test_finalizers_block_deletion(env: World) -> None:
     assert env.get("configmaps", "settings") is None
 
 
-async def test_a_pod_with_finalizers_also_waits_for_its_node(env: World) -> None:
+async def test_a_pod_with_finalizers_also_waits_for_its_node(env: RegistryLab) -> None:
     sent = pod("p", node="n1")
     sent.metadata.finalizers.append("example.com/wait")
     await env.create("pods", sent)
@@ -97,7 +89,7 @@ async def test_a_pod_with_finalizers_also_waits_for_its_node(env: World) -> None
     [(Propagation.FOREGROUND, "foregroundDeletion"), (Propagation.ORPHAN, "orphan")],
 )
 async def test_propagation_policy_sets_a_garbage_collector_finalizer(
-    env: World, propagation: Propagation, finalizer: str
+    env: RegistryLab, propagation: Propagation, finalizer: str
 ) -> None:
     await env.create("deployments.apps", deployment())
     await env.delete("deployments.apps", "web", propagation=propagation)
@@ -109,7 +101,7 @@ async def test_propagation_policy_sets_a_garbage_collector_finalizer(
     assert env.get("deployments.apps", "web") is None
 
 
-async def test_preconditions(env: World) -> None:
+async def test_preconditions(env: RegistryLab) -> None:
     created = await env.create("configmaps", config_map())
     with pytest.raises(ApiError, match="uid in the precondition"):
         await env.delete("configmaps", "settings", uid="another")
@@ -124,13 +116,13 @@ async def test_preconditions(env: World) -> None:
     assert refused.value.reason is Reason.NOT_FOUND
 
 
-async def test_a_dry_run_delete_deletes_nothing(env: World) -> None:
+async def test_a_dry_run_delete_deletes_nothing(env: RegistryLab) -> None:
     await env.create("configmaps", config_map())
     await env.one(Intent(IntentVerb.DELETE, "configmaps", "default", "settings"), dry_run=True)
     assert env.get("configmaps", "settings") is not None
 
 
-async def test_namespace_is_deleted_in_two_steps(env: World) -> None:
+async def test_namespace_is_deleted_in_two_steps(env: RegistryLab) -> None:
     await env.create("namespaces", namespace())
     namespaced = config_map()
     namespaced.metadata.namespace = "team"
@@ -150,7 +142,7 @@ async def test_namespace_is_deleted_in_two_steps(env: World) -> None:
     assert env.get("namespaces", "team", "") is None
 
 
-async def test_namespace_is_not_finalized_during_a_create(env: World) -> None:
+async def test_namespace_is_not_finalized_during_a_create(env: RegistryLab) -> None:
     await env.create("namespaces", namespace())
     await env.delete("namespaces", "team", "")
     env.registry._creating["team"] = 1
@@ -163,7 +155,7 @@ async def test_namespace_is_not_finalized_during_a_create(env: World) -> None:
     assert env.get("namespaces", "team", "") is None
 
 
-async def test_finalizers_of_a_namespace_change_only_through_finalize(env: World) -> None:
+async def test_finalizers_of_a_namespace_change_only_through_finalize(env: RegistryLab) -> None:
     await env.create("namespaces", namespace())
     sent = env.copy("namespaces", "team", "")
     del sent.spec.finalizers[:]
@@ -171,13 +163,13 @@ async def test_finalizers_of_a_namespace_change_only_through_finalize(env: World
     assert list(env.get("namespaces", "team", "").spec.finalizers) == ["kubernetes"]
 
 
-async def test_system_namespaces_cannot_be_deleted(env: World) -> None:
+async def test_system_namespaces_cannot_be_deleted(env: RegistryLab) -> None:
     for name in ("default", "kube-system"):
         with pytest.raises(ApiError, match="may not be deleted"):
             await env.delete("namespaces", name, "")
 
 
-async def test_binding(env: World) -> None:
+async def test_binding(env: RegistryLab) -> None:
     await env.create("nodes", node())
     await env.create("pods", pod("p"))
 
@@ -214,7 +206,7 @@ async def test_binding(env: World) -> None:
     ],
 )
 async def test_pod_held_by_a_finalizer_fails_when_no_node_will_report_its_exit(
-    env: World, node_name: str, who: Identity, grace_s: int | None, phase: str
+    env: RegistryLab, node_name: str, who: Identity, grace_s: int | None, phase: str
 ) -> None:
     """The identity `who` deletes a pod that is bound to `node_name` ("" if it is unbound)."""
     sent = pod("p", node=node_name)

@@ -17,11 +17,8 @@ from holdfast.api.errors import ApiError
 from holdfast.api.ip_families import family_of
 from holdfast.control.registry import AddressRanges
 from holdfast.control.registry.bootstrap import bootstrap
-from tests.control.registry.world import World, node, service, world
+from tests.support.registry import DUAL, RegistryLab, node, registry_lab, service
 
-DUAL = AddressRanges(
-    secondary_services=ip_network("fd00:96::/64"), secondary_pods=ip_network("fd00:244::/56")
-)
 IPV6 = AddressRanges(ip_network("fd00:96::/112"), ip_network("fd00:244::/64"), dns_ip="fd00:96::a")
 BOTH = ["IPv4", "IPv6"]
 PREFER = {"ipFamilyPolicy": "PreferDualStack"}
@@ -30,9 +27,9 @@ HEADLESS = {"clusterIP": "None"}
 
 
 @pytest.fixture
-async def dual(tmp_path: Path) -> AsyncIterator[World]:
+async def dual(tmp_path: Path) -> AsyncIterator[RegistryLab]:
     """Yield a dual-stack cluster whose primary family is IPv4."""
-    async with world(tmp_path, ranges=DUAL) as cluster:
+    async with registry_lab(tmp_path, ranges=DUAL) as cluster:
         yield cluster
 
 
@@ -54,7 +51,7 @@ async def dual(tmp_path: Path) -> AsyncIterator[World]:
 async def test_families(
     tmp_path: Path, ranges: AddressRanges, spec: Any, policy: str, families: list[str]
 ) -> None:
-    async with world(tmp_path, ranges=ranges) as cluster:
+    async with registry_lab(tmp_path, ranges=ranges) as cluster:
         stored = (await cluster.create("services", service(**spec))).message.spec
     assert (stored.ipFamilyPolicy, stored.ipFamilies) == (policy, families)
     assert stored.clusterIP == stored.clusterIPs[0]
@@ -77,12 +74,12 @@ async def test_families(
     ],
 )
 async def test_rejections(tmp_path: Path, ranges: AddressRanges, spec: Any, message: str) -> None:
-    async with world(tmp_path, ranges=ranges) as cluster:
+    async with registry_lab(tmp_path, ranges=ranges) as cluster:
         with pytest.raises(ApiError, match=message):
             await cluster.create("services", service(**spec))
 
 
-async def test_policy_adds_and_releases_the_second_address(dual: World) -> None:
+async def test_policy_adds_and_releases_the_second_address(dual: RegistryLab) -> None:
     first = (await dual.create("services", service())).message.spec.clusterIP
     addresses = (await dual.update("services", service(**PREFER))).message.spec.clusterIPs
     assert addresses[0] == first
@@ -100,7 +97,7 @@ async def test_policy_adds_and_releases_the_second_address(dual: World) -> None:
     assert dual.cache.get("~serviceips", "", addresses[1]) is None
 
 
-async def test_external_name_releases_both_addresses(dual: World) -> None:
+async def test_external_name_releases_both_addresses(dual: RegistryLab) -> None:
     before = dual.cache.count("~serviceips")
     await dual.create("services", service(**REQUIRE))
     changed = dual.copy("services", "web")
@@ -109,13 +106,13 @@ async def test_external_name_releases_both_addresses(dual: World) -> None:
     assert dual.cache.count("~serviceips") == before
 
 
-async def test_another_spelling_is_the_same_address(dual: World) -> None:
+async def test_another_spelling_is_the_same_address(dual: RegistryLab) -> None:
     await dual.create("services", service(clusterIP="fd00:96::ab"))
     with pytest.raises(ApiError, match="already allocated"):
         await dual.create("services", service("other", clusterIP="FD00:96:0::00AB"))
 
 
-async def test_nodes_get_a_block_of_each_family(dual: World) -> None:
+async def test_nodes_get_a_block_of_each_family(dual: RegistryLab) -> None:
     await dual.create("nodes", node("n1"))
     second = (await dual.create("nodes", node("n2"))).message.spec
     assert second.podCIDRs == ["10.244.1.0/24", "fd00:244:0:1::/64"]
@@ -124,19 +121,19 @@ async def test_nodes_get_a_block_of_each_family(dual: World) -> None:
 
 
 async def test_ipv6_cluster_with_a_small_pod_range(tmp_path: Path) -> None:
-    async with world(tmp_path, ranges=IPV6) as cluster:
+    async with registry_lab(tmp_path, ranges=IPV6) as cluster:
         assert (await cluster.create("nodes", node())).message.spec.podCIDRs == ["fd00:244::/72"]
         assert cluster.get("services", "kubernetes").spec.clusterIPs == ["fd00:96::1"]
 
 
 async def test_families_of_an_existing_cluster_cannot_change(tmp_path: Path) -> None:
-    async with world(tmp_path) as cluster:
+    async with registry_lab(tmp_path) as cluster:
         cluster.registry.ranges = DUAL
         with pytest.raises(ApiError, match="IPv4, which cannot change to IPv4,IPv6"):
             await bootstrap(cluster.registry)
 
 
-async def test_next_leader_accepts_the_same_families(dual: World) -> None:
+async def test_next_leader_accepts_the_same_families(dual: RegistryLab) -> None:
     await bootstrap(dual.registry)
     cidr = dual.get("servicecidrs.networking.k8s.io", "kubernetes", "")
     assert cidr.spec.cidrs == ["10.96.0.0/16", "fd00:96::/64"]

@@ -8,7 +8,7 @@ import pytest
 
 from holdfast.api.errors import ApiError
 from holdfast.api.objects.external_ips import ANNOTATION
-from tests.control.controllers.world import World
+from tests.support.world import World
 
 
 async def _allow(world: World, ranges: str, namespace: str = "kube-system") -> None:

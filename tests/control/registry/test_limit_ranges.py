@@ -15,22 +15,17 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.control.admission.limit_ranger import ANNOTATION
 from holdfast.control.registry import Intent, IntentVerb
-from tests.control.registry.world import World, namespace, pod
+from tests.control.registry.quotas import claim, pod_requesting
+from tests.support.registry import RegistryLab, namespace, pod
 
 
-async def create_limit_range(cluster: World, *limits: dict[str, Any], name: str = "usual") -> None:
+async def create_limit_range(
+    cluster: RegistryLab, *limits: dict[str, Any], name: str = "usual"
+) -> None:
     tree = {"metadata": {"name": name, "namespace": "default"}, "spec": {"limits": [*limits]}}
     message, causes = codec.from_json(core.LimitRange, tree)
     assert not causes
     await cluster.create("limitranges", message)
-
-
-def pod_requesting(name: str, requests: dict[str, str], limits: dict[str, str]) -> core.Pod:
-    new_pod = pod(name)
-    for bound, quantities in (("requests", requests), ("limits", limits)):
-        for resource, text in quantities.items():
-            getattr(new_pod.spec.containers[0].resources, bound)[resource].string = text
-    return new_pod
 
 
 def resources_json(item: core.Pod) -> dict[str, Any]:
@@ -38,14 +33,14 @@ def resources_json(item: core.Pod) -> dict[str, Any]:
     return tree if isinstance(tree, dict) else {}
 
 
-async def test_limit_range_without_a_name_gets_a_generated_one(env: World) -> None:
+async def test_limit_range_without_a_name_gets_a_generated_one(env: RegistryLab) -> None:
     await create_limit_range(env, {"type": "Container", "default": {"cpu": "1"}}, name="")
     await create_limit_range(env, {"type": "Container", "default": {"memory": "1Gi"}}, name="")
     stored = (await env.create("pods", pod("plain"))).message
     assert resources_json(stored)["limits"] == {"cpu": "1", "memory": "1Gi"}
 
 
-async def test_missing_requests_and_limits_are_defaulted(env: World) -> None:
+async def test_missing_requests_and_limits_are_defaulted(env: RegistryLab) -> None:
     await create_limit_range(
         env,
         {"type": "Container", "default": {"cpu": "1"}, "defaultRequest": {"cpu": "100m"}},
@@ -69,7 +64,7 @@ async def test_missing_requests_and_limits_are_defaulted(env: World) -> None:
     assert ANNOTATION not in defaulted.metadata.annotations
 
 
-async def test_ranges_apply_to_their_namespace_from_the_next_pod_on(env: World) -> None:
+async def test_ranges_apply_to_their_namespace_from_the_next_pod_on(env: RegistryLab) -> None:
     """A new LimitRange applies although pods with the same spec share a cached validation."""
     await env.create("pods", pod("before"))
     await create_limit_range(
@@ -113,7 +108,7 @@ async def test_ranges_apply_to_their_namespace_from_the_next_pod_on(env: World) 
     ],
 )  # fmt: skip
 async def test_values_outside_the_limit_range_are_rejected(
-    env: World, limit: Any, requests: dict[str, str], limits: dict[str, str], why: str
+    env: RegistryLab, limit: Any, requests: dict[str, str], limits: dict[str, str], why: str
 ) -> None:
     """`limit` is the LimitRange's entry. `requests` and `limits` are the container's."""
     await create_limit_range(env, {"type": "Container", **limit})
@@ -123,15 +118,7 @@ async def test_values_outside_the_limit_range_are_rejected(
     assert refused.value.message == f'pods "a" is forbidden: {why}'
 
 
-def claim(name: str, size: str) -> core.PersistentVolumeClaim:
-    pvc = core.PersistentVolumeClaim()
-    pvc.metadata.name, pvc.metadata.namespace = name, "default"
-    pvc.spec.accessModes.append("ReadWriteOnce")
-    pvc.spec.resources.requests["storage"].string = size
-    return pvc
-
-
-async def test_limit_ranges_apply_to_claims(env: World) -> None:
+async def test_limit_ranges_apply_to_claims(env: RegistryLab) -> None:
     bounds = {"min": {"storage": "1Gi"}, "max": {"storage": "2Gi"}}
     await create_limit_range(env, {"type": "PersistentVolumeClaim", **bounds})
     await env.create("persistentvolumeclaims", claim("fits", "2Gi"))
@@ -142,7 +129,7 @@ async def test_limit_ranges_apply_to_claims(env: World) -> None:
         await env.create("persistentvolumeclaims", claim("little", "1Mi"))
 
 
-async def test_a_resize_stays_within_the_bounds(env: World) -> None:
+async def test_a_resize_stays_within_the_bounds(env: RegistryLab) -> None:
     await env.create("pods", pod_requesting("a", {"cpu": "1"}, {"cpu": "1"}))
     await create_limit_range(env, {"type": "Container", "max": {"cpu": "2"}})
     for cpu, refused in (("2", False), ("3", True)):

@@ -10,10 +10,10 @@ import pytest
 
 from holdfast.api import kinds
 from holdfast.api.errors import ApiError
-from tests.control.registry.world import World, service
+from tests.support.registry import RegistryLab, service
 
 
-async def test_address_is_pending_until_a_provider_writes_it(env: World) -> None:
+async def test_address_is_pending_until_a_provider_writes_it(env: RegistryLab) -> None:
     created = (await env.create("services", service(type="LoadBalancer"))).message
     assert created.spec.clusterIP
     assert created.spec.ports[0].nodePort
@@ -29,7 +29,7 @@ async def test_address_is_pending_until_a_provider_writes_it(env: World) -> None
 
 
 async def test_changing_the_type_clears_load_balancer_fields(
-    env: World,
+    env: RegistryLab,
 ) -> None:
     await env.create("services", service(type="LoadBalancer", loadBalancerClass="a.example/b"))
     updated = env.copy("services", "web")
@@ -47,7 +47,7 @@ async def test_changing_the_type_clears_load_balancer_fields(
         await env.update("services", after, "status")
 
 
-async def test_node_port_allocation_can_be_disabled(env: World) -> None:
+async def test_node_port_allocation_can_be_disabled(env: RegistryLab) -> None:
     without_node_ports = service(type="LoadBalancer", allocateLoadBalancerNodePorts=False)
     assert (await env.create("services", without_node_ports)).message.spec.ports[0].nodePort == 0
     updated = env.copy("services", "web")
@@ -67,7 +67,7 @@ async def test_node_port_allocation_can_be_disabled(env: World) -> None:
     ],
 )
 async def test_invalid_ingress_status_is_rejected(
-    env: World, ingress: dict[str, str], field: str
+    env: RegistryLab, ingress: dict[str, str], field: str
 ) -> None:
     await env.create("services", service(type="LoadBalancer"))
     updated = env.copy("services", "web")
@@ -79,7 +79,7 @@ async def test_invalid_ingress_status_is_rejected(
     ]
 
 
-async def test_health_check_node_port(env: World) -> None:
+async def test_health_check_node_port(env: RegistryLab) -> None:
     """As in Kubernetes, the port is allocated and released with `externalTrafficPolicy: Local`."""
     local = service(type="LoadBalancer", externalTrafficPolicy="Local")
     port = (await env.create("services", local)).message.spec.healthCheckNodePort
@@ -105,7 +105,9 @@ async def test_health_check_node_port(env: World) -> None:
     assert env.cache.count("~nodeports") == 0
 
 
-async def test_health_check_node_port_may_not_be_a_node_port_of_the_service(env: World) -> None:
+async def test_health_check_node_port_may_not_be_a_node_port_of_the_service(
+    env: RegistryLab,
+) -> None:
     local = service(type="LoadBalancer", externalTrafficPolicy="Local", healthCheckNodePort=30080)
     local.spec.ports[0].nodePort = 30080
     with pytest.raises(ApiError, match=r"spec\.healthCheckNodePort: .*already allocated"):

@@ -13,15 +13,9 @@ import pytest
 from holdfast.api.errors import ApiError, Reason
 from holdfast.control.registry import Intent, IntentVerb, WriteResult
 from tests.api.crd.definition import tree_of
-from tests.control.registry.test_custom_resources import (
-    SCHEMA,
-    SUBRESOURCES,
-    WIDGETS,
-    define,
-    widget,
-)
-from tests.control.registry.test_policies import JANE, message_of
-from tests.control.registry.world import ADMIN, World, config_map, deployment, pod
+from tests.control.registry.policies import JANE, message_of
+from tests.support.custom_resources import SCHEMA, SUBRESOURCES, WIDGETS, define, widget
+from tests.support.registry import ADMIN, RegistryLab, config_map, deployment, pod
 
 PODS = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"]}
 CONFIG_MAPS = {**PODS, "operations": ["CREATE", "UPDATE"], "resources": ["configmaps"]}
@@ -39,7 +33,7 @@ def patch(expression: str) -> dict[str, Any]:
 
 
 async def rule(
-    cluster: World,
+    cluster: RegistryLab,
     *mutations: dict[str, Any],
     name: str = "rule",
     on: Any = CONFIG_MAPS,
@@ -59,13 +53,13 @@ async def rule(
     await cluster.create(*message_of("MutatingAdmissionPolicyBinding", name, binding))
 
 
-async def attempt(cluster: World, resource: str, message: Any) -> Any:
+async def attempt(cluster: RegistryLab, resource: str, message: Any) -> Any:
     """Create the object as the user Jane, and return the result or the error."""
     intent = Intent(IntentVerb.CREATE, resource, "", "", message)
     return (await cluster.registry.commit([intent], JANE))[0]
 
 
-async def test_a_configuration_is_merged_into_the_object(env: World) -> None:
+async def test_a_configuration_is_merged_into_the_object(env: RegistryLab) -> None:
     """Lists are merged by their keys, as in server-side apply. No manager owns the new fields."""
     container = 'Object.spec.containers{name: "proxy", image: variables.image}'
     await env.create("configmaps", config_map("given", image="proxy:2"))
@@ -85,7 +79,7 @@ async def test_a_configuration_is_merged_into_the_object(env: World) -> None:
     assert stored.spec.containers[1].imagePullPolicy == "IfNotPresent"
 
 
-async def test_patches_are_applied_in_order(env: World) -> None:
+async def test_patches_are_applied_in_order(env: RegistryLab) -> None:
     await rule(
         env,
         patch("[JSONPatch{op: 'add', path: '/data/' + jsonpatch.escapeKey('a/b'), value: 'x'}]"),
@@ -101,7 +95,7 @@ async def test_patches_are_applied_in_order(env: World) -> None:
     assert dict(env.get("configmaps", "free").data) == {"key": "value"}
 
 
-async def test_updates_and_batches_are_mutated(env: World) -> None:
+async def test_updates_and_batches_are_mutated(env: RegistryLab) -> None:
     await rule(env, patch("[JSONPatch{op: 'add', path: '/data/mark', value: request.operation}]"))
     intents = [
         Intent(IntentVerb.CREATE, "configmaps", "", "", config_map(f"m{number}"))
@@ -136,7 +130,7 @@ async def test_updates_and_batches_are_mutated(env: World) -> None:
 )
 @pytest.mark.parametrize("failure_policy", ["Fail", "Ignore"])
 async def test_failed_mutation_follows_the_failure_policy(
-    env: World, mutation: dict[str, Any], why: str, failure_policy: str
+    env: RegistryLab, mutation: dict[str, Any], why: str, failure_policy: str
 ) -> None:
     resource_rule = {**PODS, "apiGroups": ["apps"], "resources": ["deployments"]}
     await rule(env, mutation, on=resource_rule, failurePolicy=failure_policy)
@@ -147,7 +141,7 @@ async def test_failed_mutation_follows_the_failure_policy(
         assert why in result.message
 
 
-async def test_reinvoked_policy_sees_later_mutations(env: World) -> None:
+async def test_reinvoked_policy_sees_later_mutations(env: RegistryLab) -> None:
     """The first policy counts the keys, and the second adds one."""
     count = "[JSONPatch{op: 'add', path: '/data/count', value: string(object.data.size())}]"
     await rule(env, patch(count), name="a", reinvocationPolicy="IfNeeded")
@@ -156,7 +150,7 @@ async def test_reinvoked_policy_sees_later_mutations(env: World) -> None:
     assert env.get("configmaps", "a").data["count"] == "3"
 
 
-async def test_custom_resources_are_mutated(env: World) -> None:
+async def test_custom_resources_are_mutated(env: RegistryLab) -> None:
     await define(env, tree_of(SCHEMA, **SUBRESOURCES))
     resource_rule = {**CONFIG_MAPS, "apiGroups": ["example.com"], "resources": ["widgets"]}
     await rule(env, apply("Object{spec: Object.spec{size: 3}}"), on=resource_rule)

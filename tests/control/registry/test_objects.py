@@ -17,16 +17,10 @@ import pytest
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.control.registry import Intent, IntentVerb, WriteResult
-from tests.control.registry.world import (
-    START,
-    World,
-    config_map,
-    deployment,
-    pod,
-)
+from tests.support.registry import START, RegistryLab, config_map, deployment, pod
 
 
-async def test_a_new_object_gets_its_identity(env: World) -> None:
+async def test_a_new_object_gets_its_identity(env: RegistryLab) -> None:
     sent = config_map()
     sent.metadata.uid = "mine"
     sent.metadata.generation = 40
@@ -45,12 +39,12 @@ async def test_a_new_object_gets_its_identity(env: World) -> None:
     assert entry.message.metadata.resourceVersion == "", "resourceVersion is never stored"
 
 
-async def test_field_manager_defaults_to_the_caller(env: World) -> None:
+async def test_field_manager_defaults_to_the_caller(env: RegistryLab) -> None:
     entry = await env.create("configmaps", config_map())
     assert [m.manager for m in entry.message.metadata.managedFields] == ["admin"]
 
 
-async def test_generation_counts_changes_of_spec_only(env: World) -> None:
+async def test_generation_counts_changes_of_spec_only(env: RegistryLab) -> None:
     created = await env.create("deployments.apps", deployment())
     assert created.message.metadata.generation == 1
     labelled = env.copy("deployments.apps", "web")
@@ -65,7 +59,7 @@ async def test_generation_counts_changes_of_spec_only(env: World) -> None:
     assert after.message.metadata.generation == 2
 
 
-async def test_an_unchanged_update_writes_nothing(env: World) -> None:
+async def test_an_unchanged_update_writes_nothing(env: RegistryLab) -> None:
     created = await env.create("configmaps", config_map())
     before = env.engine.revision
     env.now += 100
@@ -74,7 +68,7 @@ async def test_an_unchanged_update_writes_nothing(env: World) -> None:
     assert env.engine.revision == before
 
 
-async def test_an_update_cannot_change_system_owned_fields(env: World) -> None:
+async def test_an_update_cannot_change_system_owned_fields(env: RegistryLab) -> None:
     created = await env.create("deployments.apps", deployment())
     sent = deployment(replicas=4)
     sent.metadata.creationTimestamp.seconds = 5
@@ -87,7 +81,7 @@ async def test_an_update_cannot_change_system_owned_fields(env: World) -> None:
     assert after.status.replicas == 0
 
 
-async def test_a_status_update_changes_only_the_status(env: World) -> None:
+async def test_a_status_update_changes_only_the_status(env: RegistryLab) -> None:
     await env.create("deployments.apps", deployment())
     sent = env.copy("deployments.apps", "web")
     sent.spec.replicas = 50
@@ -103,7 +97,7 @@ async def test_a_status_update_changes_only_the_status(env: World) -> None:
     assert env.engine.revision == before
 
 
-async def test_names_are_generated(env: World) -> None:
+async def test_names_are_generated(env: RegistryLab) -> None:
     first = await env.create("pods", pod(generate="web-"))
     second = await env.create("pods", pod(generate="web-"))
     names = [first.key.name, second.key.name]
@@ -113,7 +107,9 @@ async def test_names_are_generated(env: World) -> None:
 
 
 @pytest.mark.parametrize("is_owned", [False, True])
-async def test_generated_name_that_collides_is_regenerated(env: World, is_owned: bool) -> None:
+async def test_generated_name_that_collides_is_regenerated(
+    env: RegistryLab, is_owned: bool
+) -> None:
     """If `is_owned` is true, the intent owns its message, so the registry need not copy it."""
 
     async def create_seeded(seed: int) -> core.ConfigMap:
@@ -136,14 +132,14 @@ async def test_generated_name_that_collides_is_regenerated(env: World, is_owned:
     assert [entry.manager for entry in second.metadata.managedFields] == ["me"]
 
 
-async def test_create_does_not_mutate_the_callers_message(env: World) -> None:
+async def test_create_does_not_mutate_the_callers_message(env: RegistryLab) -> None:
     sent = config_map()
     entry = await env.create("configmaps", sent)
     assert entry.message is not sent
     assert not sent.metadata.uid
 
 
-async def test_pods_from_one_intent_differ_only_in_name_and_uid(env: World) -> None:
+async def test_pods_from_one_intent_differ_only_in_name_and_uid(env: RegistryLab) -> None:
     intent = Intent(IntentVerb.CREATE, "pods", "default", "", pod(generate="web-"))
     results = await env.commit(*[intent] * 4)
     created = [
@@ -162,7 +158,7 @@ async def test_pods_from_one_intent_differ_only_in_name_and_uid(env: World) -> N
 
 @pytest.mark.parametrize("revision_source", ["message", "intent"])
 async def test_a_stale_revision_is_a_conflict_and_changes_nothing(
-    env: World, revision_source: str
+    env: RegistryLab, revision_source: str
 ) -> None:
     old = await env.create("configmaps", config_map())
     await env.update("configmaps", config_map(key="second"))
@@ -185,7 +181,7 @@ async def test_a_stale_revision_is_a_conflict_and_changes_nothing(
     assert env.get("configmaps", "settings").data.get("key") == "second"
 
 
-async def test_writers_without_a_precondition_never_see_a_conflict(env: World) -> None:
+async def test_writers_without_a_precondition_never_see_a_conflict(env: RegistryLab) -> None:
     await env.create("deployments.apps", deployment())
 
     async def scale(number: int) -> None:
@@ -203,7 +199,7 @@ async def test_writers_without_a_precondition_never_see_a_conflict(env: World) -
     assert after.status.replicas in (1, 2)
 
 
-async def test_mismatched_uid_precondition_is_a_conflict(env: World) -> None:
+async def test_mismatched_uid_precondition_is_a_conflict(env: RegistryLab) -> None:
     await env.create("configmaps", config_map())
     intent = Intent(
         IntentVerb.UPDATE, "configmaps", "default", "settings", config_map(), uid="other"
@@ -212,7 +208,7 @@ async def test_mismatched_uid_precondition_is_a_conflict(env: World) -> None:
         await env.one(intent)
 
 
-async def test_batch_returns_a_result_for_each_write_in_order(env: World) -> None:
+async def test_batch_returns_a_result_for_each_write_in_order(env: RegistryLab) -> None:
     create = Intent(IntentVerb.CREATE, "configmaps", "", "", config_map("a"))
     update = Intent(IntentVerb.UPDATE, "configmaps", "default", "a", config_map("a", key="new"))
     absent = Intent(IntentVerb.DELETE, "configmaps", "default", "b")
@@ -223,7 +219,7 @@ async def test_batch_returns_a_result_for_each_write_in_order(env: World) -> Non
     assert env.get("configmaps", "a").data.get("key") == "new"
 
 
-async def test_an_atomic_commit_is_all_or_nothing(env: World) -> None:
+async def test_an_atomic_commit_is_all_or_nothing(env: RegistryLab) -> None:
     await env.create("configmaps", config_map("taken"))
     creates = [
         Intent(IntentVerb.CREATE, "configmaps", "", "", config_map(n)) for n in ("new", "taken")
@@ -246,7 +242,7 @@ async def test_an_atomic_commit_is_all_or_nothing(env: World) -> None:
     assert env.get("configmaps", "fine") is None
 
 
-async def test_a_repeated_atomic_commit_is_applied_once(env: World) -> None:
+async def test_a_repeated_atomic_commit_is_applied_once(env: RegistryLab) -> None:
     await env.create("configmaps", config_map("old"))
     intents = [
         Intent(IntentVerb.CREATE, "configmaps", "", "", config_map("new")),
@@ -263,7 +259,7 @@ async def test_a_repeated_atomic_commit_is_applied_once(env: World) -> None:
     ]
 
 
-async def test_a_dry_run_does_everything_but_write(env: World) -> None:
+async def test_a_dry_run_does_everything_but_write(env: RegistryLab) -> None:
     before = env.engine.revision
     entry = await env.create("pods", pod(generate="x-"), dry_run=True)
     assert entry.message.spec.restartPolicy == "Always"
@@ -276,7 +272,7 @@ async def test_a_dry_run_does_everything_but_write(env: World) -> None:
     assert env.get("configmaps", "settings").data.get("key") == "value"
 
 
-async def test_a_repeated_request_is_applied_once(env: World) -> None:
+async def test_a_repeated_request_is_applied_once(env: RegistryLab) -> None:
     request_id = bytes(range(16))
     first = await env.create("pods", pod(generate="w-"), request_id=request_id)
     before = env.engine.revision
@@ -285,7 +281,7 @@ async def test_a_repeated_request_is_applied_once(env: World) -> None:
     assert env.engine.revision == before
 
 
-async def test_repeated_batch_gets_the_original_results(env: World) -> None:
+async def test_repeated_batch_gets_the_original_results(env: RegistryLab) -> None:
     request_id = bytes(16)[:-1] + b"\x01"
     await env.create("configmaps", config_map("old"))
     intents = [
@@ -305,7 +301,7 @@ async def test_repeated_batch_gets_the_original_results(env: World) -> None:
     assert summarize(retried) == summarize(first)
 
 
-async def test_repeated_request_gets_the_result_of_an_internal_retry(env: World) -> None:
+async def test_repeated_request_gets_the_result_of_an_internal_retry(env: RegistryLab) -> None:
     """The first request conflicted with concurrent writes, so the registry prepared it again."""
     for name in ("a", "b", "c"):
         await env.create("configmaps", config_map(name))
@@ -329,7 +325,7 @@ async def test_repeated_request_gets_the_result_of_an_internal_retry(env: World)
         assert [result.revision for result in retried] == [result.revision for result in first]
 
 
-async def test_an_update_with_a_revision_may_be_repeated(env: World) -> None:
+async def test_an_update_with_a_revision_may_be_repeated(env: RegistryLab) -> None:
     created = await env.create("configmaps", config_map())
     request_id = b"r" * 16
     sent = config_map(key="2")
@@ -341,7 +337,7 @@ async def test_an_update_with_a_revision_may_be_repeated(env: World) -> None:
         await env.update("configmaps", sent, request_id=b"s" * 16)
 
 
-async def test_the_number_of_field_managers_is_bounded(env: World) -> None:
+async def test_the_number_of_field_managers_is_bounded(env: RegistryLab) -> None:
     await env.create("configmaps", config_map())
     for number in range(15):
         env.now += 1
@@ -353,7 +349,7 @@ async def test_the_number_of_field_managers_is_bounded(env: World) -> None:
     assert managers[-1] == "m14"
 
 
-async def test_large_batches_yield_to_other_tasks(env: World) -> None:
+async def test_large_batches_yield_to_other_tasks(env: RegistryLab) -> None:
     iterations = 0
 
     async def count_iterations() -> None:
@@ -372,7 +368,7 @@ async def test_large_batches_yield_to_other_tasks(env: World) -> None:
     assert iterations > 5
 
 
-async def test_image_pull_secrets_default_to_those_of_the_service_account(env: World) -> None:
+async def test_image_pull_secrets_default_to_those_of_the_service_account(env: RegistryLab) -> None:
     account = core.ServiceAccount(imagePullSecrets=[core.LocalObjectReference(name="team")])
     account.metadata.name, account.metadata.namespace = "puller", "default"
     await env.create("pods", pod("before"))
@@ -389,7 +385,7 @@ async def test_image_pull_secrets_default_to_those_of_the_service_account(env: W
     assert (await env.update("pods", updated)).message.spec.imagePullSecrets
 
 
-async def test_a_status_update_may_change_labels_and_annotations(env: World) -> None:
+async def test_a_status_update_may_change_labels_and_annotations(env: RegistryLab) -> None:
     """As in Kubernetes, a status update can change the labels of a pod, but not of a Deployment."""
     for resource, message, keeps_label in (
         ("pods", pod("noted"), True),

@@ -9,7 +9,8 @@ from holdfast.api.identity import for_controller
 from holdfast.control.controllers.reconcile import ReconcileKey
 from holdfast.control.controllers.replicaset import ReplicaSetController
 from holdfast.control.registry.oversized_workloads import fitting
-from tests.control.controllers.world import World, pod, replica_set
+from tests.support.objects import pod, replica_set
+from tests.support.world import World
 
 
 def test_the_scarcest_resource_decides() -> None:

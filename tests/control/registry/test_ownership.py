@@ -16,7 +16,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.managedfields import derived, fieldsets
 from holdfast.control.registry import ApplyConfiguration, Intent, IntentVerb
 from holdfast.control.registry.ownership.managed_fields import TRACKED_BYTES_MAX
-from tests.control.registry.world import World, config_map, deployment
+from tests.support.registry import RegistryLab, config_map, deployment
 
 LABELS = ("f:metadata", "f:labels")
 
@@ -49,14 +49,14 @@ def data(*keys):
     return {("f:data", f"f:{key}") for key in keys}
 
 
-async def test_apply_creates_an_object_owned_by_its_field_manager(env: World):
+async def test_apply_creates_an_object_owned_by_its_field_manager(env: RegistryLab):
     entry = await env.one(apply_intent("configmaps", "a", {"data": {"x": "1"}}), field_manager="me")
     assert dict(entry.message.data) == {"x": "1"}
     assert entry.message.metadata.uid
     assert owned_fields(entry.message) == {("Apply", "me", ""): data("x")}
 
 
-async def test_fields_that_are_no_longer_applied_are_removed(env: World):
+async def test_fields_that_are_no_longer_applied_are_removed(env: RegistryLab):
     await env.one(
         apply_intent("configmaps", "a", {"data": {"x": "1", "y": "2"}}), field_manager="me"
     )
@@ -65,7 +65,7 @@ async def test_fields_that_are_no_longer_applied_are_removed(env: World):
     assert dict(entry.message.data) == {"y": "2", "z": "3"}
 
 
-async def test_nothing_is_written_when_nothing_changes(env: World):
+async def test_nothing_is_written_when_nothing_changes(env: RegistryLab):
     intent = apply_intent("configmaps", "a", {"data": {"x": "1"}})
     first = await env.one(intent, field_manager="me")
     env.now += 60
@@ -75,7 +75,7 @@ async def test_nothing_is_written_when_nothing_changes(env: World):
     assert set(owned_fields(shared.message)) == {("Apply", "me", ""), ("Apply", "other", "")}
 
 
-async def test_applying_fields_of_another_manager_needs_force(env: World):
+async def test_applying_fields_of_another_manager_needs_force(env: RegistryLab):
     await env.create("configmaps", config_map("a", x="1"), field_manager="maker")
     change = apply_intent("configmaps", "a", {"data": {"x": "2"}})
     with pytest.raises(ApiError) as excinfo:
@@ -91,7 +91,7 @@ async def test_applying_fields_of_another_manager_needs_force(env: World):
     assert owned_fields(entry.message)["Apply", "me", ""] == data("x")
 
 
-async def test_updates_take_ownership_from_the_applier(env: World):
+async def test_updates_take_ownership_from_the_applier(env: RegistryLab):
     await env.one(
         apply_intent("configmaps", "a", {"data": {"x": "1", "y": "2"}}), field_manager="me"
     )
@@ -104,7 +104,7 @@ async def test_updates_take_ownership_from_the_applier(env: World):
     }
 
 
-async def test_an_object_with_one_manager_is_stored_without_field_sets(env: World):
+async def test_an_object_with_one_manager_is_stored_without_field_sets(env: RegistryLab):
     await env.create("configmaps", config_map("a", x="1"), field_manager="maker")
     changed = derived.with_field_sets(env.copy("configmaps", "a"), kinds.by_resource("configmaps"))
     changed.data["x"] = "2"
@@ -115,7 +115,7 @@ async def test_an_object_with_one_manager_is_stored_without_field_sets(env: Worl
     ]
 
 
-async def test_a_second_manager_owns_only_what_it_changes(env: World):
+async def test_a_second_manager_owns_only_what_it_changes(env: RegistryLab):
     await env.create("configmaps", config_map("a", x="1"), field_manager="maker")
     changed = env.copy("configmaps", "a")
     changed.data["y"] = "2"
@@ -127,7 +127,7 @@ async def test_a_second_manager_owns_only_what_it_changes(env: World):
 
 
 async def test_untracked_fields_are_owned_by_before_first_apply(
-    env: World,
+    env: RegistryLab,
 ):
     """A second manager does not start field tracking in an object over `TRACKED_BYTES_MAX`."""
     large = "x" * TRACKED_BYTES_MAX
@@ -139,7 +139,7 @@ async def test_untracked_fields_are_owned_by_before_first_apply(
         await env.one(apply_intent("configmaps", "a", {"data": {"y": "3"}}), field_manager="me")
 
 
-async def test_status_and_scale_have_owners_of_their_own(env: World):
+async def test_status_and_scale_have_owners_of_their_own(env: RegistryLab):
     await env.one(
         apply_intent("deployments.apps", "web", codec.to_json(deployment("web"))),
         field_manager="me",
@@ -160,7 +160,7 @@ async def test_status_and_scale_have_owners_of_their_own(env: World):
     assert ("Apply", "teller", "status") not in owners
 
 
-async def test_managed_fields_can_be_written_directly(env: World):
+async def test_managed_fields_can_be_written_directly(env: RegistryLab):
     """kubectl does this when it migrates an object from client-side apply."""
     await env.one(apply_intent("configmaps", "a", {"data": {"x": "1"}}), field_manager="me")
     changed = env.copy("configmaps", "a")
@@ -173,7 +173,7 @@ async def test_managed_fields_can_be_written_directly(env: World):
     assert not entry.message.metadata.managedFields
 
 
-async def test_client_side_applied_fields_are_taken_over(env: World):
+async def test_client_side_applied_fields_are_taken_over(env: RegistryLab):
     manifest = {
         "apiVersion": "v1",
         "kind": "ConfigMap",
@@ -196,7 +196,7 @@ async def test_client_side_applied_fields_are_taken_over(env: World):
     assert json.loads(annotation)["data"] == {"y": "2"}
 
 
-async def test_applied_revision_is_a_precondition(env: World):
+async def test_applied_revision_is_a_precondition(env: RegistryLab):
     old = await env.create("configmaps", config_map("a"))
     await env.update("configmaps", config_map("a", x="1"))
     stale = apply_intent("configmaps", "a", {"data": {"z": "1"}})._replace(

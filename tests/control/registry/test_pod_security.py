@@ -10,12 +10,12 @@ import pytest
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.control.registry import Intent, IntentVerb
-from tests.control.registry.world import World, deployment, namespace, pod
+from tests.support.registry import RegistryLab, deployment, namespace, pod
 
 PREFIX = "pod-security.kubernetes.io/"
 
 
-async def _set_levels(cluster: World, **levels: str) -> tuple[str, ...]:
+async def _set_levels(cluster: RegistryLab, **levels: str) -> tuple[str, ...]:
     """Set Pod Security labels on the namespace "default", and return the warnings."""
     ns = cluster.copy("namespaces", "default", "")
     for mode, level in levels.items():
@@ -27,7 +27,7 @@ async def _set_levels(cluster: World, **levels: str) -> tuple[str, ...]:
     return result.warnings
 
 
-async def test_a_pod_that_violates_the_enforced_level_is_rejected(env: World) -> None:
+async def test_a_pod_that_violates_the_enforced_level_is_rejected(env: RegistryLab) -> None:
     await _set_levels(env, enforce="baseline")
     await env.create("pods", pod("good"))
     violating = pod("bad")
@@ -42,7 +42,7 @@ async def test_a_pod_that_violates_the_enforced_level_is_rejected(env: World) ->
     )
 
 
-async def test_violating_template_gets_a_warning_and_is_accepted(env: World) -> None:
+async def test_violating_template_gets_a_warning_and_is_accepted(env: RegistryLab) -> None:
     await _set_levels(env, enforce="baseline")
     web = deployment()
     web.spec.template.spec.hostNetwork = True
@@ -54,7 +54,7 @@ async def test_violating_template_gets_a_warning_and_is_accepted(env: World) -> 
     )
 
 
-async def test_raising_the_level_warns_about_existing_pods(env: World) -> None:
+async def test_raising_the_level_warns_about_existing_pods(env: RegistryLab) -> None:
     for name in ("b", "a"):
         await env.create("pods", pod(name))
     warnings = await _set_levels(env, enforce="restricted", enforce_version="v1.30")
@@ -66,7 +66,7 @@ async def test_raising_the_level_warns_about_existing_pods(env: World) -> None:
     await env.update("pods", env.copy("pods", "a"), "status")
 
 
-async def test_invalid_level_or_version_is_rejected(env: World) -> None:
+async def test_invalid_level_or_version_is_rejected(env: RegistryLab) -> None:
     with pytest.raises(ApiError, match="must be one of privileged, baseline, restricted"):
         await _set_levels(env, enforce="strict")
     ns = namespace()

@@ -11,10 +11,10 @@ import pytest
 
 from holdfast.api.errors import ApiError
 from holdfast.api.objects.pods import ephemeral, resize
-from tests.control.registry.world import World, node, pod
+from tests.support.registry import RegistryLab, node, pod
 
 
-async def bound_pod(cluster: World, *features: str) -> Any:
+async def bound_pod(cluster: RegistryLab, *features: str) -> Any:
     """Return a pod on a node whose agent declares `features`."""
     await cluster.create("nodes", node())
     stored_node = cluster.copy("nodes", "n1", "")
@@ -24,7 +24,7 @@ async def bound_pod(cluster: World, *features: str) -> Any:
     return cluster.copy("pods", "web")
 
 
-async def test_ephemeral_containers_are_added_through_their_subresource(env: World) -> None:
+async def test_ephemeral_containers_are_added_through_their_subresource(env: RegistryLab) -> None:
     wanted = await bound_pod(env, ephemeral.FEATURE)
     wanted.spec.containers[0].image = "not looked at"
     debugger = wanted.spec.ephemeralContainers.add().ephemeralContainerCommon
@@ -39,14 +39,14 @@ async def test_ephemeral_containers_are_added_through_their_subresource(env: Wor
         await env.update("pods", pod("web", "n1"), "ephemeralcontainers")
 
 
-async def test_a_new_pod_has_no_ephemeral_containers(env: World) -> None:
+async def test_a_new_pod_has_no_ephemeral_containers(env: RegistryLab) -> None:
     new = pod("web")
     new.spec.ephemeralContainers.add().ephemeralContainerCommon.name = "debugger"
     with pytest.raises(ApiError, match=r"spec.ephemeralContainers: Forbidden: cannot be set on c"):
         await env.create("pods", new)
 
 
-async def test_ephemeral_containers_are_rejected_for_an_old_agent(env: World) -> None:
+async def test_ephemeral_containers_are_rejected_for_an_old_agent(env: RegistryLab) -> None:
     wanted = await bound_pod(env)
     debugger = wanted.spec.ephemeralContainers.add().ephemeralContainerCommon
     debugger.name, debugger.image = "debugger", "busybox"
@@ -54,7 +54,7 @@ async def test_ephemeral_containers_are_rejected_for_an_old_agent(env: World) ->
         await env.update("pods", wanted, "ephemeralcontainers")
 
 
-async def test_resources_are_changed_through_the_resize_subresource(env: World) -> None:
+async def test_resources_are_changed_through_the_resize_subresource(env: RegistryLab) -> None:
     wanted = await bound_pod(env, resize.FEATURE)
     main = wanted.spec.containers[0]
     main.image = "not looked at"
@@ -68,7 +68,7 @@ async def test_resources_are_changed_through_the_resize_subresource(env: World) 
         await env.update("pods", wanted, "resize")
 
 
-async def test_resize_is_rejected_for_an_old_agent(env: World) -> None:
+async def test_resize_is_rejected_for_an_old_agent(env: RegistryLab) -> None:
     wanted = await bound_pod(env)
     wanted.spec.containers[0].resources.requests.get_or_create("cpu").string = "1"
     with pytest.raises(ApiError, match="does not declare InPlacePodVerticalScaling"):

@@ -10,21 +10,15 @@ from typing import Any
 
 import pytest
 
-from holdfast.api import codec, kinds
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity, for_controller
 from holdfast.control.registry import Intent, IntentVerb, WriteResult
 from tests.api.crd.definition import tree_of
-from tests.control.registry.test_custom_resources import (
-    SCHEMA,
-    SUBRESOURCES,
-    WIDGETS,
-    define,
-    widget,
-)
-from tests.control.registry.world import (
+from tests.control.registry.policies import JANE, message_of
+from tests.support.custom_resources import SCHEMA, SUBRESOURCES, WIDGETS, define, widget
+from tests.support.registry import (
     ADMIN,
-    World,
+    RegistryLab,
     config_map,
     deployment,
     namespace,
@@ -39,21 +33,10 @@ RULE = {
     "operations": ["CREATE", "UPDATE"],
     "resources": ["deployments"],
 }
-JANE = Identity("jane", ("team-a",))
-
-
-def message_of(kind: str, name: str, spec: dict[str, Any]) -> tuple[str, Any]:
-    """Return the resource name and the object for a policy or binding of this kind."""
-    declaration = kinds.by_kind("admissionregistration.k8s.io/v1", kind)
-    message, causes = codec.from_json(
-        declaration.message, {"metadata": {"name": name}, "spec": spec}
-    )
-    assert not causes
-    return declaration.resource, message
 
 
 async def _policy(
-    cluster: World, *expressions: str, rule: dict[str, Any] | None = None, **spec: Any
+    cluster: RegistryLab, *expressions: str, rule: dict[str, Any] | None = None, **spec: Any
 ) -> None:
     """Create the policy named "rule", which matches `RULE` with the overrides in `rule`."""
     constraints = {"resourceRules": [{**RULE, **(rule or {})}]}
@@ -62,19 +45,21 @@ async def _policy(
     await cluster.create(*message_of("ValidatingAdmissionPolicy", "rule", policy_spec))
 
 
-async def _bind(cluster: World, *actions: str, name: str = "all", **spec: Any) -> None:
+async def _bind(cluster: RegistryLab, *actions: str, name: str = "all", **spec: Any) -> None:
     """Create a binding for the policy named "rule". The default action is Deny."""
     binding_spec = {"policyName": "rule", "validationActions": list(actions or ("Deny",)), **spec}
     await cluster.create(*message_of("ValidatingAdmissionPolicyBinding", name, binding_spec))
 
 
-async def _try_create(cluster: World, resource: str, message: Any, caller: Identity = JANE) -> Any:
+async def _try_create(
+    cluster: RegistryLab, resource: str, message: Any, caller: Identity = JANE
+) -> Any:
     """Create the object as `caller`, and return the result or the error."""
     intent = Intent(IntentVerb.CREATE, resource, "", "", message)
     return (await cluster.registry.commit([intent], caller))[0]
 
 
-async def test_a_policy_refuses_what_its_binding_denies(env: World) -> None:
+async def test_a_policy_refuses_what_its_binding_denies(env: RegistryLab) -> None:
     await _policy(env, "object.spec.replicas <= 5")
     assert isinstance(
         await _try_create(env, "deployments.apps", deployment("free", 9)), WriteResult
@@ -91,7 +76,7 @@ async def test_a_policy_refuses_what_its_binding_denies(env: World) -> None:
     assert isinstance(await _try_create(env, "deployments.apps", deployment("web", 5)), WriteResult)
 
 
-async def test_policies_also_apply_to_controllers_and_admins(env: World) -> None:
+async def test_policies_also_apply_to_controllers_and_admins(env: RegistryLab) -> None:
     await _policy(env, "object.spec.replicas <= 5")
     await _bind(env)
     for caller in (ADMIN, for_controller("deployment")):
@@ -100,7 +85,7 @@ async def test_policies_also_apply_to_controllers_and_admins(env: World) -> None
         )
 
 
-async def test_update_is_validated_against_the_old_object(env: World) -> None:
+async def test_update_is_validated_against_the_old_object(env: RegistryLab) -> None:
     await env.create("deployments.apps", deployment("web", 3))
     await _policy(env, "request.operation == 'CREATE' || object.spec.replicas >= oldObject.spec.replicas")  # fmt: skip  # noqa: E501
     await _bind(env)
@@ -113,7 +98,7 @@ async def test_update_is_validated_against_the_old_object(env: World) -> None:
     await env.delete("deployments.apps", "web")
 
 
-async def test_warn_action_returns_warnings_and_rejects_nothing(env: World) -> None:
+async def test_warn_action_returns_warnings_and_rejects_nothing(env: RegistryLab) -> None:
     await _policy(env, "object.spec.replicas <= 5", "false")
     await _bind(env, "Warn", "Audit")
     result = await _try_create(env, "deployments.apps", deployment("web", 9))
@@ -125,7 +110,7 @@ async def test_warn_action_returns_warnings_and_rejects_nothing(env: World) -> N
     )
 
 
-async def test_messages_reasons_and_variables(env: World) -> None:
+async def test_messages_reasons_and_variables(env: RegistryLab) -> None:
     username = "request.userInfo.username"
     validation = {
         "expression": "variables.least <= object.spec.replicas",
@@ -146,7 +131,7 @@ async def test_messages_reasons_and_variables(env: World) -> None:
 
 @pytest.mark.parametrize(("failure_policy", "refused"), [("Fail", True), ("Ignore", False)])
 async def test_evaluation_error_follows_the_failure_policy(
-    env: World, failure_policy: str, refused: bool
+    env: RegistryLab, failure_policy: str, refused: bool
 ) -> None:
     await _policy(env, "object.spec.nowhere == 1", failurePolicy=failure_policy)
     await _bind(env)
@@ -156,7 +141,7 @@ async def test_evaluation_error_follows_the_failure_policy(
         assert result.message.endswith("resulted in error: the key 'nowhere' is missing")
 
 
-async def test_conditions_and_selectors_narrow_a_policy(env: World) -> None:
+async def test_conditions_and_selectors_narrow_a_policy(env: RegistryLab) -> None:
     other = namespace("other")
     other.metadata.labels["env"] = "test"
     await env.create("namespaces", other)
@@ -171,7 +156,7 @@ async def test_conditions_and_selectors_narrow_a_policy(env: World) -> None:
     assert isinstance(await _try_create(env, "deployments.apps", unmatched), WriteResult)
 
 
-async def test_parameters_are_objects_that_the_binding_names(env: World) -> None:
+async def test_parameters_are_objects_that_the_binding_names(env: RegistryLab) -> None:
     kind = {"apiVersion": "v1", "kind": "ConfigMap"}
     await _policy(env, "object.spec.replicas <= int(params.data.most)", paramKind=kind)
     await _bind(env, paramRef={"name": "limits", "parameterNotFoundAction": "Deny"})
@@ -182,7 +167,7 @@ async def test_parameters_are_objects_that_the_binding_names(env: World) -> None
     assert isinstance(await _try_create(env, "deployments.apps", deployment("web", 2)), WriteResult)
 
 
-async def test_deletions_are_validated(env: World) -> None:
+async def test_deletions_are_validated(env: RegistryLab) -> None:
     rule = {"apiGroups": [""], "operations": ["DELETE"], "resources": ["configmaps"]}
     await _policy(env, "!('keep' in oldObject.data) && object == null", rule=rule)
     await _bind(env)
@@ -193,7 +178,7 @@ async def test_deletions_are_validated(env: World) -> None:
     await env.delete("configmaps", "b")
 
 
-async def test_pod_binding_is_validated_as_its_own_request(env: World) -> None:
+async def test_pod_binding_is_validated_as_its_own_request(env: RegistryLab) -> None:
     rule = {"apiGroups": [""], "operations": ["CREATE"], "resources": ["pods/binding"]}
     await _policy(env, "object.target.name != 'full'", rule=rule)
     await _bind(env)
@@ -205,7 +190,7 @@ async def test_pod_binding_is_validated_as_its_own_request(env: World) -> None:
     await env.update("pods", pod("web", node="free"), "binding")
 
 
-async def test_expressions_can_check_the_callers_permissions(env: World) -> None:
+async def test_expressions_can_check_the_callers_permissions(env: RegistryLab) -> None:
     expression = (
         "authorizer.group('').resource('secrets').namespace('default').check('get').allowed()"
     )
@@ -217,7 +202,7 @@ async def test_expressions_can_check_the_callers_permissions(env: World) -> None
     )
 
 
-async def test_policy_that_denies_everything_can_be_removed(env: World) -> None:
+async def test_policy_that_denies_everything_can_be_removed(env: RegistryLab) -> None:
     match_all = {
         "apiGroups": ["*"],
         "apiVersions": ["*"],
@@ -231,7 +216,9 @@ async def test_policy_that_denies_everything_can_be_removed(env: World) -> None:
     assert isinstance(await _try_create(env, "services", service()), WriteResult)
 
 
-async def test_denial_rejects_one_write_of_a_batch_but_all_of_an_atomic_one(env: World) -> None:
+async def test_denial_rejects_one_write_of_a_batch_but_all_of_an_atomic_one(
+    env: RegistryLab,
+) -> None:
     await _policy(env, "object.spec.replicas <= 5")
     await _bind(env)
     intents = [
@@ -249,7 +236,7 @@ async def test_denial_rejects_one_write_of_a_batch_but_all_of_an_atomic_one(env:
     assert str(retried[1]) == str(results[1])
 
 
-async def test_custom_resources_are_validated(env: World) -> None:
+async def test_custom_resources_are_validated(env: RegistryLab) -> None:
     await define(env, tree_of(SCHEMA, **SUBRESOURCES))
     rule = {"apiGroups": ["example.com"], "apiVersions": ["*"], "resources": ["widgets"]}
     await _policy(env, "object.spec.size < 5", rule=rule)
@@ -263,7 +250,9 @@ async def test_custom_resources_are_validated(env: World) -> None:
         )
 
 
-async def test_expensive_policy_exceeds_its_budget_and_blocks_no_other_writes(env: World) -> None:
+async def test_expensive_policy_exceeds_its_budget_and_blocks_no_other_writes(
+    env: RegistryLab,
+) -> None:
     await _policy(env, "lists.range(900).all(x, lists.range(900).all(y, x + y >= 0))")
     await _bind(env)
     result = await _try_create(env, "deployments.apps", deployment("web"))
@@ -283,14 +272,14 @@ async def test_expensive_policy_exceeds_its_budget_and_blocks_no_other_writes(en
     ],
 )
 async def test_a_bad_policy_is_refused_when_it_is_written(
-    env: World, spec: dict[str, Any], message: str
+    env: RegistryLab, spec: dict[str, Any], message: str
 ) -> None:
     with pytest.raises(ApiError) as excinfo:
         await _policy(env, "true", **spec)
     assert message in excinfo.value.message
 
 
-async def test_policy_author_must_be_allowed_to_read_its_params(env: World) -> None:
+async def test_policy_author_must_be_allowed_to_read_its_params(env: RegistryLab) -> None:
     """Otherwise a policy's messages could reveal the content of any Secret to its author."""
     rules = {"matchConstraints": {"resourceRules": [RULE]}, "validations": [{"expression": "true"}]}
     kind = {"paramKind": {"apiVersion": "v1", "kind": "Secret"}}
@@ -304,7 +293,7 @@ async def test_policy_author_must_be_allowed_to_read_its_params(env: World) -> N
     assert 'does not have "get" permission on the object' in refused.message
 
 
-async def test_status_warns_about_type_errors(env: World) -> None:
+async def test_status_warns_about_type_errors(env: RegistryLab) -> None:
     await _policy(
         env,
         "object.spec.replicas <= variables.most",

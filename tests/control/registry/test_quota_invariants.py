@@ -20,9 +20,8 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.quotas.names import QUOTAS
 from holdfast.control.cache import Cache
 from holdfast.control.registry import Intent, IntentVerb
-from tests.control.registry.test_limit_ranges import pod_requesting
-from tests.control.registry.test_quotas import created, quota, used
-from tests.control.registry.world import World, config_map, world
+from tests.control.registry.quotas import created, pod_requesting, quota, used
+from tests.support.registry import RegistryLab, config_map, registry_lab
 
 NAMES = [f"n{number}" for number in range(12)]
 STEPS = 60
@@ -70,7 +69,7 @@ class QuotaChecker:
 class RandomWriter:
     """A source of random writes for one run of the registry, from its start to a crash."""
 
-    def __init__(self, env: World, rng: random.Random) -> None:
+    def __init__(self, env: RegistryLab, rng: random.Random) -> None:
         self._world = env
         self._rng = rng
 
@@ -116,7 +115,7 @@ class RandomWriter:
         )
 
 
-def check_status(cluster: World) -> None:
+def check_status(cluster: RegistryLab) -> None:
     expected_usage = recount(cluster.cache)
     for entry in cluster.cache.list(QUOTAS, "default"):
         hard = entry.message.spec.hard
@@ -128,7 +127,7 @@ def check_status(cluster: World) -> None:
 async def test_quotas_are_exact(tmp_path: Path, seed: int) -> None:
     rng = random.Random(seed)
     for _ in range(RUNS):
-        async with world(tmp_path) as cluster:
+        async with registry_lab(tmp_path) as cluster:
             quota_task = asyncio.create_task(cluster.registry.quotas.run())
             writer, _ = RandomWriter(cluster, rng), QuotaChecker(cluster.cache)
             for _ in range(STEPS // 6):
@@ -145,7 +144,7 @@ async def test_quotas_are_exact(tmp_path: Path, seed: int) -> None:
                 )
             await asyncio.sleep(rng.random() * 0.003)
             quota_task.cancel()
-    async with world(tmp_path) as cluster:
+    async with registry_lab(tmp_path) as cluster:
         quota_task = asyncio.create_task(cluster.registry.quotas.run())
         account = core.ServiceAccount()
         account.metadata.name, account.metadata.namespace = "last", "default"

@@ -11,39 +11,16 @@ from typing import Any
 
 import pytest
 
-from holdfast.api import codec
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects.quotas.names import QUOTAS
 from holdfast.api.scheduling.v1 import scheduling_pb2 as scheduling
 from holdfast.control.registry import Intent, IntentVerb, WriteResult
-from tests.control.registry.test_limit_ranges import claim, pod_requesting
-from tests.control.registry.world import World, config_map, pod, service
+from tests.control.registry.quotas import claim, created, pod_requesting, quota, used
+from tests.support.registry import RegistryLab, config_map, pod, service
 
 
-def quota(
-    name: str = "team", hard: dict[str, str] | None = None, **spec: Any
-) -> core.ResourceQuota:
-    tree = {"metadata": {"name": name, "namespace": "default"}, "spec": {"hard": hard, **spec}}
-    message, causes = codec.from_json(core.ResourceQuota, tree)
-    assert not causes
-    assert isinstance(message, core.ResourceQuota)
-    return message
-
-
-def used(cluster: World, name: str = "team") -> dict[str, str]:
-    """Return the `status.used` of the quota, with the quantities as strings."""
-    status = cluster.get(QUOTAS, name).status
-    assert status.hard.keys() == status.used.keys()
-    return {key: value.string for key, value in status.used.items()}
-
-
-def created(message: Any, resource: str = "pods") -> Intent:
-    """Return a request to create the object."""
-    return Intent(IntentVerb.CREATE, resource, "", "", message)
-
-
-async def test_existing_usage_is_counted_when_the_quota_is_created(env: World) -> None:
+async def test_existing_usage_is_counted_when_the_quota_is_created(env: RegistryLab) -> None:
     await env.create("pods", pod_requesting("before", {"cpu": "500m"}, {"cpu": "1"}))
     hard = {"pods": "3", "cpu": "1", "limits.cpu": "2", "count/configmaps": "9", "configmaps": "9"}
     await env.create(QUOTAS, quota(hard=hard))
@@ -65,7 +42,7 @@ async def test_existing_usage_is_counted_when_the_quota_is_created(env: World) -
     await env.create("pods", pod_requesting("third", {"cpu": "500m"}, {"cpu": "500m"}))
 
 
-async def test_finished_pod_counts_only_as_an_object(env: World) -> None:
+async def test_finished_pod_counts_only_as_an_object(env: RegistryLab) -> None:
     await env.create(QUOTAS, quota(hard={"pods": "1", "count/pods": "2"}))
     await env.create("pods", pod("a"))
     finished = env.copy("pods", "a")
@@ -77,7 +54,7 @@ async def test_finished_pod_counts_only_as_an_object(env: World) -> None:
         await env.create("pods", pod("c"))
 
 
-async def test_a_batch_fills_a_quota_and_the_rest_is_refused(env: World) -> None:
+async def test_a_batch_fills_a_quota_and_the_rest_is_refused(env: RegistryLab) -> None:
     await env.create(QUOTAS, quota(hard={"pods": "30"}))
     results = await env.commit(*[created(pod(f"p{number}")) for number in range(50)])
     refused = [result for result in results if isinstance(result, ApiError)]
@@ -89,7 +66,7 @@ async def test_a_batch_fills_a_quota_and_the_rest_is_refused(env: World) -> None
     }
 
 
-async def test_concurrent_writes_never_exceed_the_quota(env: World) -> None:
+async def test_concurrent_writes_never_exceed_the_quota(env: RegistryLab) -> None:
     await env.create(QUOTAS, quota(hard={"pods": "10"}))
     results = await asyncio.gather(
         *(env.commit(created(pod(f"{a}-{b}")) , created(config_map(f"{a}-{b}"), "configmaps"))
@@ -100,7 +77,7 @@ async def test_concurrent_writes_never_exceed_the_quota(env: World) -> None:
     assert not [second for _, second in results if isinstance(second, ApiError)]
 
 
-async def test_new_quota_applies_to_all_later_writes(env: World) -> None:
+async def test_new_quota_applies_to_all_later_writes(env: RegistryLab) -> None:
     """Writes admitted before the quota are counted. Writes that arrive during its commit wait."""
     before = [env.commit(created(pod(f"a{number}"))) for number in range(5)]
     creation = env.create(QUOTAS, quota(hard={"pods": "7"}))
@@ -110,7 +87,7 @@ async def test_new_quota_applies_to_all_later_writes(env: World) -> None:
     assert env.cache.count("pods", "default") == 7
 
 
-async def test_cancelled_write_does_not_release_its_reservation_early(env: World) -> None:
+async def test_cancelled_write_does_not_release_its_reservation_early(env: RegistryLab) -> None:
     await env.create(QUOTAS, quota(hard={"pods": "1"}))
     first = asyncio.create_task(env.commit(created(pod("a"))))
     await asyncio.sleep(0)
@@ -120,7 +97,7 @@ async def test_cancelled_write_does_not_release_its_reservation_early(env: World
     assert sum(isinstance(result, ApiError) for (result,) in results) >= 2
 
 
-async def test_containers_must_specify_the_resources_that_a_quota_limits(env: World) -> None:
+async def test_containers_must_specify_the_resources_that_a_quota_limits(env: RegistryLab) -> None:
     await env.create(QUOTAS, quota(hard={"limits.cpu": "2", "memory": "1Gi"}))
     incomplete_pod = pod("a")
     incomplete_pod.spec.containers.add(name="aside", image="i:1")
@@ -136,7 +113,7 @@ async def test_containers_must_specify_the_resources_that_a_quota_limits(env: Wo
     await env.create("pods", incomplete_pod)
 
 
-async def test_changed_limits_trigger_a_recount(env: World) -> None:
+async def test_changed_limits_trigger_a_recount(env: RegistryLab) -> None:
     await env.create("configmaps", config_map())
     await env.create(QUOTAS, quota(hard={"pods": "2"}))
     await env.create("pods", pod_requesting("a", {"cpu": "1500m"}, {}))
@@ -151,7 +128,7 @@ async def test_changed_limits_trigger_a_recount(env: World) -> None:
     await env.create("pods", pod_requesting("b", {"cpu": "1m"}, {}))
 
 
-async def test_a_resize_is_charged_the_difference(env: World) -> None:
+async def test_a_resize_is_charged_the_difference(env: RegistryLab) -> None:
     await env.create(QUOTAS, quota(hard={"requests.cpu": "2"}))
     await env.create("pods", pod_requesting("a", {"cpu": "1"}, {"cpu": "1"}))
     for cpu, is_refused in (("3", True), ("2", False), ("1", False)):
@@ -166,7 +143,7 @@ async def test_a_resize_is_charged_the_difference(env: World) -> None:
             assert used(env) == {"requests.cpu": cpu}
 
 
-async def test_services_and_claims(env: World) -> None:
+async def test_services_and_claims(env: RegistryLab) -> None:
     hard = {
         "services": "4", "services.nodeports": "2", "services.loadbalancers": "0",
         "persistentvolumeclaims": "2", "requests.storage": "3Gi",
@@ -211,7 +188,7 @@ SCOPES = [
 
 
 @pytest.mark.parametrize(("scope_spec", "names"), SCOPES)
-async def test_scopes(env: World, scope_spec: dict[str, Any], names: set[str]) -> None:
+async def test_scopes(env: RegistryLab, scope_spec: dict[str, Any], names: set[str]) -> None:
     important = scheduling.PriorityClass(value=5)
     important.metadata.name = "high"
     await env.create("priorityclasses.scheduling.k8s.io", important)
@@ -229,7 +206,7 @@ async def test_scopes(env: World, scope_spec: dict[str, Any], names: set[str]) -
     assert used(env) == {"pods": str(len(names))}
 
 
-async def test_pod_stuck_past_its_grace_period_is_not_charged(env: World) -> None:
+async def test_pod_stuck_past_its_grace_period_is_not_charged(env: RegistryLab) -> None:
     await env.create(QUOTAS, quota(hard={"pods": "1"}))
     await env.create("nodes", core.Node(metadata={"name": "n1"}))
     await env.create("pods", pod("lost", node="n1"))
@@ -241,7 +218,7 @@ async def test_pod_stuck_past_its_grace_period_is_not_charged(env: World) -> Non
     assert used(env) == {"pods": "1"}
 
 
-async def test_dry_run_is_checked_but_not_charged(env: World) -> None:
+async def test_dry_run_is_checked_but_not_charged(env: RegistryLab) -> None:
     await env.create(QUOTAS, quota(hard={"pods": "1"}))
     for _ in range(3):
         (result,) = await env.commit(created(pod("a")), dry_run=True)
@@ -251,7 +228,7 @@ async def test_dry_run_is_checked_but_not_charged(env: World) -> None:
     assert isinstance(result, ApiError)
 
 
-async def test_a_repeated_request_gets_the_original_result(env: World) -> None:
+async def test_a_repeated_request_gets_the_original_result(env: RegistryLab) -> None:
     await env.create(QUOTAS, quota(hard={"pods": "1"}))
     attempts = [await env.commit(created(pod("a")), request_id=b"1" * 16) for _ in range(2)]
     (first,), (second,) = attempts
@@ -264,7 +241,7 @@ async def test_a_repeated_request_gets_the_original_result(env: World) -> None:
     assert [isinstance(result, ApiError) for (result,) in refused] == [True, True]
 
 
-async def test_unparsable_pod_status_is_not_counted(env: World) -> None:
+async def test_unparsable_pod_status_is_not_counted(env: RegistryLab) -> None:
     await env.create(QUOTAS, quota(hard={"cpu": "2"}))
     await env.create("pods", pod_requesting("a", {"cpu": "1"}, {}))
     invalid = env.copy("pods", "a")
@@ -278,7 +255,7 @@ async def test_unparsable_pod_status_is_not_counted(env: World) -> None:
     assert used(env) == {"cpu": "2"}
 
 
-async def test_status_written_by_a_client_is_corrected(env: World) -> None:
+async def test_status_written_by_a_client_is_corrected(env: RegistryLab) -> None:
     await env.create(QUOTAS, quota(hard={"pods": "3"}))
     tampered = env.copy(QUOTAS, "team")
     tampered.status.hard.get("pods").string = "9"
@@ -289,7 +266,7 @@ async def test_status_written_by_a_client_is_corrected(env: World) -> None:
     assert (status.hard.get("pods").string, status.used.get("pods").string) == ("3", "1")
 
 
-async def test_refreshing_a_written_quota_keeps_its_warnings(env: World) -> None:
+async def test_refreshing_a_written_quota_keeps_its_warnings(env: RegistryLab) -> None:
     """The registry replaces the object in the result of a write with its latest cached version."""
     entry = await env.create(QUOTAS, quota(hard={"pods": "1"}))
     result = WriteResult(entry, entry.revision, ("a policy's warning",))

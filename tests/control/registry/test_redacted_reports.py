@@ -8,7 +8,8 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
 from holdfast.api.identity import for_node
 from holdfast.control.registry.intents import Intent, IntentVerb
-from tests.control.controllers.world import World, pod
+from tests.support.objects import pod
+from tests.support.world import World
 
 URL = "postgres://app:hush-hush@db/app"
 QUOTED, REDACTED = (f'exec: "server {value}": no such file' for value in (URL, "[redacted]"))

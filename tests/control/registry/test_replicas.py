@@ -9,7 +9,7 @@ import pytest
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
 from holdfast.control.registry import Intent, IntentVerb
-from tests.control.registry.world import pod, world
+from tests.support.registry import pod, registry_lab
 
 REPLICAS = 4
 
@@ -43,7 +43,7 @@ async def test_repeated_and_separate_intents_agree(
         return Intent(IntentVerb.CREATE, "pods", "default", "", CASES[case])
 
     async def results(directory: str, intents: list[Intent]) -> list[object]:
-        async with world(tmp_path / directory) as env:
+        async with registry_lab(tmp_path / directory) as env:
             return [
                 result.message
                 if isinstance(result, ApiError)

@@ -9,16 +9,16 @@ from __future__ import annotations
 
 import pytest
 
-from tests.control.registry.test_webhooks import attempt, configure, put
+from tests.control.registry.webhook_configurations import attempt, configure, put
 from tests.control.registry.webhooks import serving
-from tests.control.registry.world import World, config_map
+from tests.support.registry import RegistryLab, config_map
 
 
 @pytest.mark.parametrize(
     ("supported", "negotiated"), [(["v1beta1", "v1"], "v1"), (["v2", "v1beta1"], "v1beta1")]
 )
 async def test_webhook_mutates_and_rejects_in_the_negotiated_version(
-    env: World, supported: list[str], negotiated: str
+    env: RegistryLab, supported: list[str], negotiated: str
 ) -> None:
     handlers = {
         "/put": put("by", "webhook"),

@@ -16,7 +16,7 @@ from holdfast.api.objects.rbac_subjects import BINDINGS, CLUSTER_BINDINGS, CLUST
 from holdfast.api.rbac.v1 import rbac_pb2 as rbac
 from holdfast.control.registry import Intent, IntentVerb, WriteResult, bootstrap
 from holdfast.control.registry.intents import ApplyConfiguration
-from tests.control.registry.world import World
+from tests.support.registry import RegistryLab
 
 JANE = with_authenticated_group(Identity("jane"))
 
@@ -37,7 +37,7 @@ def _make_binding(name: str, role: str, kind: str = "Role", user: str = "jane") 
 
 
 async def _as_jane(
-    cluster: World, verb: IntentVerb, resource: str, message: Any
+    cluster: RegistryLab, verb: IntentVerb, resource: str, message: Any
 ) -> WriteResult | ApiError:
     meta = message.metadata
     intent = Intent(verb, resource, meta.namespace, meta.name, message)
@@ -45,7 +45,7 @@ async def _as_jane(
 
 
 async def _rejection_message(
-    cluster: World, resource: str, message: Any, verb: IntentVerb = IntentVerb.CREATE
+    cluster: RegistryLab, resource: str, message: Any, verb: IntentVerb = IntentVerb.CREATE
 ) -> str:
     result = await _as_jane(cluster, verb, resource, message)
     assert isinstance(result, ApiError)
@@ -54,14 +54,14 @@ async def _rejection_message(
 
 
 @pytest.fixture
-async def reader(env: World) -> World:
+async def reader(env: RegistryLab) -> RegistryLab:
     """Return the test cluster, in which Jane may read pods in the namespace "default"."""
     await env.create(ROLES, _role("reader", "get", "list"))
     await env.create(BINDINGS, _make_binding("readers", "reader"))
     return env
 
 
-async def test_a_role_cannot_grant_more_than_its_author_holds(reader: World) -> None:
+async def test_a_role_cannot_grant_more_than_its_author_holds(reader: RegistryLab) -> None:
     assert isinstance(
         await _as_jane(reader, IntentVerb.CREATE, ROLES, _role("less", "get")), WriteResult
     )
@@ -71,7 +71,9 @@ async def test_a_role_cannot_grant_more_than_its_author_holds(reader: World) -> 
     await _rejection_message(reader, ROLES, _role("less", "get", "delete"), IntentVerb.UPDATE)
 
 
-async def test_escalate_verb_allows_granting_permissions_the_author_lacks(reader: World) -> None:
+async def test_escalate_verb_allows_granting_permissions_the_author_lacks(
+    reader: RegistryLab,
+) -> None:
     group = "rbac.authorization.k8s.io"
     await reader.create(ROLES, _role("escalates", "escalate", resource="roles", group=group))
     await reader.create(BINDINGS, _make_binding("escalates", "escalates"))
@@ -80,7 +82,7 @@ async def test_escalate_verb_allows_granting_permissions_the_author_lacks(reader
     )
 
 
-async def test_binding_cannot_grant_more_than_its_author_holds(reader: World) -> None:
+async def test_binding_cannot_grant_more_than_its_author_holds(reader: RegistryLab) -> None:
     allowed = _make_binding("friends", "reader", user="joe")
     assert isinstance(await _as_jane(reader, IntentVerb.CREATE, BINDINGS, allowed), WriteResult)
     assert "permissions it does not hold" in await _rejection_message(
@@ -91,7 +93,7 @@ async def test_binding_cannot_grant_more_than_its_author_holds(reader: World) ->
     assert missing.reason is Reason.NOT_FOUND
 
 
-async def test_bind_verb_applies_to_the_named_role(reader: World) -> None:
+async def test_bind_verb_applies_to_the_named_role(reader: RegistryLab) -> None:
     binder = _role("binder", "bind", resource="clusterroles", group="rbac.authorization.k8s.io")
     binder.rules[0].resourceNames.append("edit")
     await reader.create(ROLES, binder)
@@ -103,7 +105,7 @@ async def test_bind_verb_applies_to_the_named_role(reader: World) -> None:
     )
 
 
-async def test_aggregation_rule_requires_cluster_admin(reader: World) -> None:
+async def test_aggregation_rule_requires_cluster_admin(reader: RegistryLab) -> None:
     role = rbac.ClusterRole()
     role.metadata.name = "gathers"
     role.aggregationRule.clusterRoleSelectors.add().matchLabels["a"] = "b"
@@ -112,7 +114,7 @@ async def test_aggregation_rule_requires_cluster_admin(reader: World) -> None:
     )
 
 
-async def test_apply_that_creates_needs_the_create_permission(reader: World) -> None:
+async def test_apply_that_creates_needs_the_create_permission(reader: RegistryLab) -> None:
     config = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}}
     intent = Intent(
         IntentVerb.APPLY, "configmaps", "default", "a", applied=ApplyConfiguration(config, False)
@@ -122,7 +124,7 @@ async def test_apply_that_creates_needs_the_create_permission(reader: World) -> 
     assert 'User "jane" cannot create resource "configmaps"' in result.message
 
 
-async def test_bootstrap_repairs_the_default_roles_and_bindings(env: World) -> None:
+async def test_bootstrap_repairs_the_default_roles_and_bindings(env: RegistryLab) -> None:
     binding = env.copy(CLUSTER_BINDINGS, "system:discovery", "")
     await env.delete(CLUSTER_BINDINGS, "system:discovery", "")
     binding.roleRef.name = "view"
@@ -137,7 +139,7 @@ async def test_bootstrap_repairs_the_default_roles_and_bindings(env: World) -> N
     assert env.cache.revision == before
 
 
-async def test_terminating_roles_and_bindings_cannot_escalate(reader: World) -> None:
+async def test_terminating_roles_and_bindings_cannot_escalate(reader: RegistryLab) -> None:
     role, binding = _role("held", "get"), _make_binding("held", "edit", "ClusterRole", user="joe")
     for resource, message in ((ROLES, role), (BINDINGS, binding)):
         message.metadata.finalizers.append("example.com/hold")

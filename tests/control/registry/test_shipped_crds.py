@@ -18,7 +18,7 @@ from holdfast.control.registry.shipped_crds import (
 )
 from holdfast.control.validation.crd import crds
 from holdfast.control.validation.crd.shipped import SHIPPED_DIGESTS, is_shipped, version_digest
-from tests.control.controllers.world import ADMIN, World
+from tests.support.world import ADMIN, World
 
 
 def installed(world: World) -> list[str]:

@@ -8,7 +8,7 @@ import pytest
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
-from tests.control.registry.world import pod, world
+from tests.support.registry import pod, registry_lab
 
 
 def _pod(name: str, value: str = "1", argument: str = "-v") -> core.Pod:
@@ -25,7 +25,7 @@ def _pod(name: str, value: str = "1", argument: str = "-v") -> core.Pod:
 
 async def _stored_bytes(path: Path, *pods: core.Pod) -> bytes:
     """Create the pods in order, and return the serialized spec and status of the last one."""
-    async with world(path) as cluster:
+    async with registry_lab(path) as cluster:
         for message in pods:
             entry = await cluster.create("pods", message)
     pair = core.Pod(spec=entry.message.spec, status=entry.message.status)
@@ -55,7 +55,7 @@ async def test_cache_hit_stores_the_same_pod_as_a_cache_miss(
 async def test_fields_that_validation_reads_are_still_validated(tmp_path: Path) -> None:
     broken = _pod("b", value="2")
     broken.spec.containers[0].env[2].value = "both"
-    async with world(tmp_path) as cluster:
+    async with registry_lab(tmp_path) as cluster:
         await cluster.create("pods", _pod("a"))
         with pytest.raises(ApiError) as refused:
             await cluster.create("pods", broken)

@@ -12,71 +12,20 @@ from typing import Any
 
 import pytest
 
-from holdfast.api import codec, kinds
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.identity import Identity, for_controller, for_member
+from holdfast.api.identity import for_controller, for_member
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.control.registry import Intent, IntentVerb, WriteResult
 from holdfast.control.registry.admission import bypass
 from holdfast.control.registry.preparation import key_of
 from holdfast.control.verbs.streams import PodStreams
-from tests.control.registry.webhooks import Answer, Server, never, patched, serving
-from tests.control.registry.world import ADMIN, NoNodes, World, config_map, deployment, node, pod
+from tests.control.registry.webhook_configurations import JANE, MAPS, attempt, configure, ok, put
+from tests.control.registry.webhooks import never, patched, serving
 from tests.control.webhooks.pods import expose_as_service
-
-JANE = Identity("jane", ("team-a",))
-MAPS = {
-    "apiGroups": [""],
-    "apiVersions": ["v1"],
-    "operations": ["CREATE", "UPDATE", "DELETE"],
-    "resources": ["configmaps"],
-}
-"""A webhook rule that matches ConfigMaps."""
+from tests.support.registry import ADMIN, NoNodes, RegistryLab, config_map, deployment, node, pod
 
 
-def ok(_request: Any) -> dict[str, Any]:
-    """Allow every request. This is a webhook handler."""
-    return {"allowed": True}
-
-
-def put(key: str, value: str) -> Answer:
-    """Return a webhook handler that adds `key` to a ConfigMap's data."""
-    return lambda _: patched({"op": "add", "path": f"/data/{key}", "value": value})
-
-
-async def configure(
-    cluster: World, server: Server, kind: str, *paths: str, name: str = "hooks", **spec: Any
-) -> None:
-    """Create a webhook configuration with one webhook per path.
-
-    `kind` is "Validating" or "Mutating". `spec` adds or overrides fields of each webhook.
-    """
-    webhooks = [
-        {
-            "name": f"{path.strip('/')}.example.com",
-            "clientConfig": server.client(path),
-            "rules": [MAPS],
-            "sideEffects": "None",
-            "admissionReviewVersions": ["v1"],
-            **spec,
-        }
-        for path in paths
-    ]
-    declaration = kinds.by_kind("admissionregistration.k8s.io/v1", f"{kind}WebhookConfiguration")
-    tree = {"metadata": {"name": name}, "webhooks": webhooks}
-    message, causes = codec.from_json(declaration.message, tree)
-    assert not causes
-    await cluster.create(declaration.resource, message)
-
-
-async def attempt(cluster: World, message: Any, caller: Identity = JANE, **options: Any) -> Any:
-    """Create the object as `caller`, and return the result or the error."""
-    resource = {"ConfigMap": "configmaps", "Pod": "pods", "Deployment": "deployments.apps"}
-    intent = Intent(IntentVerb.CREATE, resource[message.DESCRIPTOR.name], "", "", message)
-    return (await cluster.registry.commit([intent], caller, **options))[0]
-
-
-async def test_rejection_carries_the_message_of_the_webhook(env: World) -> None:
+async def test_rejection_carries_the_message_of_the_webhook(env: RegistryLab) -> None:
     def validate(request: Any) -> Any:
         if request["object"]["data"]["key"] == "good":
             return {"allowed": True, "warnings": ["only just"]}
@@ -94,7 +43,7 @@ async def test_rejection_carries_the_message_of_the_webhook(env: World) -> None:
         assert len(server.connections) == 1  # Both calls used the same connection.
 
 
-async def test_content_of_the_admission_request(env: World) -> None:
+async def test_content_of_the_admission_request(env: RegistryLab) -> None:
     async with serving({"/see": ok}) as server:
         await configure(env, server, "Validating", "/see")
         await attempt(env, config_map("a"))
@@ -125,7 +74,7 @@ async def test_content_of_the_admission_request(env: World) -> None:
         assert deleted["oldObject"]["metadata"]["name"] == "a"
 
 
-async def test_objects_are_mutated_before_they_are_validated(env: World) -> None:
+async def test_objects_are_mutated_before_they_are_validated(env: RegistryLab) -> None:
     """Mutating webhooks run in the order of their configurations' names, before validating ones."""
 
     def image(request: Any) -> Any:
@@ -158,7 +107,7 @@ async def test_objects_are_mutated_before_they_are_validated(env: World) -> None
         assert server.requests[2]["object"]["metadata"]["uid"]
 
 
-async def test_reinvoked_webhook_sees_later_mutations(env: World) -> None:
+async def test_reinvoked_webhook_sees_later_mutations(env: RegistryLab) -> None:
     answers = {"/first": put("first", "1"), "/second": put("second", "2"), "/third": ok}
     async with serving(answers) as server:
         reinvoke = {"reinvocationPolicy": "IfNeeded"}
@@ -170,7 +119,7 @@ async def test_reinvoked_webhook_sees_later_mutations(env: World) -> None:
         assert server.requests[3]["object"]["data"] == {"key": "value", "first": "1", "second": "2"}
 
 
-async def test_updates_and_applies_are_mutated_too(env: World) -> None:
+async def test_updates_and_applies_are_mutated_too(env: RegistryLab) -> None:
     async with serving({"/mark": put("mark", "1")}) as server:
         await env.create("configmaps", config_map("a"))
         await configure(env, server, "Mutating", "/mark")
@@ -195,7 +144,7 @@ async def test_updates_and_applies_are_mutated_too(env: World) -> None:
         assert b"mark" not in stored.metadata.managedFields[0].fieldsV1.Raw
 
 
-async def test_webhook_is_called_again_after_a_concurrent_change(env: World) -> None:
+async def test_webhook_is_called_again_after_a_concurrent_change(env: RegistryLab) -> None:
     async def slow(request: Any) -> Any:
         if request["userInfo"]["username"] == "jane" and len(server.requests) == 1:
             other = env.copy("configmaps", "a")
@@ -220,7 +169,7 @@ async def test_webhook_is_called_again_after_a_concurrent_change(env: World) -> 
         assert server.requests[2]["oldObject"]["data"]["other"] == "1"
 
 
-async def test_selectors_and_conditions_narrow_a_webhook(env: World) -> None:
+async def test_selectors_and_conditions_narrow_a_webhook(env: RegistryLab) -> None:
     async with serving({"/see": ok}) as server:
         condition = {"name": "big", "expression": "object.data.size() > 1"}
         await configure(
@@ -235,7 +184,7 @@ async def test_selectors_and_conditions_narrow_a_webhook(env: World) -> None:
         assert [review["name"] for review in server.requests] == ["b"]
 
 
-async def test_dry_run_is_passed_to_the_webhook(env: World) -> None:
+async def test_dry_run_is_passed_to_the_webhook(env: RegistryLab) -> None:
     async with serving({"/see": ok}) as server:
         await configure(env, server, "Validating", "/see")
         assert isinstance(await attempt(env, config_map("a"), dry_run=True), WriteResult)
@@ -251,7 +200,9 @@ async def test_dry_run_is_passed_to_the_webhook(env: World) -> None:
         ({"allowed": "yes"}, "response.allowed is of the wrong type"),
     ],
 )
-async def test_invalid_responses_are_internal_errors(env: World, answer: Any, why: str) -> None:
+async def test_invalid_responses_are_internal_errors(
+    env: RegistryLab, answer: Any, why: str
+) -> None:
     async with serving({"/odd": lambda _: answer}) as server:
         await configure(env, server, "Validating", "/odd")
         error = await attempt(env, config_map("a"))
@@ -261,7 +212,7 @@ async def test_invalid_responses_are_internal_errors(env: World, answer: Any, wh
         assert why in error.message
 
 
-async def test_unreachable_webhook_follows_the_failure_policy(env: World) -> None:
+async def test_unreachable_webhook_follows_the_failure_policy(env: RegistryLab) -> None:
     async with serving({"/see": ok}) as server:
         pass  # Stop the server at once, so that its port refuses connections.
     await configure(env, server, "Validating", "/see")
@@ -282,7 +233,7 @@ async def test_unreachable_webhook_follows_the_failure_policy(env: World) -> Non
     assert isinstance(await attempt(env, config_map("a")), WriteResult)
 
 
-async def test_untrusted_certificate_is_rejected(env: World) -> None:
+async def test_untrusted_certificate_is_rejected(env: RegistryLab) -> None:
     async with serving({"/see": ok}) as server, serving({"/see": ok}) as other:
         server.ca_pem = other.ca_pem
         await configure(env, server, "Validating", "/see")
@@ -291,7 +242,7 @@ async def test_untrusted_certificate_is_rejected(env: World) -> None:
         assert not server.requests
 
 
-async def test_hanging_webhook_blocks_no_other_writes(env: World) -> None:
+async def test_hanging_webhook_blocks_no_other_writes(env: RegistryLab) -> None:
     async with serving({"/hangs": never}) as server:
         await configure(env, server, "Validating", "/hangs", timeoutSeconds=1)
         waiting = asyncio.create_task(attempt(env, config_map("a")))
@@ -302,7 +253,7 @@ async def test_hanging_webhook_blocks_no_other_writes(env: World) -> None:
 
 
 async def test_dead_webhook_does_not_block_cluster_recovery(
-    env: World, monkeypatch: pytest.MonkeyPatch
+    env: RegistryLab, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Node writes, bindings and pod deletions proceed. A controller's pod creation does not."""
     monkeypatch.setattr(bypass, "TIMEOUT_S", 0.6)
@@ -327,7 +278,7 @@ async def test_dead_webhook_does_not_block_cluster_recovery(
         assert isinstance(await attempt(env, config_map("a"), ADMIN), ApiError)
 
 
-async def test_writes_of_a_batch_call_the_webhook_concurrently(env: World) -> None:
+async def test_writes_of_a_batch_call_the_webhook_concurrently(env: RegistryLab) -> None:
     all_arrived = asyncio.Event()
 
     async def wait_for_all(_request: Any) -> Any:
@@ -346,7 +297,7 @@ async def test_writes_of_a_batch_call_the_webhook_concurrently(env: World) -> No
         assert all(isinstance(result, WriteResult) for result in results)
 
 
-async def test_webhook_configurations_are_exempt_from_webhooks(env: World) -> None:
+async def test_webhook_configurations_are_exempt_from_webhooks(env: RegistryLab) -> None:
     match_all = {"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["*"]}
     async with serving({"/no": lambda _: {"allowed": False}}) as server:
         rules = [{**match_all, "resources": ["*"]}]
@@ -358,7 +309,7 @@ async def test_webhook_configurations_are_exempt_from_webhooks(env: World) -> No
         assert isinstance(await attempt(env, deployment()), WriteResult)
 
 
-async def test_connect_requests_to_pods_are_reviewed(env: World) -> None:
+async def test_connect_requests_to_pods_are_reviewed(env: RegistryLab) -> None:
     def validate(request: Any) -> Any:
         return {"allowed": request["object"]["command"] != ["sh"]}
 
@@ -377,7 +328,9 @@ async def test_connect_requests_to_pods_are_reviewed(env: World) -> None:
         assert server.requests[0]["options"] is None
 
 
-async def test_follower_may_port_forward_without_admission_but_may_not_exec(env: World) -> None:
+async def test_follower_may_port_forward_without_admission_but_may_not_exec(
+    env: RegistryLab,
+) -> None:
     await expose_as_service(env, 443)
     async with serving({"/judge": lambda _: {"allowed": False}}) as server:
         rules = [{**MAPS, "operations": ["CONNECT"], "resources": ["pods/portforward"]}]
@@ -395,7 +348,7 @@ async def test_follower_may_port_forward_without_admission_but_may_not_exec(env:
                 await streams.open(request, caller)
 
 
-async def test_a_batch_that_is_cancelled_leaves_nothing_unawaited(env: World) -> None:
+async def test_a_batch_that_is_cancelled_leaves_nothing_unawaited(env: RegistryLab) -> None:
     async with serving({"/see": ok}) as server:
         await configure(env, server, "Mutating", "/see")
         intent = Intent(IntentVerb.CREATE, "configmaps", "", "", config_map("a"))

@@ -25,9 +25,9 @@ from holdfast.control.registry.bootstrap import IDENTITY
 from holdfast.control.registry.preparation import key_of
 from holdfast.control.rest.handler import ApiServerHandler
 from holdfast.control.verbs import requests
-from tests.control.registry.world import World
 from tests.kubernetes.rest import exchanges
 from tests.kubernetes.rest.harness import answer_of, gateway
+from tests.support.registry import RegistryLab
 
 Tree = dict[str, Any]
 CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
@@ -46,7 +46,7 @@ ANYTHING = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
 
 class AddonCluster(NamedTuple):
     rest: ApiServerHandler
-    env: World
+    env: RegistryLab
 
     async def send(self, line: str, body: Tree | None = None, status: int = 0) -> Tree:
         """Send a request, which must succeed unless a status is given."""

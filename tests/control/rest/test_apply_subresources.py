@@ -6,9 +6,9 @@ import json
 from pathlib import Path
 from typing import Any
 
-from tests.control.registry.world import pod
 from tests.kubernetes.rest import exchanges
 from tests.kubernetes.rest.harness import answer_of, gateway
+from tests.support.registry import pod
 
 
 async def test_only_the_subresources_fields_are_written_and_owned(tmp_path: Path) -> None:

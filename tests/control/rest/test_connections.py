@@ -21,7 +21,7 @@ from holdfast.control.rest.messages import (
     UpgradedSocket,
     UpgradeResponse,
 )
-from tests.control.rest.test_server import Handle, served
+from tests.control.rest.served import Handle, served
 
 GET = b"GET / HTTP/1.1\r\n\r\n"
 CLOSING_GET = b"GET /last HTTP/1.1\r\nConnection: close\r\n\r\n"

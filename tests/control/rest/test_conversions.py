@@ -16,11 +16,11 @@ import pytest
 
 from holdfast.control.rest.handler import ApiServerHandler
 from tests.api.crd.definition import tree_of
-from tests.control.registry.test_custom_resources import WIDGETS, define
 from tests.control.registry.webhooks import Server, serving
-from tests.control.registry.world import World
 from tests.kubernetes.rest import exchanges
 from tests.kubernetes.rest.harness import answer_of, gateway, over_http
+from tests.support.custom_resources import WIDGETS, define
+from tests.support.registry import RegistryLab
 
 Tree = dict[str, Any]
 BASE = "/apis/example.com/{}/namespaces/default/widgets"
@@ -68,7 +68,7 @@ class Setting(NamedTuple):
     tests/kubernetes/rest/exchanges.py, and returns the decoded response.
     """
 
-    env: World
+    env: RegistryLab
     server: Server
     ask: Any
     gateway: ApiServerHandler

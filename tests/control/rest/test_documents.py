@@ -11,7 +11,7 @@ from holdfast.control.rest import documents
 from holdfast.control.rest.documents import EncodingCache
 from holdfast.control.rest.negotiation import MediaEncoding
 from tests.api.crd.definition import kind_of
-from tests.control.registry.world import config_map
+from tests.support.registry import config_map
 
 
 def serialized_config_map(name: str, revision: int = 1) -> bytes:

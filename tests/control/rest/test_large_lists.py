@@ -12,8 +12,8 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.meta.v1 import meta_pb2
 from holdfast.control.rest import lists
 from holdfast.control.rest.negotiation import PROTOBUF
-from tests.control.registry.world import config_map
 from tests.kubernetes.rest.harness import gateway, over_http
+from tests.support.registry import config_map
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 

@@ -14,7 +14,7 @@ import pytest
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
 from holdfast.api.errors import ApiError
 from holdfast.control.rest.streams.proxy import ProxyTargets
-from tests.control.registry.world import ADMIN, pod, service, world
+from tests.support.registry import ADMIN, pod, registry_lab, service
 
 
 @pytest.fixture
@@ -23,7 +23,7 @@ async def resolver(tmp_path: Path) -> AsyncIterator[ProxyTargets]:
 
     One of the Service's two pods is ready. Its third endpoint is a bare address.
     """
-    async with world(tmp_path / "data") as cluster:
+    async with registry_lab(tmp_path / "data") as cluster:
         named_pod = pod("named")
         named_pod.spec.containers[0].ports.add(containerPort=8080)
         await cluster.create("pods", named_pod)

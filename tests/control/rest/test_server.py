@@ -4,17 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import dataclasses
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from collections.abc import AsyncGenerator
 from typing import Any
 
 import pytest
 from aiohttp import ClientSession
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.control.rest import statuses
-from holdfast.control.rest.handler import BodyReader
 from holdfast.control.rest.http import connections
 from holdfast.control.rest.messages import (
     RestRequest,
@@ -23,38 +19,7 @@ from holdfast.control.rest.messages import (
     UpgradeResponse,
 )
 from holdfast.control.rest.server import TOKEN_PROTOCOL, RestServer
-
-Handle = Callable[[RestRequest], Awaitable[RestResponse | UpgradeResponse]]
-
-
-class _Gateway:
-    """A fake API handler that reads the body only if there is an Authorization header."""
-
-    def __init__(self, handle: Handle) -> None:
-        self._handle = handle
-        self.clock = lambda: 86400.0
-
-    async def handle(
-        self, request: RestRequest, read: BodyReader
-    ) -> RestResponse | UpgradeResponse:
-        try:
-            if request.credentials.authorization is not None:
-                request = dataclasses.replace(request, body=await read())
-            return await self._handle(request)
-        except ApiError as error:
-            return statuses.error_response(error)
-
-
-@asynccontextmanager
-async def served(handle: Handle) -> AsyncIterator[tuple[RestServer, str]]:
-    """Serve `handle` on loopback, and yield the server and its base URL."""
-    gateway: Any = _Gateway(handle)
-    server = RestServer(gateway)
-    await server.listen([("127.0.0.1", 0)], None)
-    try:
-        yield server, f"http://127.0.0.1:{server.ports[0]}"
-    finally:
-        await server.stop()
+from tests.control.rest.served import Gateway, served
 
 
 async def _hello(_request: RestRequest) -> RestResponse:
@@ -63,7 +28,7 @@ async def _hello(_request: RestRequest) -> RestResponse:
 
 async def test_port_in_use_is_named_in_the_error() -> None:
     async with served(_hello) as (server, _):
-        gateway: Any = _Gateway(_hello)
+        gateway: Any = Gateway(_hello)
         with pytest.raises(OSError, match=rf"127\.0\.0\.1:{server.ports[0]}: the port is taken"):
             await RestServer(gateway).listen([("127.0.0.1", server.ports[0])], None)
 

@@ -16,8 +16,8 @@ from holdfast.control.offload import LARGE_BYTES
 from holdfast.control.rest import bodies
 from holdfast.control.rest.negotiation import PROTOBUF
 from holdfast.control.rest.watch import INITIAL_END, PORTION_BYTES
-from tests.control.registry.world import config_map
 from tests.kubernetes.rest.harness import gateway, over_http
+from tests.support.registry import config_map
 
 WATCH_LIST = (
     "/api/v1/namespaces/default/configmaps?watch=true&sendInitialEvents=true"

@@ -19,7 +19,7 @@ from holdfast.control.rpc.interceptors import context_authenticator
 from holdfast.control.rpc.server import ControlGrpcServer, GrpcListener, serve
 from holdfast.control.store.replicated.members import RaftMember
 from holdfast.control.verbs.verbs import ApiVerbs
-from tests.control.registry.world import ADMIN, World, world
+from tests.support.registry import ADMIN, RegistryLab, registry_lab
 
 
 async def identify(credentials: RequestCredentials) -> Identity:
@@ -42,7 +42,7 @@ authenticate = context_authenticator(identify)
 class Site:
     """A control node's running gRPC server, with its components and a client."""
 
-    world: World
+    world: RegistryLab
     """The store, cache and registry behind the server."""
     hub: WatchHub
     """The component that delivers the cache's events to watchers."""
@@ -64,7 +64,7 @@ class Site:
         return Client.connect(Endpoint((self.address,), token=name))
 
 
-async def start_server(env: World, hub: WatchHub, address: str) -> ControlGrpcServer:
+async def start_server(env: RegistryLab, hub: WatchHub, address: str) -> ControlGrpcServer:
     """Serve the Resources and Cluster gRPC services at `address`, on the store of `env`."""
     engine, cache = env.engine, env.cache
     event_budget = EventBudget(lambda: engine.revision, time.monotonic)
@@ -85,7 +85,7 @@ async def start_server(env: World, hub: WatchHub, address: str) -> ControlGrpcSe
 @asynccontextmanager
 async def site(path: Path, address: str = "") -> AsyncIterator[Site]:
     """Run a server with its data below `path`. By default it listens on a Unix socket there."""
-    async with world(path / "data") as env:
+    async with registry_lab(path / "data") as env:
         hub = WatchHub(env.cache)
         server = await start_server(env, hub, address or f"unix:{path}/api.sock")
         client = Client.connect(Endpoint(tuple(server.addresses)))

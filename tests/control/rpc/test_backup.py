@@ -22,8 +22,8 @@ from holdfast.api.tls import keys
 from holdfast.control.access.ca import CertificateAuthority, open_ca
 from holdfast.control.features.backups.cluster_service import CONCURRENT_MAX, BackupService
 from holdfast.control.rpc.server import GrpcListener, serve
-from tests.control.registry.world import START, World, config_map, node, world
 from tests.control.rpc.server import authenticate
+from tests.support.registry import START, RegistryLab, config_map, node, registry_lab
 
 
 class Counter:
@@ -41,7 +41,7 @@ class Counter:
 class Site:
     """A running backup service and the state that it reads."""
 
-    world: World
+    world: RegistryLab
     ca: CertificateAuthority
     client: Client
     address: str
@@ -64,7 +64,7 @@ class Site:
 
 @asynccontextmanager
 async def site(path: Path) -> AsyncIterator[Site]:
-    async with world(path / "data") as env:
+    async with registry_lab(path / "data") as env:
         ca = open_ca(path, time.time, Counter())
         service = BackupService(env.engine, env.cache, ca, authenticate, lambda: START)
         address = f"unix:{path}/api.sock"

@@ -9,7 +9,8 @@ from holdfast.api.errors import ApiError
 from holdfast.api.identity import for_gateway, for_node, for_service_account
 from holdfast.api.rpc.v1.sessions_pb2 import ImageNames
 from holdfast.control.rpc.needed_images import FRESH_S, NeededImagesService
-from tests.control.controllers.world import World, pod, replica_set, template
+from tests.support.objects import pod, replica_set, template
+from tests.support.world import World
 
 
 async def test_images_are_needed_for_as_long_as_an_object_names_them() -> None:

@@ -23,12 +23,12 @@ from holdfast.api.tls import jwt, keys, token_lifetimes
 from holdfast.control.access.service_accounts import ISSUER, KEY, BoundObject, ServiceAccountTokens
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.verbs.token_requests import TokenRequestHandler
-from tests.control.registry.world import ADMIN, World, pod, world
+from tests.support.registry import ADMIN, RegistryLab, pod, registry_lab
 
 NOW = 1_700_000_000
 
 
-async def _create_account_and_pod(env: World) -> tuple[Any, Any]:
+async def _create_account_and_pod(env: RegistryLab) -> tuple[Any, Any]:
     """Create a ServiceAccount and a pod that uses it, and return both as stored."""
     account = core.ServiceAccount()
     account.metadata.name, account.metadata.namespace = "default", "default"
@@ -56,7 +56,7 @@ def _request(**spec: Any) -> resources_pb2.CreateRequest:
 
 async def test_a_token_bound_to_a_pod(tmp_path: Path) -> None:
     now = [float(NOW)]
-    async with world(tmp_path) as env:
+    async with registry_lab(tmp_path) as env:
         tokens = ServiceAccountTokens(env.engine, env.cache, lambda: now[0], Random(1))
         handler = TokenRequestHandler(env.cache, tokens)
         account, web = await _create_account_and_pod(env)
@@ -98,7 +98,7 @@ async def test_a_token_bound_to_a_pod(tmp_path: Path) -> None:
 
 
 async def test_a_pods_token_outlives_its_node_object(tmp_path: Path) -> None:
-    async with world(tmp_path) as env:
+    async with registry_lab(tmp_path) as env:
         tokens = ServiceAccountTokens(env.engine, env.cache, lambda: float(NOW), Random(1))
         account, _ = await _create_account_and_pod(env)
         node = core.Node()
@@ -118,7 +118,7 @@ async def test_a_pods_token_outlives_its_node_object(tmp_path: Path) -> None:
 
 async def test_token_of_a_long_terminating_pod_is_rejected(tmp_path: Path) -> None:
     now = [float(NOW)]
-    async with world(tmp_path) as env:
+    async with registry_lab(tmp_path) as env:
         tokens = ServiceAccountTokens(env.engine, env.cache, lambda: now[0], Random(1))
         account, web = await _create_account_and_pod(env)
         terminating = core.Pod()
@@ -142,7 +142,7 @@ async def test_token_of_a_long_terminating_pod_is_rejected(tmp_path: Path) -> No
 
 async def test_automount_defaults_to_the_service_accounts_setting(tmp_path: Path) -> None:
     """The account's setting is copied into the pod. An update that omits it still succeeds."""
-    async with world(tmp_path) as env:
+    async with registry_lab(tmp_path) as env:
         account = core.ServiceAccount(automountServiceAccountToken=False)
         account.metadata.name, account.metadata.namespace = "default", "default"
         opted_in = pod("willing")
@@ -174,7 +174,7 @@ async def test_automount_defaults_to_the_service_accounts_setting(tmp_path: Path
 
 
 async def test_invalid_token_requests_and_tokens_are_rejected(tmp_path: Path) -> None:
-    async with world(tmp_path) as env:
+    async with registry_lab(tmp_path) as env:
         tokens = ServiceAccountTokens(env.engine, env.cache, lambda: float(NOW), Random(1))
         handler = TokenRequestHandler(env.cache, tokens)
         with pytest.raises(ApiError, match='serviceaccounts "default" not found'):
@@ -226,7 +226,7 @@ async def test_only_the_default_token_of_a_pod_is_extended(
 
     It is valid for a year, but its reported expiry is the requested one.
     """
-    async with world(tmp_path) as env:
+    async with registry_lab(tmp_path) as env:
         tokens = ServiceAccountTokens(env.engine, env.cache, lambda: float(NOW), Random(1))
         account, web = await _create_account_and_pod(env)
         bound_object = BoundObject("Pod", web) if bound else None

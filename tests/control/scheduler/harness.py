@@ -12,8 +12,9 @@ from holdfast.control.event_budget import EventBudget
 from holdfast.control.recorder import EventRecorder
 from holdfast.control.registry import IdGenerator
 from holdfast.control.scheduler.loop import SchedulerLoop
-from tests.control.controllers.world import World, pod
 from tests.control.scheduler.clusters import rng
+from tests.support.objects import pod
+from tests.support.world import World
 
 
 @asynccontextmanager
@@ -70,3 +71,11 @@ def pod_requesting(name: str, cpu: str, **spec: Any) -> dict[str, Any]:
 
 def node_of(world: World, name: str) -> str:
     return str(world.get("pods", name).spec.nodeName)
+
+
+def terminating_pods(world: World) -> list[str]:
+    return [
+        stored_pod.metadata.name
+        for stored_pod in world.all("pods")
+        if stored_pod.metadata.HasField("deletionTimestamp")
+    ]

@@ -14,7 +14,6 @@ from holdfast.api.errors import ApiError
 from holdfast.api.objects import readiness
 from holdfast.control.scheduler.gang_placement import GangPlacer
 from holdfast.control.scheduler.gangs import Gangs
-from tests.control.controllers.world import World
 from tests.control.scheduler import clusters
 from tests.control.scheduler.harness import (
     create_node,
@@ -23,6 +22,7 @@ from tests.control.scheduler.harness import (
     run_scheduler,
     until,
 )
+from tests.support.world import World
 
 GROUPS = "podgroups.scheduling.k8s.io"
 

@@ -20,7 +20,6 @@ from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.scheduler.loop import CONGESTED_EVERY_S
 from holdfast.control.scheduler.ranking import SHARING_NODES_MIN
 from holdfast.control.store.commands import Commit, CommitResult
-from tests.control.controllers.world import World, owned_by, replica_set
 from tests.control.scheduler.harness import (
     create_node,
     node_of,
@@ -28,6 +27,8 @@ from tests.control.scheduler.harness import (
     run_scheduler,
     until,
 )
+from tests.support.objects import owned_by, replica_set
+from tests.support.world import World
 
 
 async def test_binds_existing_and_new_pods() -> None:

@@ -9,14 +9,16 @@ from __future__ import annotations
 from typing import Any
 
 from holdfast.api.objects import conditions, readiness, unreachable
-from tests.control.controllers.world import World, owned_by, replica_set
 from tests.control.scheduler.harness import (
     create_node,
     node_of,
     pod_requesting,
     run_scheduler,
+    terminating_pods,
     until,
 )
+from tests.support.objects import owned_by, replica_set
+from tests.support.world import World
 
 CLASSES = "priorityclasses.scheduling.k8s.io"
 BUDGETS = "poddisruptionbudgets.policy"
@@ -50,14 +52,6 @@ async def mark_ready(world: World, name: str) -> None:
         item.status.conditions.add(type="Ready", status="True")
 
     await world.change("pods", name, set_ready, "status")
-
-
-def terminating_pods(world: World) -> list[str]:
-    return [
-        stored_pod.metadata.name
-        for stored_pod in world.all("pods")
-        if stored_pod.metadata.HasField("deletionTimestamp")
-    ]
 
 
 async def force_delete(world: World, *names: str) -> None:

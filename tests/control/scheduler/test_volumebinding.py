@@ -26,9 +26,14 @@ from tests.control.controllers.persistentvolume.storage import (
     storage_class,
     volume,
 )
-from tests.control.controllers.world import World
-from tests.control.scheduler.test_loop import create_node, node_of, pod_requesting, run_scheduler
-from tests.control.scheduler.test_preemption import terminating_pods
+from tests.control.scheduler.harness import (
+    create_node,
+    node_of,
+    pod_requesting,
+    run_scheduler,
+    terminating_pods,
+)
+from tests.support.world import World
 
 CLAIMS, VOLUMES, CLASSES = claims.CLAIMS, claims.VOLUMES, claims.CLASSES
 PRIORITIES = "priorityclasses.scheduling.k8s.io"

@@ -11,8 +11,8 @@ from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.registry.deleted_nodes import DELETED_AT
 from holdfast.control.sessions import clones
-from tests.async_waiting import until
 from tests.control.sessions.conftest import ADMIN, stream_error
+from tests.support.async_waiting import until
 
 OWN, OTHER = "192.0.2.1", "192.0.2.2"
 

@@ -22,8 +22,8 @@ from holdfast.control.sessions.metric_subscriptions import (
     MetricSubscriptions,
 )
 from holdfast.control.sessions.pod_metrics import USAGE_S, NodeMetricsCache, PodMetricsSample
-from tests.async_waiting import until
 from tests.control.sessions.conftest import Control, hello
+from tests.support.async_waiting import until
 
 WEB = MetricInterest("default", "app=web", (CustomMetric("jobs", "state=waiting"),), usage=True)
 QUEUE = MetricInterest("default", "", (CustomMetric("jobs"),))

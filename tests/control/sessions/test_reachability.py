@@ -23,8 +23,8 @@ from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.sessions import reachability
 from holdfast.node.uplink import peers
-from tests.async_waiting import until
 from tests.control.sessions.conftest import ADMIN, Control, hello
+from tests.support.async_waiting import until
 
 
 async def _serve_on_n1(control: Control, port: int, host_network: bool = False) -> None:

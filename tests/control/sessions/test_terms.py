@@ -17,8 +17,8 @@ from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.control.sessions import liveness, node_writer, sessions
 from holdfast.control.sessions.node_updates import REASON, UNREACHABLE
 from holdfast.control.sessions.session import ACK_EVERY
-from tests.async_waiting import until
 from tests.control.sessions.conftest import Control, hello, stream_error
+from tests.support.async_waiting import until
 
 
 def _node(name: str) -> core.Node:

@@ -15,8 +15,8 @@ from holdfast.api import grpc_status as errors
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import sessions_pb2, usage_pb2, usage_pb2_grpc
-from tests.async_waiting import until
 from tests.control.sessions.conftest import Control, hello
+from tests.support.async_waiting import until
 
 
 def _usage_report(uid: str) -> sessions_pb2.NodeMessage:

@@ -15,8 +15,8 @@ from holdfast.api.errors import Reason
 from holdfast.api.grpc_status import parse_status
 from holdfast.api.rpc.v1 import resources_pb2 as rpc
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
-from tests.async_waiting import until
 from tests.control.sessions.conftest import Control, hello, stream_error
+from tests.support.async_waiting import until
 
 
 def _create(name: str) -> rpc.BatchWrite:

@@ -24,7 +24,6 @@ from holdfast.control.store import retries
 from holdfast.control.store.commands import ABSENT
 from holdfast.control.store.engine import FatalStoreError, StoreError, UnknownOutcomeError
 from holdfast.control.store.raft_engine import RaftEngine
-from tests.async_waiting import until
 from tests.control.store.conformance import (
     PODS,
     Conformance,
@@ -41,6 +40,7 @@ from tests.control.store.directories import (
     read_tables,
     reopen,
 )
+from tests.support.async_waiting import until
 
 
 @pytest.fixture

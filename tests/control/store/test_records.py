@@ -21,7 +21,7 @@ from holdfast.control.store.commands import (
     StoreWriteOutcome,
     WriteRejection,
 )
-from tests.texts import texts
+from tests.support.texts import texts
 
 names = texts(8)
 keys = st.builds(Key, names, names, names)

@@ -19,14 +19,14 @@ from holdfast.api.rpc.v1 import resources_pb2 as wire
 from holdfast.control.event_budget import EventBudget
 from holdfast.control.verbs.read import ReadHandler
 from holdfast.control.verbs.write import WriteHandler
-from tests.control.registry.test_policies import message_of
-from tests.control.registry.world import ADMIN, World, config_map, pod, world
+from tests.control.registry.policies import message_of
+from tests.support.registry import ADMIN, RegistryLab, config_map, pod, registry_lab
 
 
 class WriteClient:
     """A client of the write handler. `commits` lists the object names that each commit changed."""
 
-    def __init__(self, env: World) -> None:
+    def __init__(self, env: RegistryLab) -> None:
         self.env, self.commits = env, []
         reader = ReadHandler(env.engine, env.cache, env.registry.conversions)
         # The Event budget needs a function that counts changes. `int` serves as one that returns 0.
@@ -67,7 +67,7 @@ class WriteClient:
 @pytest.fixture
 async def client(tmp_path: Path) -> AsyncIterator[WriteClient]:
     """Yield a client of the API server's write handler, on a real store."""
-    async with world(tmp_path) as env:
+    async with registry_lab(tmp_path) as env:
         yield WriteClient(env)
 
 

@@ -20,7 +20,7 @@ from holdfast.api.rpc.v1 import resources_pb2 as wire
 from holdfast.control.cache import WatchHub
 from holdfast.control.event_budget import EventBudget
 from holdfast.control.verbs.verbs import ApiVerbs
-from tests.control.registry.world import ADMIN, World, config_map, world
+from tests.support.registry import ADMIN, RegistryLab, config_map, registry_lab
 
 WRITERS = 80
 TARGET = {"resource": "configmaps", "namespace": "default", "name": "hot"}
@@ -30,7 +30,7 @@ TARGET = {"resource": "configmaps", "namespace": "default", "name": "hot"}
 class VerbsClient:
     """A client of the API verbs. Each request has a request ID, which makes a retry idempotent."""
 
-    def __init__(self, env: World, hub: WatchHub) -> None:
+    def __init__(self, env: RegistryLab, hub: WatchHub) -> None:
         self.env = env
         event_budget = EventBudget(int, time.monotonic)
         self.verbs = ApiVerbs(env.engine, env.cache, hub, env.registry, event_budget)
@@ -59,7 +59,7 @@ class VerbsClient:
 @pytest.fixture
 async def client(tmp_path: Path) -> AsyncIterator[VerbsClient]:
     """Yield a client of a cluster that has the ConfigMap "hot"."""
-    async with world(tmp_path) as env:
+    async with registry_lab(tmp_path) as env:
         await env.create("configmaps", config_map("hot"))
         hub = WatchHub(env.cache)
         yield VerbsClient(env, hub)

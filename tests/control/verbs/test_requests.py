@@ -13,7 +13,7 @@ from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.rpc.v1 import resources_pb2 as wire
 from holdfast.control.rest import bodies
 from holdfast.control.verbs import requests
-from tests.control.registry.world import world
+from tests.support.registry import registry_lab
 
 CONTAINER = {"name": "c", "image": "", "ports": [{}], "resources": {"limits": {"cpu": "0"}}}
 
@@ -33,7 +33,7 @@ async def test_decoded_message_gives_the_same_intent(
     text = orjson.dumps({"metadata": {"name": "a", "labels": {}}, **fields})
     body = bodies.decode_body(text, "", kind.message, (kind.api_version, kind.kind))
     request = wire.CreateRequest(resource=resource, object=body.data)
-    async with world(tmp_path) as env:
+    async with registry_lab(tmp_path) as env:
         intent = requests.create_intent(request, env.cache, body.message)
         assert intent.message is body.message
         assert intent == requests.create_intent(request, env.cache)

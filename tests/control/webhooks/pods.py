@@ -9,7 +9,7 @@ from holdfast.api.discovery.v1 import discovery_pb2 as discovery
 from holdfast.api.errors import ApiError
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.node.streams import portforward
-from tests.control.registry.world import World, node, pod, service
+from tests.support.registry import RegistryLab, node, pod, service
 
 
 class StreamEnd:
@@ -64,7 +64,7 @@ class FakeAgent:
         return local_end
 
 
-async def expose_as_service(env: World, port: int, *, is_pod: bool = True) -> None:
+async def expose_as_service(env: RegistryLab, port: int, *, is_pod: bool = True) -> None:
     """Create a Service "hook" with one endpoint at `port`, in the test registry `env`.
 
     If `is_pod` is false, the endpoint has no `targetRef`.

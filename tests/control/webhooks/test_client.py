@@ -17,15 +17,15 @@ from holdfast.api.admissionregistration.v1 import admissionregistration_pb2 as a
 from holdfast.control.registry.admission.transport import WebhookCallError
 from holdfast.control.webhooks.client import WebhookClient
 from tests.control.registry.webhooks import Server, serving
-from tests.control.registry.world import World, service, world
 from tests.control.webhooks.pods import FakeAgent, expose_as_service
+from tests.support.registry import RegistryLab, registry_lab, service
 
 BODY = b'{"apiVersion": "v1", "kind": "Review", "request": {"uid": "1"}}'
 
 
 @pytest.fixture
-async def env(tmp_path: Path) -> AsyncIterator[World]:
-    async with world(tmp_path / "data") as env:
+async def env(tmp_path: Path) -> AsyncIterator[RegistryLab]:
+    async with registry_lab(tmp_path / "data") as env:
         yield env
 
 
@@ -36,7 +36,7 @@ def client_config(server: Server, port: int = 443) -> Any:
     return config
 
 
-async def test_pods_are_called_through_their_node(env: World) -> None:
+async def test_pods_are_called_through_their_node(env: RegistryLab) -> None:
     """Calls share one connection, whose certificate is for the DNS name of the Service."""
     async with AsyncExitStack() as stack:
         server = await stack.enter_async_context(
@@ -60,7 +60,7 @@ async def test_pods_are_called_through_their_node(env: World) -> None:
         assert len(agent.tickets) == 2
 
 
-async def test_service_resolution_errors_are_reported(env: World) -> None:
+async def test_service_resolution_errors_are_reported(env: RegistryLab) -> None:
     client = WebhookClient(env.cache, FakeAgent(), random.Random(1))
     async with serving({}) as server:
         messages = []
@@ -79,7 +79,7 @@ async def test_service_resolution_errors_are_reported(env: World) -> None:
     ]
 
 
-async def test_http_error_from_the_webhook_is_reported(env: World) -> None:
+async def test_http_error_from_the_webhook_is_reported(env: RegistryLab) -> None:
     async with serving({}) as server:
         config = api.WebhookClientConfig(
             caBundle=server.ca_pem, url=f"https://localhost:{server.port}/none"

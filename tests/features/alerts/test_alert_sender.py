@@ -23,13 +23,10 @@ from holdfast.control.features.alerts.sender.protocol import (
     SendResult,
 )
 from holdfast.control.features.alerts.sender.restrictions import may_connect
-from tests.alert_sinks import TOKEN, MailSink, WebhookSink
+from tests.features.alerts.samples import FIRING, MARKUP, PUBLIC_ONLY
+from tests.support.alert_sinks import TOKEN, MailSink, WebhookSink
 
 pytestmark = pytest.mark.filterwarnings("ignore:.imghdr. is deprecated")  # Apprise imports it.
-
-MARKUP = "<!channel> @everyone <b>größer</b> [a](b) *c*"
-FIRING = AlertNotification("uid", "firing", "[prod] web", MARKUP, {"cluster": "prod", "link": ""})
-PUBLIC_ONLY = AddressPolicy([], [])
 
 
 @pytest.fixture

@@ -12,34 +12,14 @@ import pytest
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.features.backups import restores
 from holdfast.api.features.backups.restic.repository import ResticSnapshot
-from holdfast.api.objects.storage import claims, directories
+from holdfast.api.objects.storage import claims
 from holdfast.control.features.backups import archive, catalog, claim_plan, manifest, visibility
 from holdfast.control.features.backups.queue import BackupQueue
-from tests.control.controllers.world import World, pod
-from tests.features.backups.backup_objects import SNAPSHOT, backup
+from tests.features.backups.backup_objects import SNAPSHOT, add_claim, backup
+from tests.support.objects import pod
+from tests.support.world import World
 
 LONG_NAME = ".".join(["x" * 60] * 4)
-BUILT_IN = {claims.PROVISIONED_BY: claims.LOCAL}
-
-
-async def add_claim(world: World, name: str, state: str = "", **spec: Any) -> None:
-    """Add a bound claim. With a `state`, its volume is a built-in one on the node n1."""
-    size = {"storage": "1Gi"}
-    common = {"accessModes": ["ReadWriteOnce"], **spec}
-    volume: dict[str, Any] = {"csi": {"driver": "example.com", "volumeHandle": name}}
-    if state:
-        term = {"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["n1"]}]}
-        volume = {
-            "local": {"path": name},
-            "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}},
-        }
-    volume |= {"capacity": size, "claimRef": {"namespace": "default", "name": name}}
-    annotations = BUILT_IN | {directories.ANNOTATION: state} if state else {}
-    metadata: dict[str, Any] = {"name": name, "annotations": annotations}
-    await world.create(claims.VOLUMES, {"metadata": metadata, "spec": common | volume})
-    metadata = {"name": name, "namespace": "default", "annotations": {claims.BIND_COMPLETED: "yes"}}
-    claim = common | {"volumeName": name, "resources": {"requests": size}}
-    await world.create(claims.CLAIMS, {"metadata": metadata, "spec": claim})
 
 
 async def add_pod(world: World, name: str, *used: str) -> None:

@@ -12,11 +12,10 @@ from holdfast.control.features.backups import coverage_health
 from holdfast.control.features.backups.lifecycle import BackupScheduleController
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.registry import Intent, IntentVerb
-from tests.control.controllers.world import World
-from tests.features.backups.backup_objects import REPOSITORY, finish, write
-from tests.features.backups.test_backup_schedules import HOUR_S, hourly, take
+from tests.features.backups.backup_objects import HOUR_S, REPOSITORY, finish, hourly, take, write
 from tests.features.dependencies import manifests
 from tests.features.gateway.objects import annotate
+from tests.support.world import World
 
 CREATE = "holdfast backup create --from-schedule main"
 BOUND_CLAIM = {

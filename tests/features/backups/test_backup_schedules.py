@@ -14,15 +14,23 @@ from holdfast.api.identity import for_controller
 from holdfast.api.objects import conditions
 from holdfast.api.objects.storage import claims
 from holdfast.control.features.backups.lifecycle import (
-    BackupObjectController,
     BackupScheduleController,
 )
 from holdfast.control.features.backups.plan import plan_remarks
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
-from tests.control.controllers.world import ADMIN, World
-from tests.features.backups.backup_objects import JANE, REPOSITORY, backup, finish, grant, write
+from tests.features.backups.backup_objects import (
+    HOUR_S,
+    JANE,
+    backup,
+    deleted,
+    finish,
+    grant,
+    hourly,
+    take,
+    write,
+)
+from tests.support.world import World
 
-HOUR_S = 3600
 CLAIM = {"namespace": "shop", "claim": "data"}
 STATUSES: dict[str, dict[str, Any]] = {
     "g": {},
@@ -80,28 +88,6 @@ def test_backups_that_may_share_damage_displace_none(
     )
     result = backup_retention.apply(BackupRetention(**retention), history, 200)
     assert "".join(sorted(item.metadata.name for item in result.expired)) == expired
-
-
-async def hourly(world: World, caller: Any = ADMIN, **spec: Any) -> World:
-    """Add a repository and an hourly schedule that keeps two backups."""
-    template = {"repository": "main", "namespaces": ["default"]}
-    schedule = {"schedule": "@hourly", "retention": {"count": 2}, "template": template}
-    world.writer = for_controller(BackupScheduleController.name)
-    await write(world, REPOSITORIES, REPOSITORY)
-    await write(world, SCHEDULES, schedule | spec, caller)
-    world.start(BackupScheduleController(), BackupObjectController())
-    await world.settle()
-    return world
-
-
-async def take(world: World, count: int = 1, **result: str) -> None:
-    for _ in range(count):
-        await world.wait(HOUR_S)
-        await finish(world, **result)
-
-
-def deleted(world: World) -> list[bool]:
-    return [backups.is_deleted(item) for item in world.all(BACKUPS, "")]
 
 
 def health(world: World) -> str:

@@ -13,8 +13,8 @@ from holdfast.control.features.backups.term import BackupTerm
 from holdfast.control.informer import subscribed, wait_until
 from holdfast.control.recorder import EventRecorder
 from holdfast.control.registry.ids import IdGenerator
-from tests.control.controllers.world import World
 from tests.features.backups.backup_objects import write
+from tests.support.world import World
 
 
 def term_of(world: World, directory: Path) -> BackupTerm:

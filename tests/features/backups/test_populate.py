@@ -19,7 +19,7 @@ from holdfast.control.features.backups.populate_steps import FillReport
 from holdfast.control.registry import Intent, IntentVerb
 from tests.control.controllers.csi.fake_driver import NAME, FakeCsiDriver, register
 from tests.control.controllers.persistentvolume.storage import storage_class
-from tests.control.controllers.world import World
+from tests.support.world import World
 
 SIZE = {"storage": "1Gi"}
 

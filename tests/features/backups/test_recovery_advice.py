@@ -11,8 +11,8 @@ from holdfast.api.features.backups.restore import resumption
 from holdfast.api.features.backups.restore.objects import RESTORED_FROM
 from holdfast.api.objects.storage import claims, directories
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, permit_all
-from tests.control.controllers.world import World
 from tests.features.backups.backup_objects import REPOSITORY, SNAPSHOT, backup, finish, write
+from tests.support.world import World
 
 RESTORED = {RESTORED_FROM: "night"}
 CLAIM, POD = (claims.CLAIMS, "default", "data"), ("pods", "default", "db")

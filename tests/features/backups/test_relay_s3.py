@@ -20,9 +20,9 @@ from holdfast.api.features.backups.restic import failures, layout
 from holdfast.api.features.backups.restic.failures import ResticCause
 from holdfast.api.rpc.v1.volume_tasks_pb2 import RepositoryAccess
 from holdfast.control.features.backups.relay.s3 import S3Backend
+from tests.features.backups.backup_objects import LOGIN
 
 KEY = ec.derive_private_key(1, ec.SECP256R1())
-LOGIN = {layout.S3_KEY_ID: b"id", layout.S3_SECRET_KEY: b"secret", layout.S3_REGION: b"attic"}
 
 
 def certificate(subject: str, issuer: str) -> bytes:

@@ -17,19 +17,21 @@ from holdfast.control.features.backups.lifecycle import BackupScheduleController
 from holdfast.control.features.backups.queue import BackupQueue
 from holdfast.control.features.backups.team_backups import TeamBackups
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, permit_all
-from tests.control.controllers.world import ADMIN, World
-from tests.features.backups.backup_objects import JANE, REPOSITORY, backup, finish, grant, write
-from tests.features.backups.test_backup_schedules import deleted, take
+from tests.features.backups.backup_objects import (
+    JANE,
+    REPOSITORY,
+    backup,
+    deleted,
+    finish,
+    grant,
+    offer,
+    take,
+    write,
+)
+from tests.support.world import ADMIN, World
 
 OWN = {"namespaces": ["default"]}
 BINDINGS = "rolebindings.rbac.authorization.k8s.io"
-
-
-async def offer(world: World, repository: str) -> None:
-    annotations = {backups.OFFER: repository}
-    await world.change(
-        "namespaces", "default", lambda n: n.metadata.annotations.update(annotations)
-    )
 
 
 async def team_world() -> World:

@@ -22,8 +22,8 @@ from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.registry.bootstrap import required_objects
 from holdfast.control.registry.shipped_crds import install_crds
-from tests.control.controllers.world import ADMIN, World
 from tests.features.backups.backup_objects import JANE
+from tests.support.world import ADMIN, World
 
 
 def keep(world):

@@ -13,7 +13,7 @@ from holdfast.api.identity import ADMINS, Identity
 from holdfast.control.features.changes import reader
 from holdfast.control.features.changes.recorder import ChangeRecorder
 from holdfast.control.registry import Intent, IntentVerb
-from tests.control.controllers.world import World
+from tests.support.world import World
 
 DEV = Identity("dev", (ADMINS,))
 DAY_S = 86400.0

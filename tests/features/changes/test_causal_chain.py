@@ -10,9 +10,9 @@ from holdfast.api.identity import for_controller
 from holdfast.api.rpc.v1 import planning_pb2 as wire
 from holdfast.control.features.changes.health import add_chain
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, permit_all
-from tests.control.controllers.world import World
-from tests.control.planning.test_diagnosis import set_status, why
 from tests.features.changes.histories import config_map, deployment, recording
+from tests.support.diagnosis import set_status, why
+from tests.support.world import World
 
 SYSTEM = for_controller("test")
 IMAGE = "dev changed containers[main].image of Deployment web from app:1 to app:2"

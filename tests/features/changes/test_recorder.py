@@ -19,10 +19,10 @@ from holdfast.control.features.changes import backlog, rows
 from holdfast.control.main import ControlNode
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.store.commands import ANY, Commit, Key, StoreWrite
-from tests.async_waiting import until
-from tests.control.controllers.world import World
 from tests.features.changes.histories import DAY_S, DEV, config_map, deployment, recording
-from tests.ports import free_port
+from tests.support.async_waiting import until
+from tests.support.ports import free_port
+from tests.support.world import World
 
 BUSY = Identity("busy", (ADMINS,))
 

@@ -20,8 +20,8 @@ from holdfast.api.features.compose import conversion, projects
 from holdfast.api.features.compose.context import ConvertOptions
 from holdfast.cli.features.compose.files import LocalFiles
 from tests.clients import conda
-from tests.control.controllers.world import World
 from tests.features.compose import corpus
+from tests.support.world import World
 
 pytestmark = [
     pytest.mark.skipif(not conda.available("docker-compose"), reason="needs docker-compose"),

@@ -18,8 +18,8 @@ from holdfast.api.features.gateway.ingress.annotations import NGINX_PREFIX, pars
 from holdfast.api.objects.dependencies import DEPENDS_ON
 from holdfast.cli.features.compose import inventory
 from holdfast.cli.features.compose.files import LocalFiles
-from tests.control.controllers.world import World
 from tests.features.compose import corpus
+from tests.support.world import World
 
 TRAEFIK = {
     "image": "traefik:v3.1",

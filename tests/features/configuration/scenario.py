@@ -12,7 +12,8 @@ from holdfast.api.rollout.history import REVISION_RESOURCES, pod_template
 from holdfast.api.rollout.status import revision_of
 from holdfast.control.controllers import create_controllers
 from holdfast.control.features.configuration.controllers import QUIET_S
-from tests.control.controllers.world import World, deployment
+from tests.support.objects import deployment
+from tests.support.world import World
 
 DEPLOYMENTS = "deployments.apps"
 OPT_IN = {configuration.ROLL_ON_CHANGE: "true"}

@@ -11,8 +11,8 @@ from holdfast.api.apps.v1.apps_pb2 import ReplicaSet
 from holdfast.api.objects import configuration, last_good, readiness, rollouts
 from holdfast.control.controllers import create_controllers
 from holdfast.control.registry.subresources import status_metadata
-from tests.control.controllers.world import World
 from tests.features.configuration.scenario import DEPLOYMENTS, Scenario, metadata
+from tests.support.world import World
 
 all_kinds = pytest.mark.parametrize("resource", configuration.WORKLOADS)
 AUTO = {rollouts.AUTO_ROLLBACK: "true", rollouts.PROGRESS_DEADLINE: "5s"}

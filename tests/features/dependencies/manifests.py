@@ -7,7 +7,8 @@ from typing import Any
 from holdfast.api.objects import dependencies
 from holdfast.control.controllers import create_controllers
 from holdfast.control.features.dependencies.controllers import SETTLE_S
-from tests.control.controllers.world import World, template
+from tests.support.objects import template
+from tests.support.world import World
 
 
 def metadata(name: str, depends_on: str = "") -> dict[str, Any]:

@@ -17,7 +17,6 @@ from holdfast.api.objects import dependencies
 from holdfast.api.objects.dependencies import CRON_JOBS, DEPENDS_ON, DEPLOYMENTS, JOBS
 from holdfast.api.rollout.status import deployment_status
 from holdfast.control.controllers import create_controllers
-from tests.control.controllers.world import pod
 from tests.features.dependencies.manifests import (
     end_pods,
     job,
@@ -30,6 +29,7 @@ from tests.features.dependencies.manifests import (
     states,
     workload,
 )
+from tests.support.objects import pod
 
 
 @pytest.mark.parametrize("on_template", [False, True])

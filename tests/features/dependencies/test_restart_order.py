@@ -7,7 +7,7 @@ import pytest
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.dependencies import DEPENDS_ON
 from holdfast.control.features.dependencies.restarts import awaited
-from tests.control.planning.test_overview import HEALTHY, add_service, with_web
+from tests.support.overview import HEALTHY, add_service, with_web
 
 STOPPED = {"phase": "Running"}
 UNREADY = {"phase": "Running", "containerStatuses": [{"name": "main", "state": {"running": {}}}]}

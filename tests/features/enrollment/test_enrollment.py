@@ -20,7 +20,7 @@ from holdfast.api.tls import bootstrap
 from holdfast.api.tls.tokens import JoinTarget
 from holdfast.cli.features.machines import init, join, leave, reconfiguration
 from holdfast.cli.features.machines.cluster_calls import call
-from tests.cli.harness import Cluster, cluster
+from tests.support.hollow_cluster import HollowCluster, hollow_cluster
 
 VOLUME = f"""
 apiVersion: v1
@@ -49,28 +49,30 @@ spec:
 
 
 @pytest.fixture(scope="module")
-def own(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    with cluster(tmp_path_factory.mktemp("cluster"), "--pod-cidr=10.200.0.0/16") as instance:
+def own(tmp_path_factory: pytest.TempPathFactory) -> Iterator[HollowCluster]:
+    with hollow_cluster(tmp_path_factory.mktemp("cluster"), "--pod-cidr=10.200.0.0/16") as instance:
         yield instance
 
 
 @pytest.fixture
-def admin(own: Cluster) -> Endpoint:
+def admin(own: HollowCluster) -> Endpoint:
     return kubeconfig.load((own.kubeconfig,), None)
 
 
-def for_nodes(own: Cluster) -> JoinTarget:
+def for_nodes(own: HollowCluster) -> JoinTarget:
     return join.parse_line(own.run("token", "create", "--uses=1", "--print-join-command"))[0]
 
 
-def silent_node(own: Cluster, name: str) -> Endpoint:
+def silent_node(own: HollowCluster, name: str) -> Endpoint:
     """Add a node that has a volume but no agent, and return its credentials."""
     node = f"apiVersion: v1\nkind: Node\nmetadata: {{name: {name}}}\n---"
     own.run("apply", "-f", "-", stdin=node + VOLUME.replace("NODE", name))
     return asyncio.run(bootstrap.join(for_nodes(own), name))
 
 
-def test_a_description_uses_up_no_token_and_hides_the_control_nodes_settings(own: Cluster) -> None:
+def test_a_description_uses_up_no_token_and_hides_the_control_nodes_settings(
+    own: HollowCluster,
+) -> None:
     target = for_nodes(own)
     assert join.describe(target, "node-0", control=False).has_node
     described = join.describe(target, "control-1", control=False)
@@ -85,7 +87,7 @@ def test_a_description_uses_up_no_token_and_hides_the_control_nodes_settings(own
         join.describe(replace(target, token=forged), "new", control=False)
 
 
-def test_a_token_for_one_control_node_admits_one_node_instead(own: Cluster) -> None:
+def test_a_token_for_one_control_node_admits_one_node_instead(own: HollowCluster) -> None:
     target, says_control = join.parse_line(own.run("member", "add", "--print-join-command"))
     assert says_control and b'"store"' in join.describe(target, "new", control=True).settings
     asyncio.run(bootstrap.join(join.node_target(target, "new"), "new"))
@@ -93,7 +95,7 @@ def test_a_token_for_one_control_node_admits_one_node_instead(own: Cluster) -> N
         join.node_target(target, "other")
 
 
-def test_a_node_removes_itself_but_keeps_its_data_unless_told(own: Cluster) -> None:
+def test_a_node_removes_itself_but_keeps_its_data_unless_told(own: HollowCluster) -> None:
     node = silent_node(own, "leaving")
     with pytest.raises(ApiError, match="holds the data of the claims default/data"):
         call(node, partial(leave.remove_self, request=LeaveRequest(timeout_s=30)))
@@ -103,7 +105,7 @@ def test_a_node_removes_itself_but_keeps_its_data_unless_told(own: Cluster) -> N
     assert not asyncio.run(bootstrap.is_accepted(node, time.time()))
 
 
-def test_a_node_does_not_erase_snapshots_or_deleted_volumes_unasked(own: Cluster) -> None:
+def test_a_node_does_not_erase_snapshots_or_deleted_volumes_unasked(own: HollowCluster) -> None:
     own.run("apply", "-f", "-", stdin="apiVersion: v1\nkind: Node\nmetadata: {name: keeper}")
     node = asyncio.run(bootstrap.join(for_nodes(own), "keeper"))
     remove = partial(leave.remove_self, request=LeaveRequest(timeout_s=30))
@@ -131,7 +133,7 @@ def test_only_a_node_can_call_leave(admin: Endpoint) -> None:
         call(admin, partial(leave.remove_self, request=LeaveRequest()))
 
 
-def test_only_a_dead_machine_is_removed_from_afar(own: Cluster, admin: Endpoint) -> None:
+def test_only_a_dead_machine_is_removed_from_afar(own: HollowCluster, admin: Endpoint) -> None:
     def remove(name: str, delete_data: bool = False) -> None:
         request = LeaveRequest(delete_data=delete_data)
         call(admin, lambda client: leave.remove_dead(client, admin, name, request))
@@ -145,14 +147,14 @@ def test_only_a_dead_machine_is_removed_from_afar(own: Cluster, admin: Endpoint)
     assert not asyncio.run(bootstrap.is_accepted(node, time.time()))
 
 
-def test_a_dead_machine_is_removed_before_its_silence_has_been_noticed(own: Cluster) -> None:
+def test_a_dead_machine_is_removed_before_its_silence_has_been_noticed(own: HollowCluster) -> None:
     status = {"conditions": [{"type": "Ready", "status": "True"}]}
     node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "off"}, "status": status}
     own.run("create", "-f", "-", stdin=json.dumps(node))
     assert "off was removed" in own.run("leave", "--dead", "off")
 
 
-def test_a_check_refuses_like_a_removal_and_changes_nothing(own: Cluster) -> None:
+def test_a_check_refuses_like_a_removal_and_changes_nothing(own: HollowCluster) -> None:
     silent_node(own, "checked")
     problems = {"checked": "holds the data", "control-1": "last control", "other": "no machine"}
     for name, problem in problems.items():

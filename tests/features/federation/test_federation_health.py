@@ -5,9 +5,9 @@ from __future__ import annotations
 from holdfast.api.features.federation import federation, placements
 from holdfast.api.placements.v1.placements_pb2 import PlacementReport
 from holdfast.control.store.commands import ANY, Commit, Key, StoreWrite
-from tests.control.controllers.world import World
-from tests.control.planning.test_survey import SurveyLab
 from tests.features.federation.clusters import stored
+from tests.support.survey import SurveyLab
+from tests.support.world import World
 
 
 async def test_orphans_and_a_coordinator_without_a_successor_are_alerts() -> None:

@@ -24,9 +24,9 @@ from holdfast.control.features.federation.routes import desired, mirror
 from holdfast.control.recorder import EventRecorder
 from holdfast.control.registry.ids import IdGenerator
 from holdfast.control.registry.intents import Intent, IntentVerb
-from tests.async_waiting import until
-from tests.control.controllers.world import World
-from tests.control.planning.test_overview import OverviewLab
+from tests.support.async_waiting import until
+from tests.support.overview import OverviewLab
+from tests.support.world import World
 
 EAST = MemberCluster("east", pod_ranges=("10.241.0.0/16",), service_ranges=("10.101.0.0/16",))
 WEST = MemberCluster("west", pod_ranges=("10.242.0.0/16",), service_ranges=("10.102.0.0/16",))

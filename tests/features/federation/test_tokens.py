@@ -14,13 +14,13 @@ from holdfast.control.features.federation.federation_tokens import (
     MemberTokenVerifier,
     signing_key,
 )
-from tests.control.access.world import World
 from tests.features.federation import clusters
 from tests.features.federation.clusters import NOW, ORIGINAL_ID, RESTORED_ID
+from tests.support.fake_cache import FakeCache
 
 
 def _verifier(cluster_id_of_us: str = ORIGINAL_ID) -> MemberTokenVerifier:
-    world, members = World(), clusters.stored("eu")
+    world, members = FakeCache(), clusters.stored("eu")
     members[1].spec.clusterID = cluster_id_of_us
     for member in members:
         world.add(federation.RESOURCE, member)
@@ -62,7 +62,7 @@ def test_rejected_tokens(changes: dict[str, Any], expected: str) -> None:
 
 
 def test_an_open_stream_depends_on_the_membership_and_not_on_the_expiry() -> None:
-    world, (local, caller, *_) = World(), clusters.stored("eu")
+    world, (local, caller, *_) = FakeCache(), clusters.stored("eu")
     expired = _token(now=NOW - 3600)
     world.add(federation.RESOURCE, local)
     with pytest.raises(ApiError, match="not in this cluster's list"):

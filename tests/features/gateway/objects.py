@@ -13,9 +13,12 @@ from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem
 from holdfast.control.cache import served_kinds
 from holdfast.control.registry import Intent, IntentVerb
-from tests.control.controllers.world import World, pod
+from tests.features.gateway.controllers.gateway_api.cluster import key_pair
+from tests.support.objects import pod
+from tests.support.world import World
 
 SLICES = "endpointslices.discovery.k8s.io"
+CA_PEM = key_pair("ca")["tls.crt"]
 
 
 def route(name: str, *services: str) -> RoutingItem:

@@ -9,9 +9,10 @@ import pytest
 from holdfast.control.controllers.endpointslice.controller import MANAGER
 from holdfast.control.features.gateway.canaries import CANARY_TRAFFIC
 from holdfast.control.features.gateway.health.wording import describe_split
-from tests.control.controllers.world import World, pod, replica_set
 from tests.features.gateway.objects import add_service, add_slice, endpoint, route
-from tests.features.gateway.test_routing_table import TableUnderTest
+from tests.features.gateway.tables import TableUnderTest
+from tests.support.objects import pod, replica_set
+from tests.support.world import World
 
 
 def owner(kind: str, name: str) -> dict[str, Any]:

@@ -27,19 +27,16 @@ from holdfast.control.scheduler.placement import PlacementView
 from holdfast.gateway.dataplane import RequestTarget
 from holdfast.gateway.metrics.access_log import AccessLog
 from holdfast.gateway.metrics.aggregator import RequestAggregator
-from tests.control.controllers.world import ADMIN, START
-from tests.control.planning.test_overview import DEPLOYMENTS, VIEWER, OverviewLab, allow_viewer
-from tests.control.planning.test_plan import dependencies
 from tests.features.gateway.controllers.gateway_api.cluster import listener
 from tests.features.gateway.controllers.ingress.cluster import backend, ingress, path
-from tests.features.gateway.test_gateway import URL, ExplainedWorld, populate
+from tests.features.gateway.explained import URL, ExplainedWorld, populate
 from tests.features.gateway.traffic import TrafficLeader, series
-from tests.features.networkpolicy.test_connections import named, only_default
-from tests.features.networkpolicy.test_denied_services import (
-    DENIED,
-    add_isolated_database,
-    make_unready,
-)
+from tests.features.networkpolicy.denials import DENIED, add_isolated_database, make_unready
+from tests.support.diagnosis import only_default
+from tests.support.objects import named
+from tests.support.overview import DEPLOYMENTS, VIEWER, OverviewLab, allow_viewer
+from tests.support.plans import dependencies
+from tests.support.world import ADMIN, START
 
 
 class MeasuredWorld(ExplainedWorld):

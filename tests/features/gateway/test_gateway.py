@@ -20,40 +20,19 @@ from holdfast.api.objects import load_balancer_pool, network_policy
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.api.rpc.v1 import planning_pb2 as wire
 from holdfast.api.rpc.v1.overview_pb2 import TreeRequest
-from holdfast.cli.output.diagnosis import format_connection, format_diagnosis
-from holdfast.control.controllers import create_controllers
-from holdfast.control.features.gateway.backends import BackendResolver
-from holdfast.control.features.gateway.certificates import orders
-from holdfast.control.features.gateway.certificates.orders import OrderFailedError
-from holdfast.control.features.gateway.certificates.status import certificate_statuses
-from holdfast.control.features.gateway.controllers.endpoints import (
-    GatewayEndpointsController,
-    GatewayState,
-)
 from holdfast.control.features.gateway.health import requests
 from holdfast.control.features.gateway.health.entrances import GatewayEntrance, check_entrance
 from holdfast.control.features.gateway.health.gateway_api import diagnose_gateway, diagnose_route
-from holdfast.control.features.gateway.health.urls import explain_url
-from holdfast.control.features.gateway.setup import extend_planner
-from holdfast.control.features.gateway.table import RoutingTable
-from holdfast.control.features.gateway.traffic.monitor import TrafficMonitor
-from holdfast.control.planning.diagnosis.context import DiagnosisContext, Permits, permit_all
+from holdfast.control.planning.diagnosis.context import DiagnosisContext, permit_all
 from holdfast.control.planning.diagnosis.result import Diagnosis
 from holdfast.control.planning.planner import Planner
 from holdfast.control.registry import Intent, IntentVerb
-from holdfast.control.scheduler.placement import PlacementView
 from holdfast.control.store.commands import Key
-from tests.control.controllers.world import ADMIN
-from tests.control.planning.test_diagnosis import report
-from tests.control.planning.test_overview import OverviewLab
-from tests.control.planning.test_plan import creation, dependencies, plan, workload
 from tests.features.gateway.controllers.gateway_api.cluster import (
     CA,
-    GatewayWorld,
     listener,
     terminating,
 )
-from tests.features.gateway.controllers.gateway_api.test_backend_tls import CA_PEM
 from tests.features.gateway.controllers.ingress.cluster import (
     backend,
     ingress,
@@ -62,80 +41,27 @@ from tests.features.gateway.controllers.ingress.cluster import (
     path,
     secret,
 )
-from tests.features.gateway.objects import add_gateway_node, annotate, label_node
+from tests.features.gateway.explained import (
+    ISSUER,
+    REFUSAL,
+    STATES,
+    TLS,
+    URL,
+    ExplainedWorld,
+    fail_order,
+    populate,
+    routed,
+    shop,
+)
+from tests.features.gateway.objects import CA_PEM, annotate, label_node
 from tests.features.networkpolicy.model import GATEWAY_PEER
-from tests.features.networkpolicy.test_connections import named, only_default
+from tests.support.diagnosis import only_default, report
+from tests.support.objects import named
+from tests.support.overview import OverviewLab
+from tests.support.plans import creation, dependencies, plan
+from tests.support.world import ADMIN
 
-URL = "http://shop.example/"
-TLS = [{"hosts": ["shop.example"], "secretName": "tls"}]
-STATES = {"n1": GatewayState(connected=True, listening_ports=frozenset(range(30000, 32768)))}
-
-
-class ExplainedWorld(GatewayWorld):
-    traffic: TrafficMonitor | None = None
-    states = STATES
-
-    async def idle(self) -> None:
-        """Run the controllers, including their delayed status writes."""
-        await self.settle()
-        await self.wait(1)
-
-    async def add(self, *trees: dict[str, Any], resource: str = INGRESSES) -> None:
-        for tree in trees:
-            await self.create(resource, tree)
-        await self.idle()
-
-    async def ask(self, url: str = URL, permits: Permits = permit_all, **fields: Any) -> str:
-        """Return the output of `holdfast why URL`, without the URL."""
-        await self.idle()
-        table = RoutingTable(BackendResolver(self.cache, [], lambda _: None))
-        table.put("all", self.routing_items.values())
-        context = DiagnosisContext(self.cache, self.now, permits)
-        series = self.traffic.table if self.traffic else None
-        reply = await explain_url(
-            context, table.items, self.states, wire.UrlRequest(url=url, **fields), series
-        )
-        return "\n".join(format_connection("", reply)).removeprefix(": ")
-
-    async def why(self, resource: str, name: str) -> str:
-        await self.idle()
-        planner = Planner(self.cache, dependencies(self))
-        extend_planner(planner, None, self.traffic)
-        planner.lead(PlacementView().table)
-        return "\n".join(format_diagnosis(name, await planner.why(resource, "default", name, bool)))
-
-
-async def populate(world: ExplainedWorld) -> ExplainedWorld:
-    await add_gateway_node(world, "n1", "192.0.2.1")
-    await annotate(world, load_balancer_pool.ANNOTATION, "192.0.2.240-192.0.2.250")
-    web = workload("web", "0", 1)
-    web["spec"]["template"]["spec"]["containers"][0]["ports"] = [{"containerPort": 8080}]
-    await world.create("deployments.apps", web)
-    for name in ("web", "next"):
-        await world.remove("services", name)
-        spec = {"selector": {"app": "web"}, "ports": [{"port": 80, "targetPort": 8080}]}
-        await world.put("services", name, spec)
-    world.start(*create_controllers(), GatewayEndpointsController(STATES))
-    await world.settle()
-    return world
-
-
-@pytest.fixture
-async def shop() -> ExplainedWorld:
-    """A cluster without the CRDs of Gateway API."""
-    world = ExplainedWorld()
-    await world.boot()
-    await world.create("namespaces", {"metadata": {"name": "other"}})
-    return await populate(world)
-
-
-@pytest.fixture
-async def routed() -> ExplainedWorld:
-    """A cluster with the Gateway "main", whose HTTPS listener lacks its Secret."""
-    world = ExplainedWorld()
-    await world.install()
-    await world.gateway(listener(), terminating("tls"))
-    return await populate(world)
+__all__ = ["populate", "routed", "shop"]
 
 
 async def test_a_working_url_is_followed_to_its_pods(shop: ExplainedWorld) -> None:
@@ -182,21 +108,7 @@ async def test_certificates_are_checked(shop: ExplainedWorld) -> None:
     assert (await shop.ask(url)).startswith("fails: the certificate for shop.example expired on")
 
 
-ISSUER = {gateway.ISSUER_ANNOTATION: "letsencrypt"}
 PENDING = 'the certificate from letsencrypt for the Secret "tls" is pending'
-REFUSAL = "DNS problem: NXDOMAIN looking up A for shop.example"
-
-
-async def fail_order(world: ExplainedWorld, resource: str, name: str) -> None:
-    """Record that the issuer has refused the object's order. No issuer is contacted."""
-    entry = world.cache.get(resource, "default", name)
-    assert entry is not None
-    [status] = certificate_statuses(world.cache, entry, world.now)
-    assert status.order is not None
-    failed = orders.OrderHistory().with_failure(status.order, OrderFailedError(REFUSAL), world.now)
-    metadata = {"namespace": "kube-system", "name": f"{orders.NAME_PREFIX}default"}
-    data = {orders.DATA_KEY: failed.to_json()}
-    await world.create("configmaps", {"metadata": metadata, "data": data})
 
 
 async def test_the_automatic_certificate_of_an_ingress_is_explained(shop: ExplainedWorld) -> None:

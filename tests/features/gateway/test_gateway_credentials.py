@@ -21,8 +21,8 @@ from holdfast.cli.cluster import control_plane
 from holdfast.control.config import ControlConfig
 from holdfast.control.main import ControlNode
 from holdfast.node.features.gateway.credentials import GatewayCredentialsKeeper
-from tests.async_waiting import until
-from tests.ports import free_port
+from tests.support.async_waiting import until
+from tests.support.ports import free_port
 
 
 @pytest.fixture

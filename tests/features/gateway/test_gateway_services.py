@@ -33,7 +33,6 @@ from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.sessions import node_updates
 from holdfast.control.sessions.liveness import NodeLiveness
 from holdfast.netproxy.forwarding import ServiceEndpoint, endpoints_per_node, ports_of
-from tests.control.controllers.world import World
 from tests.features.gateway.objects import (
     SLICES,
     add_gateway,
@@ -42,6 +41,7 @@ from tests.features.gateway.objects import (
     install_crd,
     label_node,
 )
+from tests.support.world import World
 
 
 def _ingress(*ports: int) -> ExposureRequest:

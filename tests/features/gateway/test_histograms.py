@@ -19,8 +19,9 @@ from holdfast.control.features.gateway.traffic.histograms import (
 from holdfast.control.sessions.metric_subscriptions import MetricSubscriptions
 from holdfast.node.stats.exposition import parse_buckets
 from holdfast.node.stats.histograms import HistogramAccumulator, HistogramQuery
-from tests.control.controllers.world import World, pod
-from tests.node.stats.test_subscriptions import Agent, machine, page, server
+from tests.node.stats.subscriptions import Agent, machine, page, server
+from tests.support.objects import pod
+from tests.support.world import World
 
 QUERY = HistogramQuery("seconds", "path!=health", "code=500")
 KEY = ReconcileKey("default", "web")

@@ -11,7 +11,7 @@ from holdfast.api.errors import ApiError
 from holdfast.api.features.gateway.ingress.classes import DEFAULT_CLASS
 from holdfast.api.meta.v1 import meta_pb2 as meta
 from holdfast.api.networking.v1 import networking_pb2 as networking
-from tests.control.registry.world import World
+from tests.support.registry import RegistryLab
 
 CLASSES, INGRESSES = "ingressclasses.networking.k8s.io", "ingresses.networking.k8s.io"
 
@@ -23,7 +23,7 @@ def ingress(name: str) -> networking.Ingress:
     return message
 
 
-async def test_ingress_without_a_class_gets_the_default(env: World) -> None:
+async def test_ingress_without_a_class_gets_the_default(env: RegistryLab) -> None:
     assert not (await env.create(INGRESSES, ingress("before"))).message.spec.ingressClassName
     for name, default in (("other", "false"), ("usual", "true")):
         ingress_class = networking.IngressClass(metadata=meta.ObjectMeta(name=name))
@@ -36,7 +36,7 @@ async def test_ingress_without_a_class_gets_the_default(env: World) -> None:
     assert (await env.create(INGRESSES, with_class)).message.spec.ingressClassName == "other"
 
 
-async def test_paths_and_hosts_are_checked(env: World) -> None:
+async def test_paths_and_hosts_are_checked(env: RegistryLab) -> None:
     invalid = ingress("c")
     rule = invalid.spec.rules.add(host="*.*.example.com")
     path = rule.ingressRuleValue.http.paths.add(path="a//b", pathType="Prefix")

@@ -6,27 +6,21 @@ from typing import Any
 
 import pytest
 
-from holdfast.api import codec, kinds
 from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.api.objects.network_policy import RESOURCE
 from holdfast.api.rpc.v1 import planning_pb2 as wire
 from holdfast.control.features.networkpolicy.connections.explanation import explain_connection
-from holdfast.control.planning.diagnosis.context import DiagnosisContext
+from holdfast.control.planning.diagnosis.context import DiagnosisContext, permit_all
 from holdfast.control.registry import Intent, IntentVerb
-from tests.control.controllers.world import ADMIN
+from tests.control.controllers.writes import create
 from tests.features.gateway.controllers.ingress.cluster import ingress
+from tests.features.gateway.explained import ExplainedWorld, routed, shop
 from tests.features.gateway.objects import route
-from tests.features.gateway.test_gateway import (
-    ExplainedWorld,
-    creation,
-    named,
-    permit_all,
-    plan,
-    routed,
-    shop,
-)
-from tests.features.gateway.test_routing_table import TableUnderTest
+from tests.features.gateway.tables import TableUnderTest
 from tests.features.networkpolicy import model
+from tests.support.objects import named
+from tests.support.plans import creation, plan
+from tests.support.world import ADMIN
 
 __all__ = ["routed", "shop"]
 
@@ -43,11 +37,6 @@ def peer(namespaces: dict[str, str], pods: dict[str, str] | None = None) -> dict
 
 def allowing(source: dict[str, Any], port: int = 8080) -> dict[str, Any]:
     return named("allow", ingress=[{"from": [source], "ports": [{"port": port}]}])
-
-
-def create(resource: str, tree: dict[str, Any]) -> Intent:
-    message, _ = codec.from_json(kinds.by_resource(resource).message, tree)
-    return Intent(IntentVerb.CREATE, resource, "", "", message)
 
 
 async def warns(world: ExplainedWorld, *intents: Intent, dry_run: bool = False) -> bool:

@@ -12,15 +12,10 @@ from holdfast.control.controllers.hpa import HpaController
 from holdfast.control.controllers.replicaset import ReplicaSetController
 from holdfast.control.features.gateway.backends import ZeroScaledWorkloads
 from holdfast.control.sessions.metric_subscriptions import CustomMetric
-from tests.control.controllers.hpa.test_controller import (
-    KEY,
-    RESOURCE,
-    ScaledDeployment,
-    autoscaler,
-)
-from tests.control.controllers.world import deployment
 from tests.features.gateway.objects import add_service, route
 from tests.features.gateway.traffic import PlayedGateway, TrafficLeader, series, traffic_leader
+from tests.support.autoscaling import KEY, RESOURCE, ScaledDeployment, autoscaler
+from tests.support.objects import deployment
 
 HELD = [{"namespace": "default", "service": "web", "count": 200}]
 DEPLOYMENT = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}

@@ -2,20 +2,17 @@
 
 from __future__ import annotations
 
-from functools import partial
 from typing import Any
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from holdfast.api.rpc.v1.gateways_pb2 import AcmeChallenge, RoutingItem, ServiceBackend
+from holdfast.api.rpc.v1.gateways_pb2 import AcmeChallenge, RoutingItem
 from holdfast.control.controllers.endpointslice.controller import MANAGER
-from holdfast.control.features.gateway import backends, destinations, feed
+from holdfast.control.features.gateway import destinations, feed
 from holdfast.control.features.gateway.backends import AUTOSCALERS
 from holdfast.control.features.gateway.feed import RoutingFeed, TablePosition
-from holdfast.control.features.gateway.table import RoutingTable
-from tests.control.controllers.world import World, deployment
 from tests.features.gateway.objects import (
     SLICES,
     add_gateway_node,
@@ -25,28 +22,9 @@ from tests.features.gateway.objects import (
     endpoint,
     route,
 )
-
-WEB = "backend/default/web/80/0"
-
-
-class TableUnderTest:
-    """A table that follows an in-memory cluster."""
-
-    def __init__(self, world: World) -> None:
-        self.events: list[Any] = []
-        ranges = [*world.registry.ranges.pod_ranges, *world.registry.ranges.service_ranges]
-        self.resolver = backends.BackendResolver(world.cache, ranges, self.events.append)
-        self.table = RoutingTable(self.resolver)
-        for resource in backends.RESOURCES:
-            world.cache.subscribe(resource, partial(self.resolver.observe, resource))
-
-    def backend(self) -> ServiceBackend:
-        for key in filter(None, self.resolver.take_stale()):
-            self.table.refresh(key)
-        return self.table.items[WEB].backend
-
-    def addresses(self) -> list[str]:
-        return [item.address for item in self.backend().endpoints]
+from tests.features.gateway.tables import WEB, TableUnderTest
+from tests.support.objects import deployment
+from tests.support.world import World
 
 
 async def _routed(**spec: Any) -> tuple[World, TableUnderTest]:

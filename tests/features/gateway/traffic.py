@@ -17,9 +17,9 @@ from holdfast.control.features.gateway.traffic.monitor import TrafficMonitor
 from holdfast.control.recorder import EventRecorder
 from holdfast.control.registry import IdGenerator
 from holdfast.control.sessions.request_metrics import FinishedRequests
-from tests.async_waiting import until
-from tests.control.controllers.world import World
 from tests.features.gateway.objects import add_gateway_node
+from tests.support.async_waiting import until
+from tests.support.world import World
 
 
 def series(count: int, service: str = "web", **fields: Any) -> dict[str, Any]:

@@ -18,7 +18,8 @@ from holdfast.control.features.machines.reboots import RebootFacts, RebootPlanne
 from holdfast.control.features.machines.status import MachineEvidence, derive_status
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.registry import Intent, IntentVerb
-from tests.control.controllers.world import ADMIN, World, replica_set, template
+from tests.support.objects import replica_set, template
+from tests.support.world import ADMIN, World
 
 TICK_S = 6.0
 

@@ -13,9 +13,9 @@ from holdfast.control.features.machines.member_history import MemberHistory
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.diagnosis.result import Diagnosis
 from holdfast.control.store.replicated.members import MemberRole, MemberStatus, RaftMember
-from tests.control.controllers.world import World
-from tests.control.planning.test_diagnosis import set_status
-from tests.control.planning.test_why import cluster, node_manifest
+from tests.support.diagnosis import set_status
+from tests.support.placement import cluster, node_manifest
+from tests.support.world import World
 
 FOLLOWER = MemberStatus(RaftMember(2, "c2", "192.0.2.2:6447"), MemberRole.VOTER, False, 1.0)
 

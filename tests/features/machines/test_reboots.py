@@ -13,21 +13,14 @@ from holdfast.api.objects.address_holder import takes_traffic
 from holdfast.control.cache import CacheUpdate
 from holdfast.control.features.gateway.controllers.inventory import GatewayInventory
 from holdfast.control.features.machines.reboots import DRAIN_S
-from tests.control.controllers.world import pod
 from tests.features.machines.fleet import TICK_S, Fleet
+from tests.features.machines.reboots import advance_to
+from tests.support.objects import pod
 
 DONE = ("Succeeded", "Rebooted")
 HOUR_S, DAY_S = 3600, 86400
 WINDOW = {"metadata": {"name": "default"}, "spec": {"start": "10:00"}}
 """It opens two hours after the fleet's clock starts."""
-
-
-async def advance_to(fleet: Fleet, name: str, phase: str) -> None:
-    for _ in range(150):
-        await fleet.tick()
-        if fleet.state(name)[0] == phase:
-            return
-    raise AssertionError(fleet.machine(name))
 
 
 def cordoned(fleet: Fleet) -> list[str]:

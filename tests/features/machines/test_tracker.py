@@ -19,7 +19,7 @@ from holdfast.control.features.machines.clocks import ClockSample, cluster_offse
 from holdfast.control.features.machines.tracker import MachineTracker
 from holdfast.control.planning.simulation.virtual_time import VirtualTimeLoop, run_until_idle
 from holdfast.control.store.replicated.members import MemberRole, MemberStatus, RaftMember
-from tests.control.controllers.world import World
+from tests.support.world import World
 
 REBOOT = Machine(spec={"request": {"id": "1", "action": "Reboot", "disruptive": True}})
 

@@ -16,8 +16,9 @@ from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.diagnosis.result import HealthProblem
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.gateway.haproxy.stages import edge
-from tests.control.controllers.world import World, pod
 from tests.features.network.world import NetworkWorld
+from tests.support.objects import pod
+from tests.support.world import World
 
 PODS = ip_network("10.244.0.0/16")
 

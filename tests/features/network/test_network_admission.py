@@ -23,8 +23,8 @@ from holdfast.control.access import node_certificates
 from holdfast.control.access.revocations import Revocations
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.store.commands import ANY, Commit, Key, StoreWrite
-from tests.control.controllers.world import ADMIN
 from tests.features.network.world import key_of, two_nodes
+from tests.support.world import ADMIN
 
 
 async def test_a_node_changes_only_its_report_and_its_agent_keeps_that() -> None:

@@ -5,8 +5,6 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import pytest
 import yaml
 
@@ -24,22 +22,13 @@ from holdfast.control.planning.diagnosis.context import Permits, permit_all
 from holdfast.control.planning.planner import Planner
 from holdfast.control.registry import IdGenerator, Registry
 from tests.api.objects import policy_worlds
-from tests.control.controllers.world import ADMIN, World, pod
-from tests.control.planning.test_diagnosis import set_status, why
-from tests.control.planning.test_plan import creation, dependencies, plan, workload
-from tests.control.registry.test_dual_stack import DUAL
+from tests.support.diagnosis import only_default, set_status, why
+from tests.support.objects import named, pod
+from tests.support.plans import creation, dependencies, plan, workload
+from tests.support.registry import DUAL
+from tests.support.world import ADMIN, World
 
 DENY_ALL = {"policyTypes": ["Ingress", "Egress"]}
-
-
-def named(name: str, namespace: str = "default", **spec: Any) -> dict[str, Any]:
-    """Return a manifest of any kind, with this name, namespace and spec."""
-    return {"metadata": {"name": name, "namespace": namespace}, "spec": spec}
-
-
-def only_default(_verb: str, _resource: str, namespace: str, _name: str) -> bool:
-    """Authorize the caller for everything in the namespace "default", and for nothing else."""
-    return namespace == "default"
 
 
 @pytest.fixture

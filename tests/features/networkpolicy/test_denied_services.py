@@ -10,23 +10,15 @@ from holdfast.api.objects.network_policy import RESOURCE
 from holdfast.control.controllers import create_controllers
 from holdfast.control.features.networkpolicy import service_references
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
-from tests.control.controllers.world import World, deployment, pod
-from tests.control.planning.test_diagnosis import named_manifest, set_status, why
-from tests.control.planning.test_readiness import state
-from tests.features.networkpolicy.test_connections import named
+from tests.features.networkpolicy.denials import DENIED, add_isolated_database, make_unready
 from tests.features.rollouts.releases import AUTO, DEPLOYMENTS, Release
+from tests.support.diagnosis import named_manifest, why
+from tests.support.objects import deployment
+from tests.support.plans import state
+from tests.support.world import World
 
-DENIED = "NetworkPolicy project denies the connection to service/db"
 URL = "postgres://shop:hunter2@db:5432/shop"
 FROM_SECRET = {"envFrom": [{"secretRef": {"name": "web-env"}}]}
-
-
-async def add_isolated_database(world: World, *ingress: Any, **service: Any) -> None:
-    await world.create("pods", pod("db-0", {"app": "db"}))
-    spec = service or {"ports": [{"port": 5432}]}
-    await world.create("services", named("db", selector={"app": "db"}, **spec))
-    selector = {"matchLabels": {"app": "db"}}
-    await world.create(RESOURCE, named("project", podSelector=selector, ingress=[*ingress]))
 
 
 async def site(container: dict[str, Any], depends_on: str = "", url: str = URL) -> World:
@@ -46,16 +38,6 @@ async def site(container: dict[str, Any], depends_on: str = "", url: str = URL) 
             "deployments.apps", "web", lambda item: item.metadata.annotations.update(annotations)
         )
     return world
-
-
-async def make_unready(world: World) -> str:
-    """Make the pod of deployment/web unready, and return its name."""
-    await world.settle()
-    name = next(item.metadata.name for item in world.all("pods") if item.metadata.name != "db-0")
-    running = {"name": "main", "started": True, "state": {"running": {}}}
-    await set_status(world, "pods", name, {"phase": "Running", "containerStatuses": [running]})
-    await world.settle(agents=False)
-    return str(name)
 
 
 @pytest.mark.parametrize(

@@ -39,9 +39,10 @@ from holdfast.control.registry import IdGenerator, Registry
 from holdfast.control.scheduler.loop import SchedulerLoop
 from holdfast.control.store.commands import Commit, CommitResult
 from holdfast.control.store.engine import NotLeaderError, UnknownOutcomeError
-from tests.control.controllers.world import MemoryEngine, World, pod
 from tests.integration.gateway.haproxy.harness import certificate
 from tests.sim.whole.loop import SimLoop
+from tests.support.objects import pod
+from tests.support.world import MemoryEngine, World
 
 TIMEOUT_S = 10
 SETTLE_S = 60
@@ -381,3 +382,10 @@ def main(first: int, last: int) -> None:
 
 if __name__ == "__main__":
     main(*map(int, sys.argv[1:]))
+
+
+def volume(**spec: Any) -> dict[str, Any]:
+    """Return the PersistentVolume "a" of the claim "a"."""
+    spec |= {"capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"]}
+    spec["claimRef"] = {"namespace": "default", "name": "a"}
+    return {"metadata": {"name": "a"}, "spec": spec}

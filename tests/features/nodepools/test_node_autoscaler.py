@@ -18,18 +18,18 @@ from holdfast.control.features.nodepools.inventory import inventories
 from holdfast.control.features.nodepools.metrics import NODE_POOLS
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.registry import Intent, IntentVerb
-from tests.control.controllers.world import pod, template
-from tests.control.monitoring.test_state import render
-from tests.control.planning.test_survey import SurveyLab
 from tests.features.nodepools.simulation import (
     CloudMachine,
     PoolCluster,
     pool_manifest,
     random_faults,
     simulate,
+    volume,
 )
-from tests.features.nodepools.test_node_pool_objects import volume
 from tests.features.storagepool.samples import claim
+from tests.support.objects import pod, template
+from tests.support.state_metrics import render
+from tests.support.survey import SurveyLab
 
 
 def simulated(scenario: Callable[[PoolCluster], Awaitable[None]]) -> Callable[[], None]:

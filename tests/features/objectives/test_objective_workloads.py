@@ -13,9 +13,7 @@ from holdfast.control.controllers.replicaset import ReplicaSetController
 from holdfast.control.controllers.statefulset import StatefulSetController
 from holdfast.control.features.objectives.controllers import ObjectiveController
 from holdfast.control.sessions.request_metrics import FinishedRequests, SeriesLabels
-from tests.control.controllers.test_daemonset import daemon_set
-from tests.control.controllers.world import World, replica_set, template
-from tests.features.objectives.test_objective_controller import (
+from tests.features.objectives.scenario import (
     DEPLOYMENTS,
     cluster,
     objective,
@@ -23,6 +21,8 @@ from tests.features.objectives.test_objective_controller import (
     replicas,
     serve,
 )
+from tests.support.objects import daemon_set, replica_set, template
+from tests.support.world import World
 
 STATEFUL_SETS = "statefulsets.apps"
 SLOW, FAST = {900: 50}, {10: 50}

@@ -10,7 +10,8 @@ from holdfast.api.features.operations.operations import RESOURCE
 from holdfast.api.identity import Identity
 from holdfast.api.operations.v1.operations_pb2 import Operation
 from holdfast.control.registry import Intent, IntentVerb
-from tests.control.controllers.world import ADMIN, World, pod
+from tests.support.objects import pod
+from tests.support.world import ADMIN, World
 
 JANE = Identity("jane", ("system:authenticated",), "7", (("scope", ("a",)),))
 

@@ -17,9 +17,9 @@ from holdfast.api.rpc.v1.sessions_pb2 import OperationReply
 from holdfast.control.controllers.disruption.controller import DisruptionController
 from holdfast.control.controllers.reconcile import ReconcileKey
 from holdfast.control.features.operations.controller import OperationController, ReceivedReply
-from tests.control.controllers.world import World
 from tests.features.operations import scenario
 from tests.features.operations.scenario import cluster_with_pods, manifest, report, results
+from tests.support.world import World
 
 
 class Leader:

@@ -18,7 +18,7 @@ from holdfast.control.features.configuration.controllers import ConfigurationCon
 from holdfast.control.features.dependencies.controllers import DependencyController
 from holdfast.control.features.releases.controllers import ReleaseController
 from holdfast.control.registry.intents import Intent, IntentVerb
-from tests.control.controllers.world import ADMIN, World
+from tests.support.world import ADMIN, World
 
 LABEL = names.release_label("shop")
 

@@ -10,8 +10,8 @@ from holdfast.api.identity import Identity
 from holdfast.api.objects.release_marks import UNFINISHED
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.registry.intents import Intent, IntentVerb
-from tests.control.controllers.world import ADMIN
 from tests.features.releases.applications import LABEL, Shop, services
+from tests.support.world import ADMIN
 
 SUCCEEDED, FAILED = ReleasePhase.SUCCEEDED, ReleasePhase.FAILED
 FIRST = ["app:1 red"] * 3

@@ -18,7 +18,8 @@ from holdfast.control.controllers.deployment import DeploymentController
 from holdfast.control.controllers.replicaset import ReplicaSetController
 from holdfast.control.controllers.statefulset import StatefulSetController
 from holdfast.control.sessions.request_metrics import FinishedRequests, SeriesLabels
-from tests.control.controllers.world import World, template
+from tests.support.objects import template
+from tests.support.world import World
 
 DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS = RESOURCES = (
     "deployments.apps",

@@ -22,8 +22,8 @@ from holdfast.control.main import ControlNode
 from holdfast.node import main
 from holdfast.node.config import NodeConfig
 from holdfast.runtime.hollow import HollowTimings
-from tests.async_waiting import until
-from tests.ports import free_port
+from tests.support.async_waiting import until
+from tests.support.ports import free_port
 
 
 def new_config(directory: Path, **settings: Any) -> ControlConfig:

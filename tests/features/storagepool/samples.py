@@ -12,7 +12,7 @@ from holdfast.api.identity import Identity, for_controller
 from holdfast.api.objects.storage import claims, replicated
 from holdfast.api.storagepools.v1.storagepools_pb2 import StoragePool
 from holdfast.control.registry import Intent, IntentVerb
-from tests.control.controllers.world import World
+from tests.support.world import World
 
 LEADER = for_controller("storage-pool")
 NODES = ("n1", "n2", "n3")

@@ -10,8 +10,8 @@ from holdfast.api.features.storagepool import keys, pools
 from holdfast.api.rpc.v1.storage_reports_pb2 import StorageReport
 from holdfast.control.features.storagepool.diagnosis import diagnose
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
+from tests.features.storagepool.pools import ScriptedPool
 from tests.features.storagepool.samples import NODES, healthy, world_with
-from tests.features.storagepool.test_pool_status import ScriptedPool
 
 
 @pytest.mark.parametrize(

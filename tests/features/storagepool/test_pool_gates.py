@@ -15,9 +15,9 @@ from holdfast.api.features.storagepool.disruption import leave_obstacle, stop_ob
 from holdfast.api.rpc.v1.enrollment_pb2 import LeaveRequest
 from tests.control.rpc.server import site
 from tests.features.machines.fleet import Fleet
-from tests.features.machines.test_reboots import advance_to
+from tests.features.machines.reboots import advance_to
 from tests.features.storagepool.samples import NODES, failed, healthy, store
-from tests.features.upgrades.test_upgrade_steps import UpgradeSimulation
+from tests.features.upgrades.simulation import UpgradeSimulation
 
 
 def test_only_the_members_of_a_pool_in_service_are_held() -> None:

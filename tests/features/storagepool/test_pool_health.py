@@ -12,13 +12,8 @@ from holdfast.control.features.storagepool.metrics import STORAGE_POOLS
 from holdfast.control.monitoring.state.samples import lines
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.diagnosis.result import Diagnosis
-from tests.control.controllers.world import World, pod
-from tests.control.planning.test_diagnosis import set_status
-from tests.control.planning.test_overview import CRASHING
-from tests.control.planning.test_plan import creation, plan
-from tests.control.planning.test_survey import SurveyLab
 from tests.features.machines.fleet import Fleet
-from tests.features.machines.test_reboots import advance_to
+from tests.features.machines.reboots import advance_to
 from tests.features.storagepool.samples import (
     NODES,
     add_nodes,
@@ -29,6 +24,12 @@ from tests.features.storagepool.samples import (
     store,
     world_with,
 )
+from tests.support.diagnosis import set_status
+from tests.support.objects import pod
+from tests.support.overview import CRASHING
+from tests.support.plans import creation, plan
+from tests.support.survey import SurveyLab
+from tests.support.world import World
 
 POOL = "/".join(pools.KEY)
 

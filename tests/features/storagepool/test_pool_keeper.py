@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
-
 import pytest
 
 from holdfast.api.concurrency import in_background
-from holdfast.api.core.v1.core_pb2 import Secret
 from holdfast.api.errors import ApiError
 from holdfast.api.features.storagepool.pools import NAME, RESOURCE
 from holdfast.api.messages import copy_of
@@ -15,25 +12,10 @@ from holdfast.api.objects.storage import claims, csi, replicated
 from holdfast.api.rpc.v1.storage_reports_pb2 import StorageReport
 from holdfast.control.features.storagepool.assignments import (
     GROWTH_PAUSE_S,
-    SECRET_FIELD,
-    SECRET_KEY,
 )
-from holdfast.control.features.storagepool.keeper import PoolKeeper
 from holdfast.control.informer import wait_until
-from holdfast.control.registry import Intent, IntentVerb
-from tests.features.storagepool.samples import GI, NODES, add_volume, healthy, send, world_with
-
-
-async def leader_of(cluster_id):
-    pool = healthy((*NODES, "n4"))
-    pool.status.clusterID, pool.status.ownerID = "pool", "original"
-    world = await world_with(pool)
-    await send(world, Intent(IntentVerb.CREATE, *SECRET_KEY, Secret(data={SECRET_FIELD: b"s"})))
-    engine = SimpleNamespace(status=lambda: SimpleNamespace(cluster_id=cluster_id))
-    manager = SimpleNamespace(
-        cache=world.cache, registry=world.registry, engine=engine, clock=lambda: world.now
-    )
-    return world, PoolKeeper(manager, SimpleNamespace(number=0))
+from tests.features.storagepool.pools import leader_of
+from tests.features.storagepool.samples import GI, NODES, add_volume
 
 
 async def test_a_node_gets_a_volumes_key_only_while_that_is_attached_to_it():

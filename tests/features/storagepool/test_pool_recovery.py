@@ -22,7 +22,7 @@ from holdfast.control.features.storagepool.inventory import FOLLOW_UP_S, Invento
 from holdfast.control.features.storagepool.reports import StorageReports
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.registry import Intent, IntentVerb
-from tests.control.controllers.world import ADMIN
+from tests.features.storagepool.pools import leader_of
 from tests.features.storagepool.samples import (
     NODES,
     add_volume,
@@ -33,7 +33,7 @@ from tests.features.storagepool.samples import (
     store,
     world_with,
 )
-from tests.features.storagepool.test_pool_keeper import leader_of
+from tests.support.world import ADMIN
 
 DATA = "block-data"
 CLAIM = (claims.CLAIMS, "default", DATA)

@@ -15,8 +15,8 @@ from holdfast.control.features.storagepool.reports import StorageReports
 from holdfast.control.features.storagepool.snapshot_limits import COUNT_QUOTA, SnapshotGate
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.registry import Intent, IntentVerb
+from tests.features.storagepool.pools import ScriptedPool
 from tests.features.storagepool.samples import GI, add_volume, claim, healthy, store, world_with
-from tests.features.storagepool.test_pool_status import ScriptedPool
 from tests.features.volumes.snapshots.cluster import SnapshotWorld
 
 OF_CLASS = "replicated.storageclass.storage.k8s.io/requests.storage"

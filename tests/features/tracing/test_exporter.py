@@ -15,7 +15,7 @@ from holdfast.api import traceparent
 from holdfast.api.features.tracing.otlp_spans import ExportedSpan
 from holdfast.control.features.tracing.exporter import QUEUE_SPANS_MAX, SpanExporter, SpanSource
 from holdfast.control.trace_settings import GRPC, CollectorSettings, pop_collector
-from tests.collector import FakeCollector, attributes
+from tests.support.collector import FakeCollector, attributes
 
 TRACE_ID, SPAN_ID = "ab" * 16, "cd" * 8
 SPAN = ExportedSpan(TRACE_ID, SPAN_ID, "", "Pull", 5, 2, {"a": "b", "n": 3}, "not found").encode()

@@ -17,7 +17,7 @@ from holdfast.control.features.tracing.records import DAEMON_SETS, DEPLOYMENTS, 
 from holdfast.control.features.tracing.spans import TraceScope, build_trace, exported_spans
 from holdfast.control.features.tracing.tracer import ChangeTracer
 from holdfast.control.store.commands import Key
-from tests.control.controllers.world import World
+from tests.support.world import World
 
 
 class TracedWorld(World):

@@ -11,9 +11,8 @@ from holdfast.control.controllers.persistentvolume import ClaimBinder, VolumeLif
 from holdfast.control.features.volumes.adoption import RECHECK_S, VolumeAdopter
 from holdfast.control.features.volumes.history_health import diagnose_forgotten
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
-from tests.control.controllers.persistentvolume.storage import claim, volume
-from tests.control.controllers.persistentvolume.test_built_in import provisioned_world
-from tests.control.controllers.world import World
+from tests.control.controllers.persistentvolume.storage import claim, provisioned_world, volume
+from tests.support.world import World
 
 FOUND = "pvc-found"
 

@@ -6,8 +6,8 @@ from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.objects.storage import claims
 from holdfast.control.features.backups.standby import placement
 from tests.control.controllers.persistentvolume import storage
-from tests.control.controllers.world import World
-from tests.features.volumes.test_moves import MoveScenario
+from tests.features.volumes.move_scenario import MoveScenario
+from tests.support.world import World
 
 PEERS = {"holdfast.dev/colocate-with": "data, wal,absent"}
 

@@ -31,9 +31,10 @@ from holdfast.control.planning.diagnosis.context import DiagnosisContext, permit
 from holdfast.control.registry import Intent, IntentVerb
 from tests.control.controllers.csi.fake_driver import FakeCsiDriver, register
 from tests.control.controllers.persistentvolume import storage
-from tests.control.controllers.world import World, pod
 from tests.features.backups.backup_objects import backup
-from tests.features.volumes.test_moves import STEPS, MoveScenario
+from tests.features.volumes.move_scenario import STEPS, MoveScenario
+from tests.support.objects import pod
+from tests.support.world import World
 
 TO_POOL = {"targetStorageClassName": replicated.CLASS}
 TO_NODE = {"targetStorageClassName": "local"}

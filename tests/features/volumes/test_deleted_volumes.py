@@ -20,7 +20,8 @@ from holdfast.control.features.volumes.deleted_service import DeletedVolumeServi
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.registry.intents import Intent, IntentVerb
 from tests.control.controllers.persistentvolume.storage import claim, mounting, volume
-from tests.control.controllers.world import World, pod
+from tests.support.objects import pod
+from tests.support.world import World
 
 ADMIN = identity.Identity("root", (identity.ADMINS,))
 EDITOR, VIEWER, STRANGER = (identity.Identity(name, ()) for name in ("edit", "view", "stranger"))

@@ -16,12 +16,11 @@ from pathlib import Path
 import pytest
 
 from holdfast.control.features.alerts.courier import TAKEOVER_S
-from tests.alert_sinks import MailSink, WebhookSink
-from tests.cli.commands.test_alerts import declare_receiver
-from tests.cli.harness import Cluster
 from tests.integration.store.etcd_servers import EtcdServers
-from tests.ports import free_port
-from tests.waiting import until
+from tests.support.alert_sinks import MailSink, WebhookSink, declare_receiver
+from tests.support.hollow_cluster import HollowCluster
+from tests.support.ports import free_port
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(800)]
 
@@ -34,11 +33,11 @@ class ControlProcesses:
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self.children: dict[str, subprocess.Popen[bytes]] = {}
-        self._clusters: dict[str, Cluster] = {}
+        self._clusters: dict[str, HollowCluster] = {}
 
-    def start(self, name: str, *flags: str) -> Cluster:
+    def start(self, name: str, *flags: str) -> HollowCluster:
         home = self.directory / name
-        cluster = self._clusters.setdefault(name, Cluster(home / "kubeconfig", free_port()))
+        cluster = self._clusters.setdefault(name, HollowCluster(home / "kubeconfig", free_port()))
         cluster.kubeconfig.unlink(missing_ok=True)
         argv = ["setpriv", "--pdeathsig", "KILL", sys.executable, "-m", "holdfast.control", *flags]
         argv += [f"--name={name}", f"--data-dir={home}/control", f"--port={cluster.port}"]
@@ -77,7 +76,7 @@ def store(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[list[str]]
         servers.stop()
 
 
-def leader_of(admin: Cluster) -> str:
+def leader_of(admin: HollowCluster) -> str:
     lines = admin.eventually(" leader ", "member", "list").splitlines()
     return next(line.split()[0] for line in lines if " leader " in line)
 
@@ -86,7 +85,7 @@ def about(sink: WebhookSink | MailSink, name: str) -> list[str]:
     return [item.status for item in sink.received if f"{name}: " in item.title]
 
 
-def set_up(admin: Cluster, *sinks: WebhookSink | MailSink) -> None:
+def set_up(admin: HollowCluster, *sinks: WebhookSink | MailSink) -> None:
     admin.run("alerts", "configure", "--fire-after=2s", "--resolve-after=2s")
     for sink in sinks:
         admin.run("alerts", "add", sink.url, "--no-test")
@@ -99,7 +98,7 @@ def stays_silent(sink: WebhookSink) -> bool:
 
 
 @contextlib.contextmanager
-def during_delivery(admin: Cluster, hook: WebhookSink, name: str) -> Iterator[str]:
+def during_delivery(admin: HollowCluster, hook: WebhookSink, name: str) -> Iterator[str]:
     """Yield the leader's name while the webhook has a new alert, but has not answered."""
     hook.answers.clear()
     declare_receiver(admin, name)

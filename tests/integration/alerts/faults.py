@@ -28,8 +28,8 @@ from tests.integration.observability.failures import (
     shell,
     visited,
 )
-from tests.machines.light.clusters import HOLDFAST, Cluster
 from tests.machines.light.federations import ClusterPair
+from tests.support.cluster import HOLDFAST, Cluster
 
 DAY_S = 86400
 CAUSES = {failure.path: failure.cause for failure in failures.FAILURES} | {

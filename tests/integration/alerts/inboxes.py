@@ -6,9 +6,9 @@ import contextlib
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 
-from tests.alert_sinks import MailSink, ReceivedAlert, WebhookSink
-from tests.machines.light.clusters import Cluster
-from tests.waiting import until
+from tests.support.alert_sinks import MailSink, ReceivedAlert, WebhookSink
+from tests.support.cluster import Cluster
+from tests.support.waiting import until
 
 FIRING, RESOLVED = "firing", "resolved"
 WAIT_S = 360

@@ -18,12 +18,12 @@ import pytest
 from holdfast.control.planning.overview.survey import WARM_UP_S
 from tests.integration.alerts import faults
 from tests.integration.alerts.inboxes import FIRING, RESOLVED, AlertInboxes, inboxes, path_of
-from tests.integration.cluster.test_control_nodes import leader, pid_of
 from tests.integration.observability.failures import LOST_NODE
-from tests.machines.light.clusters import Cluster
 from tests.machines.light.disks import small_disk
 from tests.machines.light.federations import federated_pair
-from tests.waiting import until
+from tests.support.cluster import Cluster
+from tests.support.control_nodes import leader, pid_of
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1500)]
 

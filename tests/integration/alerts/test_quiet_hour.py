@@ -17,7 +17,6 @@ import pytest
 from holdfast.api.objects import rollouts
 from tests.integration.alerts.faults import apply
 from tests.integration.alerts.inboxes import FIRING, WAIT_S, inboxes
-from tests.integration.applications.test_rollouts import GatewayClients
 from tests.integration.observability.failures import (
     IMAGE,
     Manifest,
@@ -27,8 +26,9 @@ from tests.integration.observability.failures import (
     service,
     shell,
 )
-from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST, Cluster, cluster
+from tests.support.gateway_clients import GatewayClients
+from tests.support.waiting import until
 
 LENGTH_S = 60 * float(os.environ.get("HOLDFAST_QUIET_MINUTES", "60"))
 PAUSE_S = 10

@@ -7,7 +7,7 @@ import shlex
 
 import pytest
 
-from tests.integration.ansible.test_tutorial import after_tutorial
+from tests.integration.ansible.tutorial import after_tutorial
 from tests.machines import images
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]

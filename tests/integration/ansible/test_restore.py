@@ -10,7 +10,7 @@ import yaml
 
 from tests.integration.ansible.playbooks import bundle, holdfast, run_playbook
 from tests.machines import sets
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 

@@ -13,7 +13,7 @@ import pytest
 from tests.integration.ansible.playbooks import PLAYBOOK_S, PlaybookResult, run_playbook
 from tests.machines import packages, sets
 from tests.machines.sets import Machines
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 

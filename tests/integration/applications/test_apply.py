@@ -10,9 +10,9 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import yaml
 
-from tests.integration.cluster.test_control_nodes import pid_of
-from tests.machines.light.clusters import HOLDFAST, Cluster, cluster, node_address
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST, Cluster, cluster, node_address
+from tests.support.control_nodes import pid_of
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

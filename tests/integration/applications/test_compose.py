@@ -17,12 +17,12 @@ from pathlib import Path
 import pytest
 
 from holdfast.runtime.images.archive import LayerEntry
-from tests.busybox import static_busybox
 from tests.features.compose import corpus
 from tests.machines.light import public_images
-from tests.machines.light.clusters import HOLDFAST, Cluster, cluster, node_address
 from tests.machines.light.public_images import RECIPES, Recipe
-from tests.waiting import until
+from tests.support.busybox import static_busybox
+from tests.support.cluster import HOLDFAST, Cluster, cluster, node_address
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from tests.machines.light.clusters import Cluster, cluster
+from tests.support.cluster import Cluster, cluster
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
 

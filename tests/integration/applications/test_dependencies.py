@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from tests.machines.light.clusters import cluster
-from tests.waiting import until
+from tests.support.cluster import cluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

@@ -7,8 +7,8 @@ import subprocess
 import pytest
 
 from tests.machines.light import public_images
-from tests.machines.light.clusters import HOLDFAST, cluster
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST, cluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.machines.light.clusters import cluster
-from tests.waiting import until
+from tests.support.cluster import cluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

@@ -20,10 +20,10 @@ from holdfast.api.client import Client, Write, WriteVerb
 from holdfast.api.core.v1 import core_pb2
 from holdfast.api.errors import ApiError, Reason
 from tests.machines.claims import claim
-from tests.machines.light.clusters import HOLDFAST, Cluster
 from tests.machines.light.disks import small_disk
 from tests.machines.namespaces import Namespace
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST, Cluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
 
@@ -33,7 +33,7 @@ NODES = 2
 HOST = "host"
 
 
-class HollowCluster(Cluster):
+class BackupCluster(Cluster):
     """A cluster started by `up --runtime hollow`. Several of them can share one test machine.
 
     Hollow nodes simulate their containers, as in Kubemark.
@@ -66,8 +66,8 @@ def test_dir() -> Iterator[Path]:
 
 
 @contextlib.contextmanager
-def hollow_cluster(data_dir: Path, port: int = 6444) -> Iterator[HollowCluster]:
-    cluster = HollowCluster(Namespace(data_dir.parent.name, HOST), data_dir, port)
+def hollow_cluster(data_dir: Path, port: int = 6444) -> Iterator[BackupCluster]:
+    cluster = BackupCluster(Namespace(data_dir.parent.name, HOST), data_dir, port)
     try:
         yield cluster
     finally:
@@ -77,7 +77,7 @@ def hollow_cluster(data_dir: Path, port: int = 6444) -> Iterator[HollowCluster]:
 
 
 @pytest.fixture(scope="module")
-def large() -> Iterator[HollowCluster]:
+def large() -> Iterator[BackupCluster]:
     """Yield a cluster with 40 MB of ConfigMaps, so that a test can interrupt its backup midway."""
     with claim() as directory:
         home = Namespace(directory.name, HOST)
@@ -89,7 +89,7 @@ def large() -> Iterator[HollowCluster]:
             yield cluster
 
 
-async def _enlarge(cluster: HollowCluster) -> None:
+async def _enlarge(cluster: BackupCluster) -> None:
     async with cluster.connect() as client:
         for number in range(40):
             message = config_map(number)
@@ -98,7 +98,7 @@ async def _enlarge(cluster: HollowCluster) -> None:
 
 
 @pytest.fixture
-def old(large: HollowCluster) -> HollowCluster:
+def old(large: BackupCluster) -> BackupCluster:
     """Return the large cluster, the source of the backups, once it serves.
 
     An earlier test may have killed its control node.
@@ -132,7 +132,7 @@ async def write_continuously(
             enough_written.set()
 
 
-async def save_under_writes(old: HollowCluster, file: Path) -> tuple[list[tuple[str, int]], int]:
+async def save_under_writes(old: BackupCluster, file: Path) -> tuple[list[tuple[str, int]], int]:
     """Save a backup during writes. Return all the writes, and how many preceded the backup."""
     async with old.connect() as client:
         written: list[tuple[str, int]] = []
@@ -228,7 +228,7 @@ async def test_restore_of_a_backup_taken_under_writes(test_dir: Path) -> None:
 
 
 def test_a_running_or_stopped_cluster_is_not_overwritten(
-    old: HollowCluster, tmp_path: Path
+    old: BackupCluster, tmp_path: Path
 ) -> None:
     file = tmp_path / "cluster.backup"
     old.holdfast("backup", "save", str(file))
@@ -243,7 +243,7 @@ def test_a_running_or_stopped_cluster_is_not_overwritten(
     assert len(old.holdfast("get", "nodes").splitlines()) == NODES + 1
 
 
-def test_interrupted_save_keeps_the_previous_backup(old: HollowCluster, tmp_path: Path) -> None:
+def test_interrupted_save_keeps_the_previous_backup(old: BackupCluster, tmp_path: Path) -> None:
     file = tmp_path / "cluster.backup"
     old.holdfast("backup", "save", str(file))
     content = file.read_bytes()
@@ -272,7 +272,7 @@ def test_interrupted_save_keeps_the_previous_backup(old: HollowCluster, tmp_path
     assert list(tmp_path.iterdir()) == [file]
 
 
-def suspend_a_save(old: HollowCluster, file: Path) -> subprocess.Popen[str]:
+def suspend_a_save(old: BackupCluster, file: Path) -> subprocess.Popen[str]:
     """Return a `backup save` over `file` that is stopped within the first quarter of its data.
 
     A save that got further before the signal arrived is undone, and another one is started.
@@ -310,7 +310,7 @@ def suspend_a_save(old: HollowCluster, file: Path) -> subprocess.Popen[str]:
         file.write_bytes(content)
 
 
-def test_full_disk_gives_a_one_line_error(old: HollowCluster, tmp_path: Path) -> None:
+def test_full_disk_gives_a_one_line_error(old: BackupCluster, tmp_path: Path) -> None:
     file = tmp_path / "a"
     old.holdfast("backup", "save", str(file))
     with small_disk(tmp_path / "disk", 1) as disk:

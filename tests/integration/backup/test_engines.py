@@ -28,8 +28,8 @@ from holdfast.control.store.engine import Engine, ExpiredError
 from holdfast.control.store.etcd.engine import EtcdEngine
 from holdfast.control.store.etcd.target import parse
 from holdfast.control.store.replicated.loader import InitialState
-from tests.control.registry.world import world
 from tests.integration.store.etcd_servers import EtcdServers
+from tests.support.registry import registry_lab
 
 pytestmark = pytest.mark.integration
 
@@ -97,7 +97,7 @@ async def test_etcd_backup_is_restored_into_the_embedded_engine(etcd: str, tmp_p
     assert summary.objects == len(rows)
     result = restore(file, tmp_path / "new", InitialState("test", 5, (5,)))
     assert (result.objects, result.old_id, result.revision) == (len(rows), "theirs", revision + GAP)
-    async with world(tmp_path / "new/control", booted=False) as env:
+    async with registry_lab(tmp_path / "new/control", booted=False) as env:
         assert [row for name in RESOURCES for row in env.engine.rows(name)] == rows
         with pytest.raises(ExpiredError):
             await env.engine.history(revision, 10)

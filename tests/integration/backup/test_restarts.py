@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.machines.light.clusters import cluster
+from tests.support.cluster import cluster
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
 HOLLOW = ("--runtime", "hollow", "--nodes", "1")

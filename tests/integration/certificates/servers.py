@@ -22,8 +22,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
 from holdfast.api.tls import keys
-from tests.ports import free_ports
-from tests.waiting import until
+from tests.support.ports import free_ports
+from tests.support.waiting import until
 
 ZONE = "example.test"
 TSIG_SECRET = base64.b64encode(bytes(range(32))).decode()

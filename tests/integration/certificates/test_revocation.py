@@ -17,9 +17,9 @@ from holdfast.api.tls import keys
 from holdfast.control.features.gateway.certificates.status import CertificateState
 from tests.features.gateway.certificates.cluster import ACME, certificate_world
 from tests.integration.certificates import servers
+from tests.integration.certificates.dns_lab import SHOP, ZONES, DnsLab
 from tests.integration.certificates.servers import AcmeServer, NameServer
-from tests.integration.certificates.test_dns01 import SHOP, ZONES, DnsLab
-from tests.ports import free_ports
+from tests.support.ports import free_ports
 
 pytestmark = [
     pytest.mark.integration,

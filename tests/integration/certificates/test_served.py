@@ -23,9 +23,9 @@ from holdfast.control.features.gateway.certificates.issuers import SETTINGS_NAME
 from tests.features.gateway.controllers.ingress.cluster import Tree, ingress, secret, service
 from tests.integration.certificates import servers
 from tests.integration.certificates.servers import ZONE
-from tests.machines.light.clusters import HOLDFAST
 from tests.machines.light.federations import ClusterPair, MemberHost, federated_pair
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1500)]
 

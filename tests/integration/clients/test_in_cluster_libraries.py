@@ -14,9 +14,9 @@ from pathlib import Path
 import pytest
 
 from tests.clients import kubectl
-from tests.machines.light.clusters import Cluster
 from tests.machines.namespaces import ROOT
-from tests.waiting import until
+from tests.support.cluster import Cluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 PROGRAMS = ROOT / "tests/clients/programs"

@@ -17,8 +17,8 @@ from typing import NamedTuple
 import pytest
 
 from tests.clients import kubectl
-from tests.machines.light.clusters import Cluster, cluster
-from tests.waiting import until
+from tests.support.cluster import Cluster, cluster
+from tests.support.waiting import until
 
 HERE = Path(__file__).parent
 MANIFESTS = HERE / "manifests"

@@ -17,13 +17,13 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.integration.cluster.test_control_nodes import pid_of
 from tests.machines.bridges import Bridge
 from tests.machines.claims import claim
-from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
 from tests.machines.light.programs import Program
 from tests.machines.namespaces import Namespace
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST, Cluster, cluster
+from tests.support.control_nodes import pid_of
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
 

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import pytest
 
-from tests.machines.light.clusters import Cluster
 from tests.machines.light.examples import run_example
-from tests.waiting import until
+from tests.support.cluster import Cluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
 

@@ -22,8 +22,8 @@ import pytest
 
 from holdfast.api import kubeconfig
 from holdfast.control.access.ca import CertificateLifetimes, open_ca
-from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
-from tests.waiting import UNTIL_S, until
+from tests.support.cluster import HOLDFAST, Cluster, cluster
+from tests.support.waiting import UNTIL_S, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
 

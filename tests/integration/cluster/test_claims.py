@@ -14,8 +14,8 @@ from typing import Any
 import pytest
 
 from tests.machines.light import examples
-from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST, Cluster, cluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 DATA_PATH = "/var/lib/postgresql"

@@ -18,7 +18,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.cluster.test_control_nodes import (
+from tests.integration.store.etcd_servers import EtcdServers
+from tests.machines.light.programs import Program
+from tests.support.cluster import Cluster, cluster
+from tests.support.control_nodes import (
     HOLLOW,
     WEB,
     leader,
@@ -28,10 +31,7 @@ from tests.integration.cluster.test_control_nodes import (
     signal_during_writes,
     untouched,
 )
-from tests.integration.store.etcd_servers import EtcdServers
-from tests.machines.light.clusters import Cluster, cluster
-from tests.machines.light.programs import Program
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 

@@ -13,9 +13,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.cluster.test_control_nodes import leader, pid_of
-from tests.machines.light.clusters import Cluster, cluster, node_address
-from tests.waiting import until
+from tests.support.cluster import Cluster, cluster, node_address
+from tests.support.control_nodes import leader, pid_of
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.integration
 

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.machines.light.clusters import HOLDFAST, Cluster
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST, Cluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 NAMESPACE = "deleted-claims"

@@ -16,8 +16,8 @@ from pathlib import Path
 import pytest
 
 from holdfast.cli.cluster import settings
-from tests.machines.light.clusters import cluster
-from tests.waiting import until
+from tests.support.cluster import cluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 

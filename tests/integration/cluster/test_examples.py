@@ -11,9 +11,9 @@ import re
 
 import pytest
 
-from tests.machines.light.clusters import HOLDFAST, Cluster
 from tests.machines.light.examples import command, import_images, run_example
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST, Cluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 

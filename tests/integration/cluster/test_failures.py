@@ -14,10 +14,10 @@ from typing import Any
 
 import pytest
 
-from tests.machines.light.clusters import HOLDFAST, Cluster, cluster, haproxy_pids, node_address
 from tests.machines.light.services import wait_for_backends
 from tests.machines.namespaces import ROOT
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST, Cluster, cluster, haproxy_pids, node_address
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
 

@@ -17,10 +17,10 @@ import pytest
 
 from holdfast.cli.cluster import network, settings
 from holdfast.runtime.images import archive
-from tests.busybox import static_busybox
-from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
 from tests.machines.light.programs import Program
-from tests.waiting import until
+from tests.support.busybox import static_busybox
+from tests.support.cluster import HOLDFAST, Cluster, cluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
 

@@ -9,7 +9,7 @@ import sys
 
 import pytest
 
-from tests.machines.light.clusters import Cluster
+from tests.support.cluster import Cluster
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
 POD = """

@@ -26,7 +26,7 @@ from tests.machines.bridges import Bridge
 from tests.machines.claims import claim
 from tests.machines.leftovers import remove_cgroups
 from tests.machines.namespaces import ROOT, Namespace
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
 

@@ -18,8 +18,8 @@ import psutil
 import pytest
 
 from holdfast.control.features.networkpolicy.proxies import LIMIT_S
-from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST, Cluster, cluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

@@ -17,9 +17,9 @@ import pytest
 from holdfast.api import kubeconfig
 from holdfast.api.client import Client
 from holdfast.api.errors import ApiError
-from tests.integration.cluster.test_control_nodes import leader, pid_of, wait_until_caught_up
-from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST, Cluster, cluster
+from tests.support.control_nodes import leader, pid_of, wait_until_caught_up
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
 

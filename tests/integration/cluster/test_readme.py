@@ -2,23 +2,13 @@
 
 from __future__ import annotations
 
-import re
-
 import pytest
 
-from tests.machines.light.clusters import cluster
 from tests.machines.light.examples import command
-from tests.machines.namespaces import ROOT
+from tests.support.cluster import cluster
+from tests.support.readme import tour
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
-
-
-def tour() -> list[str]:
-    """Return the commands of the README's tour, in order."""
-    text = (ROOT / "README.md").read_text()
-    section = text.split("## A tour")[1].split("\n## ")[0]
-    blocks = re.findall(r"```sh\n(.*?)```", section, re.DOTALL)
-    return [line for block in blocks for line in block.splitlines() if line.strip()]
 
 
 def test_the_tour_has_its_commands() -> None:

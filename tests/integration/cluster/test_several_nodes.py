@@ -18,10 +18,10 @@ import pytest
 
 from holdfast.cli.cluster import network
 from holdfast.cli.cluster.settings import LocalClusterSettings
-from tests.machines.light.clusters import Cluster, cluster
 from tests.machines.light.services import wait_for_backends
 from tests.machines.namespaces import ROOT, Namespace
-from tests.waiting import until
+from tests.support.cluster import Cluster, cluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
 

@@ -15,9 +15,9 @@ from pathlib import Path
 import pytest
 
 from holdfast.runtime.images.archive import ImageConfig, LayerEntry, build
-from tests.machines.light.clusters import HOLDFAST, Cluster
 from tests.machines.namespaces import ROOT
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST, Cluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
 BASH = "localhost/bash:1"

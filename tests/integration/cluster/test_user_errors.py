@@ -10,9 +10,9 @@ import subprocess
 
 import pytest
 
-from tests.machines.light.clusters import assert_no_network, cluster
 from tests.machines.light.services import wait_for_backends
 from tests.machines.namespaces import ROOT
+from tests.support.cluster import assert_no_network, cluster
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
 

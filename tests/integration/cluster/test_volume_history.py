@@ -8,34 +8,13 @@ import shutil
 
 import pytest
 
-from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST, Cluster, cluster
+from tests.support.manifests import NOTES, READ_NOTE, WRITE_NOTE
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
 WAIT_S = 120
-NOTES = """{
-  "apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "notes"},
-  "spec": {
-    "selector": {"matchLabels": {"app": "notes"}},
-    "volumeClaimTemplates": [{
-      "metadata": {"name": "data"},
-      "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "10Mi"}}}
-    }],
-    "template": {
-      "metadata": {"labels": {"app": "notes"}},
-      "spec": {
-        "terminationGracePeriodSeconds": 1,
-        "containers": [{
-          "name": "main", "image": "localhost/holdfast-demo:1",
-          "volumeMounts": [{"name": "data", "mountPath": "/data"}]
-        }]
-      }
-    }
-  }
-}"""
-WRITE_NOTE = ("exec", "notes-0", "--", "sh", "-c", "echo kept >/data/note")
-READ_NOTE = ("exec", "notes-0", "--", "cat", "/data/note")
 
 
 def problems(lab: Cluster) -> dict[str, dict]:

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.machines.light.clusters import Cluster
-from tests.waiting import eventually
+from tests.support.cluster import Cluster
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 

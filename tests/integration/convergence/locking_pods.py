@@ -13,8 +13,8 @@ from typing import Any
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.runtime import containerd
 from holdfast.runtime.images import archive
-from tests.busybox import static_busybox
 from tests.integration.node.harness import ScenarioCluster, container, pod
+from tests.support.busybox import static_busybox
 
 IMAGE = "localhost/holding:1"
 _APPLETS = ("sh", "sleep", "echo", "true")

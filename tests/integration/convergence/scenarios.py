@@ -15,13 +15,13 @@ import sys
 from pathlib import Path
 
 from holdfast.runtime.images import archive
-from tests.busybox import static_busybox
 from tests.integration.convergence import storm
 from tests.integration.convergence.flaky_registry import registry
 from tests.integration.convergence.nursery import FastRestartCluster
 from tests.integration.node import scenarios
 from tests.integration.node.harness import container, pod, ready
 from tests.machines.light import disks
+from tests.support.busybox import static_busybox
 
 
 async def agent_killed_repeatedly(world: FastRestartCluster) -> None:

@@ -22,21 +22,14 @@ from holdfast.api.tls import certificates, token_lifetimes
 from holdfast.cli.features.machines.layout import NODE_DIR
 from tests.integration.lifecycle.clusters import FIRST, WAIT_S, InstalledCluster
 from tests.machines import packages, sets
-from tests.waiting import until
+from tests.support.shifted_clocks import ENVIRONMENT, LIBRARY, OFFSET
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
 
 DAY_S = 86400
 CONTROL = ("control-1", "control-2", "control-3")
 REMOVED = "node-1"
-LIBRARY, OFFSET = "/usr/local/lib/libfaketime.so", "/etc/faketimerc"
-ENVIRONMENT = (
-    f"LD_PRELOAD={LIBRARY}",
-    "FAKETIME_CACHE_DURATION=1",
-    "FAKETIME_DONT_FAKE_MONOTONIC=1",
-    "FAKETIME_FORCE_MONOTONIC_FIX=0",
-    "NO_FAKE_STAT=1",
-)
 
 
 class TimeShiftedCluster(InstalledCluster):

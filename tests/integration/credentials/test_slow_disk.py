@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from holdfast.api import machine_identity
-from tests.machines.light.clusters import cluster, node_address
-from tests.waiting import until
+from tests.support.cluster import cluster, node_address
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
 

@@ -13,8 +13,8 @@ import pytest
 from playwright.sync_api import Browser, expect
 
 from tests.machines.light.browsers import BrowserTab, browser_tab, chromium
-from tests.machines.light.clusters import HOLDFAST, Cluster, cluster, node_address
 from tests.machines.namespaces import ROOT
+from tests.support.cluster import HOLDFAST, Cluster, cluster, node_address
 
 ROLLOUT_S = 360
 

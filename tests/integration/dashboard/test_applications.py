@@ -10,8 +10,8 @@ from playwright.sync_api import expect
 from tests.integration.dashboard.conftest import ROLLOUT_S
 from tests.integration.dashboard.tabs import row
 from tests.machines.light.browsers import browser_tab
-from tests.machines.light.clusters import HOLDFAST
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

@@ -8,9 +8,9 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from playwright.sync_api import expect
 
-from tests.cli import harness
 from tests.integration.dashboard.tabs import in_thread, row, tab_of, threaded
 from tests.machines.light.browsers import chromium
+from tests.support import hollow_cluster
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 
@@ -25,7 +25,7 @@ DELAY_ACTIONS = """() => {
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
-    starting = harness.cluster(tmp_path_factory.mktemp("cluster"))
+    starting = hollow_cluster.hollow_cluster(tmp_path_factory.mktemp("cluster"))
     with ThreadPoolExecutor(1) as thread, contextlib.ExitStack() as stack:
         yield thread.submit(stack.enter_context, starting).result()
 

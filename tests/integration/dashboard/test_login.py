@@ -12,11 +12,11 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import expect
 
-from tests import issuer as issuers
-from tests.cli import harness
 from tests.machines.light.browsers import BrowserTab
-from tests.machines.light.clusters import HOLDFAST, Cluster
-from tests.waiting import until
+from tests.support import hollow_cluster
+from tests.support import issuer as issuers
+from tests.support.cluster import HOLDFAST, Cluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 
@@ -73,7 +73,9 @@ def test_oidc_leads_back_to_the_requested_page(
         flags += ["--oidc-username-claim=email", f"--oidc-ca-file={tmp_path}/oidc-ca.pem"]
         # The harness runs an event loop, and Playwright's already runs in this thread.
         with ThreadPoolExecutor(1) as thread, contextlib.ExitStack() as stack:
-            other = thread.submit(stack.enter_context, harness.cluster(tmp_path, *flags)).result()
+            other = thread.submit(
+                stack.enter_context, hollow_cluster.hollow_cluster(tmp_path, *flags)
+            ).result()
             address = f"https://127.0.0.1:{other.port - 1}/dashboard/#/resources"
             visitor.page.goto(address)
             visitor.page.get_by_role("button", name="Sign in with 127.0.0.1").click()

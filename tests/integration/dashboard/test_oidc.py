@@ -9,9 +9,9 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from playwright.sync_api import expect, sync_playwright
 
-from tests import issuer as issuers
-from tests.cli import harness
 from tests.machines.light.browsers import CHROMIUM, TIMEOUT_MS, browser_tab
+from tests.support import hollow_cluster
+from tests.support import issuer as issuers
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 
@@ -53,7 +53,7 @@ def test_sign_in_with_oidc(tmp_path, tmp_path_factory):
         (tmp_path / "issuer-ca.pem").write_text(issuer.ca)
         flags = [f"--oidc-issuer-url={issuer.url}", f"--oidc-client-id={issuers.CLIENT}"]
         flags += [f"--oidc-ca-file={tmp_path / 'issuer-ca.pem'}", "--oidc-username-claim=email"]
-        cluster = stack.enter_context(harness.cluster(tmp_path, *flags))
+        cluster = stack.enter_context(hollow_cluster.hollow_cluster(tmp_path, *flags))
         cluster.run("create", "configmap", "settings")
         cluster.run("apply", "-f", "-", stdin=BINDING)
         tab = stack.enter_context(local_tab())
@@ -80,7 +80,7 @@ def test_sign_in_with_oidc(tmp_path, tmp_path_factory):
 @in_own_thread
 def test_sign_in_through_the_proxy(tmp_path):
     with (
-        harness.cluster(tmp_path) as cluster,
+        hollow_cluster.hollow_cluster(tmp_path) as cluster,
         cluster.process("dashboard", "--proxy", "--port=0") as proxy,
         contextlib.ExitStack() as stack,
     ):

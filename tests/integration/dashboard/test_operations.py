@@ -10,11 +10,11 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from playwright.sync_api import expect
 
-from tests.alert_sinks import WebhookSink
-from tests.cli import harness
 from tests.integration.dashboard.tabs import confirm, in_thread, row, tab_of, tap, threaded
 from tests.machines.light.browsers import browser_tab, chromium
-from tests.waiting import until
+from tests.support import hollow_cluster
+from tests.support.alert_sinks import WebhookSink
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 
@@ -51,7 +51,7 @@ def cluster(tmp_path):
     # The control node's machine then counts as installed. Nothing performs its requests.
     (tmp_path / "machine/requests").mkdir(parents=True)
     with ThreadPoolExecutor(1) as thread, contextlib.ExitStack() as stack:
-        yield thread.submit(stack.enter_context, harness.cluster(tmp_path)).result()
+        yield thread.submit(stack.enter_context, hollow_cluster.hollow_cluster(tmp_path)).result()
 
 
 def add_receiver(tab, button, url):

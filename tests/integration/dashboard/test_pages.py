@@ -8,7 +8,7 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.machines.light.browsers import BrowserTab
-from tests.machines.light.clusters import Cluster
+from tests.support.cluster import Cluster
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

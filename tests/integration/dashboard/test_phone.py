@@ -9,7 +9,7 @@ from playwright.sync_api import expect
 
 from tests.integration.dashboard.tabs import confirm, row, tap
 from tests.machines.light.browsers import ORIGIN, browser_tab
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

@@ -8,9 +8,9 @@ import pytest
 from playwright.sync_api import expect
 
 from holdfast.api.features.storagepool.pools import NODE_FEATURE
-from tests.cli import harness
 from tests.integration.dashboard.tabs import in_thread, row, tab_of, threaded
 from tests.machines.light.browsers import chromium
+from tests.support import hollow_cluster
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 
@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 @threaded
 def test_the_page_follows_a_new_pool(tmp_path):
     status = json.dumps({"status": {"declaredFeatures": [NODE_FEATURE]}})
-    with harness.cluster(tmp_path) as cluster:
+    with hollow_cluster.hollow_cluster(tmp_path) as cluster:
         for name in "abc":
             node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}}
             cluster.run("create", "-f", "-", stdin=json.dumps(node))

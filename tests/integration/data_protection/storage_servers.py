@@ -12,8 +12,8 @@ from typing import NamedTuple
 from minio.credentials import AssumeRoleProvider
 
 from tests.clients import conda
-from tests.ports import free_ports
-from tests.waiting import until
+from tests.support.ports import free_ports
+from tests.support.waiting import until
 
 S3_CREDENTIALS = {"AWS_ACCESS_KEY_ID": b"tester", "AWS_SECRET_ACCESS_KEY": b"s3-secret-of-the-test"}
 START_S = 120

@@ -19,38 +19,15 @@ from holdfast.api.client import Client
 from holdfast.api.features.backups import client as service
 from tests.cli import objects
 from tests.cli.advice import follow_advice
-from tests.cli.commands.test_namespace_users import BINDING
-from tests.cli.harness import Cluster, cluster
-from tests.ports import free_ports
-from tests.waiting import until
+from tests.integration.data_protection.applications import CLAIM, addition
+from tests.support.hollow_cluster import HollowCluster, hollow_cluster
+from tests.support.manifests import BINDING
+from tests.support.ports import free_ports
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
 
 WAIT_S = 600
-CLAIM = """apiVersion: v1
-kind: PersistentVolume
-metadata:
-  name: {name}
-  annotations:
-    pv.kubernetes.io/provisioned-by: holdfast.dev/local
-    holdfast.dev/directory: Created
-spec:
-  accessModes: [ReadWriteOnce]
-  capacity: {{storage: 1Gi}}
-  local: {{path: {name}}}
-  nodeAffinity:
-    required:
-      nodeSelectorTerms: [{{matchFields: [{{key: metadata.name, operator: In, values: [{node}]}}]}}]
----
-apiVersion: v1
-kind: PersistentVolumeClaim
-metadata: {{name: {name}}}
-spec:
-  accessModes: [ReadWriteOnce]
-  resources: {{requests: {{storage: 1Gi}}}}
-  storageClassName: ""
-  volumeName: {name}
-"""
 
 
 @pytest.fixture(scope="module")
@@ -59,9 +36,9 @@ def metrics_port() -> int:
 
 
 @pytest.fixture(scope="module")
-def shared(tmp_path_factory: pytest.TempPathFactory, metrics_port: int) -> Iterator[Cluster]:
+def shared(tmp_path_factory: pytest.TempPathFactory, metrics_port: int) -> Iterator[HollowCluster]:
     directory = tmp_path_factory.mktemp("backups")
-    with cluster(directory, "--metrics-port", str(metrics_port)) as instance:
+    with hollow_cluster(directory, "--metrics-port", str(metrics_port)) as instance:
         instance.run("apply", "-f", "-", stdin=objects.SECRET)
         viewer = BINDING.format(user="viewer", kind="ClusterRole", role="view")
         instance.run("apply", "-f", "-", stdin=viewer)
@@ -69,7 +46,7 @@ def shared(tmp_path_factory: pytest.TempPathFactory, metrics_port: int) -> Itera
 
 
 @pytest.fixture
-def lab(shared: Cluster, tmp_path: Path) -> Iterator[Cluster]:
+def lab(shared: HollowCluster, tmp_path: Path) -> Iterator[HollowCluster]:
     """Yield the cluster with the new repository "main"."""
     (tmp_path / "password").write_text("right")
     shared.run(*addition(tmp_path))
@@ -78,16 +55,13 @@ def lab(shared: Cluster, tmp_path: Path) -> Iterator[Cluster]:
     shared.run("delete", "backups,backupschedules", "--all")
 
 
-def addition(directory: Path, name: str = "main") -> tuple[str, ...]:
-    password = f"--password-file={directory / 'password'}"
-    return "backup", "repository", "add", name, str(directory / "repository"), password
-
-
-def items(lab: Cluster, resource: str) -> list[Any]:
+def items(lab: HollowCluster, resource: str) -> list[Any]:
     return list(json.loads(lab.run("get", resource, "-o", "json"))["items"])
 
 
-def test_backups_are_found_again_but_only_with_the_password(lab: Cluster, tmp_path: Path) -> None:
+def test_backups_are_found_again_but_only_with_the_password(
+    lab: HollowCluster, tmp_path: Path
+) -> None:
     lab.run("backup", "create", "first")
     lab.run("backup", "repository", "remove", "main")
     until(lambda: not items(lab, "backups"), "the Backup object is removed", WAIT_S)
@@ -102,7 +76,7 @@ def test_backups_are_found_again_but_only_with_the_password(lab: Cluster, tmp_pa
     assert "no writable repository" in lab.refused("backup", "create")
 
 
-def test_a_tenant_reads_only_what_they_may_list(lab: Cluster) -> None:
+def test_a_tenant_reads_only_what_they_may_list(lab: HollowCluster) -> None:
     lab.run("backup", "create", "whole")
     assert "<cluster>" not in lab.run("--as=viewer", "backup", "list")
     assert "whole" not in lab.run("--as=nobody", "backup", "list")
@@ -121,8 +95,8 @@ def test_a_tenant_reads_only_what_they_may_list(lab: Cluster) -> None:
     assert "secrets" in {item.resource for item in replies[-1].withheld}
 
 
-def test_a_team_has_a_schedule_of_its_own(lab: Cluster, tmp_path: Path) -> None:
-    def user(name: str, role: str = "edit") -> Cluster:
+def test_a_team_has_a_schedule_of_its_own(lab: HollowCluster, tmp_path: Path) -> None:
+    def user(name: str, role: str = "edit") -> HollowCluster:
         lab.run("user", "add", name, "-n", "shop", f"--role={role}", f"--file={tmp_path / name}")
         return dataclasses.replace(lab, kubeconfig=tmp_path / name, namespace="shop")
 
@@ -153,7 +127,7 @@ def test_a_team_has_a_schedule_of_its_own(lab: Cluster, tmp_path: Path) -> None:
     until(lambda: not items(lab, "backupschedules"), "the schedule is deleted", WAIT_S)
 
 
-def test_the_copy_of_a_site_never_gets_the_hosts_of_its_original(lab: Cluster) -> None:
+def test_the_copy_of_a_site_never_gets_the_hosts_of_its_original(lab: HollowCluster) -> None:
     sites, staging = lab.inside("sites"), lab.inside("sites-staging")
     deploy = ("deploy", "--issuer=cluster-ca", "--timeout=5s")  # No gateway makes a host ready.
     for name in ("blog", "wiki"):
@@ -171,7 +145,7 @@ def test_the_copy_of_a_site_never_gets_the_hosts_of_its_original(lab: Cluster) -
     lab.run("delete", "namespace", "sites", "sites-staging", "--wait=false")
 
 
-def test_a_schedule_takes_and_expires_backups(lab: Cluster, tmp_path: Path) -> None:
+def test_a_schedule_takes_and_expires_backups(lab: HollowCluster, tmp_path: Path) -> None:
     lab.run("backup", "schedule", "often", "--cron=@every 1s", "--keep=1", "-n", "default")
     until(lambda: bool(items(lab, "backups")), "a backup is created", WAIT_S)
     first = items(lab, "backups")[0]["metadata"]["name"]
@@ -182,7 +156,7 @@ def test_a_schedule_takes_and_expires_backups(lab: Cluster, tmp_path: Path) -> N
     assert "its newest good backup is often-" in lab.run("why", "backupschedule/often")
 
 
-def test_a_misspelled_schedule_gets_warnings(lab: Cluster) -> None:
+def test_a_misspelled_schedule_gets_warnings(lab: HollowCluster) -> None:
     schedule = ("backup", "schedule", "typos", "--cron=@yearly", "--namespaces=default,shpo")
     warnings = lab.attempt(*schedule, "--exclude-claim=default/dta").err
     assert 'namespace "shpo" does not exist' in warnings and '"default"' not in warnings
@@ -190,7 +164,7 @@ def test_a_misspelled_schedule_gets_warnings(lab: Cluster) -> None:
     assert "add --replace" in lab.refused(*schedule)
 
 
-def test_a_restore_warns_of_a_missing_storage_class(lab: Cluster) -> None:
+def test_a_restore_warns_of_a_missing_storage_class(lab: HollowCluster) -> None:
     tenant = lab.inside("classes")
     spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
     claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"}}
@@ -201,7 +175,9 @@ def test_a_restore_warns_of_a_missing_storage_class(lab: Cluster) -> None:
     assert '"fast" does not exist' in lab.attempt(*restore, "--storage-class=standard=fast").err
 
 
-def test_damage_is_found_and_reported(lab: Cluster, tmp_path: Path, metrics_port: int) -> None:
+def test_damage_is_found_and_reported(
+    lab: HollowCluster, tmp_path: Path, metrics_port: int
+) -> None:
     lab.run("backup", "schedule", "rare", "--cron=@yearly")
     lab.run("backup", "create", "victim", "--from-schedule=rare")
     assert "is intact" in lab.run("backup", "verify", "victim")
@@ -220,7 +196,7 @@ def test_damage_is_found_and_reported(lab: Cluster, tmp_path: Path, metrics_port
 
 
 def test_a_vanished_repository_is_not_replaced_by_an_empty_one(
-    lab: Cluster, tmp_path: Path
+    lab: HollowCluster, tmp_path: Path
 ) -> None:
     lab.run("backup", "create", "kept", "-n", "default")
     shutil.move(tmp_path / "repository", tmp_path / "unmounted")
@@ -234,7 +210,7 @@ def test_a_vanished_repository_is_not_replaced_by_an_empty_one(
     assert "is intact" in lab.run("backup", "verify", "kept")
 
 
-def test_a_claim_that_cannot_be_read_fails_the_backup_unless_excluded(lab: Cluster) -> None:
+def test_a_claim_that_cannot_be_read_fails_the_backup_unless_excluded(lab: HollowCluster) -> None:
     tenant, node = lab.inside("claims"), items(lab, "nodes")[0]["metadata"]["name"]
     for name, place in (("hollow", node), ("lost", "gone")):
         tenant.run("apply", "-f", "-", stdin=CLAIM.format(name=name, node=place))
@@ -254,7 +230,7 @@ def test_a_claim_that_cannot_be_read_fails_the_backup_unless_excluded(lab: Clust
     tenant.run("delete", "pvc", "--all")
 
 
-def test_a_repository_gets_only_credentials_that_work(lab: Cluster, tmp_path: Path) -> None:
+def test_a_repository_gets_only_credentials_that_work(lab: HollowCluster, tmp_path: Path) -> None:
     secret = ("secret/backup-repository-main", "-n", "kube-system")
     lab.run("delete", "backuprepository/main")
     lab.run(*addition(tmp_path))
@@ -271,7 +247,7 @@ def test_a_repository_gets_only_credentials_that_work(lab: Cluster, tmp_path: Pa
     assert "has no secrets/absent" in lab.refused(*search)
 
 
-def test_a_shipped_crd_returns_with_its_objects_and_changes(lab: Cluster) -> None:
+def test_a_shipped_crd_returns_with_its_objects_and_changes(lab: HollowCluster) -> None:
     crd = "crd/grpcroutes.gateway.networking.k8s.io"
     route = (
         "{apiVersion: gateway.networking.k8s.io/v1, kind: GRPCRoute, metadata: {name: a}, spec: {}}"
@@ -290,14 +266,16 @@ def test_a_shipped_crd_returns_with_its_objects_and_changes(lab: Cluster) -> Non
     lab.run("delete", "grpcroute/a")
 
 
-def test_no_repository_is_created_where_a_mount_is_missing(lab: Cluster, tmp_path: Path) -> None:
+def test_no_repository_is_created_where_a_mount_is_missing(
+    lab: HollowCluster, tmp_path: Path
+) -> None:
     (password := tmp_path / "other").write_text("right")
     addition = ("backup", "repository", "add", "nas", str(tmp_path / "nas/backups"))
     assert "mount the file system" in lab.refused(*addition, f"--password-file={password}")
     assert not (tmp_path / "nas").exists()
 
 
-def test_a_restored_schedule_resumes_as_advised(lab: Cluster) -> None:
+def test_a_restored_schedule_resumes_as_advised(lab: HollowCluster) -> None:
     lab.run("backup", "schedule", "lost", "--cron=@every 24h")
     lab.run("backup", "create", "before")
     lab.run("delete", "backupschedule/lost")

@@ -13,9 +13,9 @@ from typing import Any
 
 import pytest
 
-from tests.integration.cluster.test_control_nodes import leader, pid_of
-from tests.machines.light.clusters import HOLDFAST, Cluster, cluster, node_address
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST, Cluster, cluster, node_address
+from tests.support.control_nodes import leader, pid_of
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
 

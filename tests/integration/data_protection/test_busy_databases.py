@@ -14,8 +14,8 @@ import pytest
 import yaml
 
 from tests.machines.light import public_images
-from tests.machines.light.clusters import HOLDFAST, Cluster, cluster, node_address
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST, Cluster, cluster, node_address
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 

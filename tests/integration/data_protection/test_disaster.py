@@ -19,8 +19,8 @@ from tests.integration.ansible.playbooks import ROOT, bundle, run_playbook
 from tests.integration.data_protection.storage_servers import S3_CREDENTIALS, s3_server
 from tests.machines import sets
 from tests.machines.light import public_images
-from tests.machines.light.clusters import HOLDFAST, cluster, node_address
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST, cluster, node_address
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 

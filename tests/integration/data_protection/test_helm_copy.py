@@ -3,8 +3,8 @@
 import pytest
 
 from tests.clients import conda
-from tests.integration.data_protection.test_restore import get, run
-from tests.machines.light.clusters import cluster
+from tests.integration.data_protection.applications import get, run
+from tests.support.cluster import cluster
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
 

@@ -19,8 +19,8 @@ from pathlib import Path
 import psutil
 import pytest
 
-from tests.machines.light.clusters import HOLDFAST, Cluster, cluster, node_address
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST, Cluster, cluster, node_address
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 

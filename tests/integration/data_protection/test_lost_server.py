@@ -19,8 +19,8 @@ import yaml
 
 from tests.integration.guides.transcripts import PROGRAMS, ReaderShell, blocks, steps
 from tests.machines.light import public_images
-from tests.machines.light.clusters import NODE_ADDRESS, cluster, node_address
-from tests.waiting import until
+from tests.support.cluster import NODE_ADDRESS, cluster, node_address
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 

@@ -11,9 +11,9 @@ import pytest
 
 from holdfast.api.objects.storage import size_limits
 from tests.machines.light import journals
-from tests.machines.light.clusters import HOLDFAST, Cluster, cluster, node_address
 from tests.machines.light.journals import CLAIM, WAIT_S
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST, Cluster, cluster, node_address
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

@@ -11,7 +11,7 @@ from holdfast.api.features.backups.restic import layout
 from holdfast.api.features.backups.restic.failures import ResticCause, ResticError
 from holdfast.api.features.backups.restic.repository import Restic
 from tests.integration.data_protection.storage_servers import Storage, s3_server, sftp_server
-from tests.ports import free_ports
+from tests.support.ports import free_ports
 
 pytestmark = pytest.mark.integration
 

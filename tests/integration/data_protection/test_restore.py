@@ -6,61 +6,13 @@ import signal
 
 import pytest
 
+from tests.integration.data_protection.applications import APPLICATION, WAIT_S, get, run
 from tests.machines.light import public_images
-from tests.machines.light.clusters import HOLDFAST, cluster
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST, cluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 
-WAIT_S = 600
-IMAGE = "localhost/holdfast-demo:1"
-APPLICATION = """
-apiVersion: apiextensions.k8s.io/v1
-kind: CustomResourceDefinition
-metadata: {name: shops.example.com}
-spec:
-  group: example.com
-  scope: Namespaced
-  names: {plural: shops, kind: Shop}
-  versions:
-    - {name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}
----
-{apiVersion: example.com/v1, kind: Shop, metadata: {name: main}}
----
-{apiVersion: v1, kind: ConfigMap, metadata: {name: settings}, data: {color: red}}
----
-apiVersion: v1
-kind: Service
-metadata: {name: db}
-spec: {type: NodePort, selector: {app: db}, ports: [{port: 80, nodePort: 30123}]}
----
-apiVersion: batch/v1
-kind: Job
-metadata: {name: migrate}
-spec:
-  template:
-    spec:
-      restartPolicy: Never
-      containers: [{name: main, image: IMAGE, command: ["true"]}]
----
-apiVersion: apps/v1
-kind: StatefulSet
-metadata: {name: db, annotations: {holdfast.dev/depends-on: job/migrate}}
-spec:
-  selector: {matchLabels: {app: db}}
-  template:
-    metadata: {labels: {app: db}}
-    spec:
-      terminationGracePeriodSeconds: 1
-      containers:
-        - name: main
-          image: IMAGE
-          command: [sh, -c, "echo found: $(cat /data/rows); sleep 9999"]
-          volumeMounts: [{name: data, mountPath: /data}]
-  volumeClaimTemplates:
-    - metadata: {name: data}
-      spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
-""".replace("IMAGE", IMAGE)
 ANN_MAY_EDIT = """
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -78,14 +30,6 @@ spec:
   accessModes: [ReadWriteOnce]
   hostPath: {{path: {path}}}
 """
-
-
-def run(lab, command, stdin=""):
-    return lab.run(HOLDFAST, *command.split(), stdin=stdin, timeout_s=WAIT_S)
-
-
-def get(lab, name, namespace="shop"):
-    return json.loads(run(lab, f"get {name} -n {namespace} -o json"))
 
 
 def assert_application_is_back(lab, namespace):

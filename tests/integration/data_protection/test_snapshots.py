@@ -15,12 +15,12 @@ from holdfast.api.rpc.v1 import volume_tasks_pb2 as tasks
 from holdfast.control.features.volumes.local_driver import RETRY_S, LocalCsiDriver
 from tests.control.controllers.csi.fake_driver import FakeCsiDriver
 from tests.control.controllers.persistentvolume.storage import claim
-from tests.control.planning.test_diagnosis import why
 from tests.features.volumes.snapshots.cluster import SnapshotWorld
 from tests.integration.data_protection import snapshot_scenarios
 from tests.integration.drivers import binaries
-from tests.integration.node.test_agent import run_scenarios
-from tests.integration.node.test_volume_tasks import SOURCE, Node
+from tests.integration.node.volume_nodes import SOURCE, Node
+from tests.support.diagnosis import why
+from tests.support.node_scenarios import run_scenarios
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

@@ -6,9 +6,9 @@ import signal
 
 import pytest
 
-from tests.integration.data_protection.test_restore import APPLICATION, IMAGE, WAIT_S, get, run
-from tests.machines.light.clusters import HOLDFAST, cluster
-from tests.waiting import until
+from tests.integration.data_protection.applications import APPLICATION, IMAGE, WAIT_S, get, run
+from tests.support.cluster import HOLDFAST, cluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 

@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from tests.busybox import static_busybox
+from tests.support.busybox import static_busybox
 
 DOCKERFILE = """\
 FROM scratch

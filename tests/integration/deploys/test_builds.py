@@ -9,8 +9,8 @@ import pytest
 
 from holdfast.cli.features.images import builders, publisher
 from holdfast.cli.features.images.archives import open_archive
-from tests.cli import harness
 from tests.machines.light.docker_daemons import docker_daemon
+from tests.support import hollow_cluster
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
@@ -22,7 +22,7 @@ exec unshare --mount sh -c 'mount -t tmpfs private "$0" && exec "$@"' %s %s "$@"
 
 @pytest.fixture(scope="module")
 def mixed(tmp_path_factory):
-    with harness.cluster(tmp_path_factory.mktemp("builds")) as cluster:
+    with hollow_cluster.hollow_cluster(tmp_path_factory.mktemp("builds")) as cluster:
         for name in "abc":
             node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}}
             cluster.run("create", "-f", "-", stdin=json.dumps(node))

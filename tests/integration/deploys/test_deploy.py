@@ -9,9 +9,9 @@ import signal
 import psutil
 import pytest
 
-from tests.machines.light.clusters import HOLDFAST, cluster
 from tests.machines.light.layered_images import write_image
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST, cluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1500)]
 

@@ -5,8 +5,8 @@ import subprocess
 import pytest
 
 from holdfast.api import kubeconfig
-from tests.cli import harness
 from tests.clients import go_builds
+from tests.support import hollow_cluster
 
 MODULE = "github.com/opencontainers/distribution-spec/conformance"
 VERSION = "v0.0.0-20260831232431-97274622c111"
@@ -19,7 +19,7 @@ OPTIONAL = "API_BLOBS_DELETE API_MANIFESTS_DELETE API_TAGS_DELETE API_REFERRER D
 @pytest.mark.parametrize("workers", [0, 1])
 def test_pull_and_push(tmp_path, workers):
     program = go_builds.build(f"oci-conformance-{VERSION}", f"{MODULE}@{VERSION}") / "conformance"
-    with harness.cluster(tmp_path, f"--api-workers={workers}") as admin:
+    with hollow_cluster.hollow_cluster(tmp_path, f"--api-workers={workers}") as admin:
         admin.run("user", "add", "ci", "-n", "conformance", f"--file={tmp_path}/ci")
         endpoint = kubeconfig.load((tmp_path / "ci",))
         (tmp_path / "ca.crt").write_bytes(endpoint.ca_pem)

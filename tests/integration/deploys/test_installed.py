@@ -11,9 +11,9 @@ import pytest
 from tests.integration.lifecycle import applications
 from tests.integration.lifecycle.clusters import FIRST, WAIT_S, InstalledCluster
 from tests.machines import packages, sets
-from tests.machines.light.clusters import HOLDFAST
 from tests.machines.light.layered_images import write_image
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(2400)]
 

@@ -9,10 +9,10 @@ import zstandard
 
 from holdfast.api.features.images import oci
 from holdfast.runtime.images.ctr import host_architecture
-from tests.busybox import static_busybox
-from tests.machines.light.clusters import cluster
 from tests.machines.light.layered_images import tar_of
-from tests.waiting import until
+from tests.support.busybox import static_busybox
+from tests.support.cluster import cluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.machines.light.clusters import HOLDFAST, cluster, node_address
+from tests.support.cluster import HOLDFAST, cluster, node_address
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

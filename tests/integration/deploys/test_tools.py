@@ -9,8 +9,8 @@ import shlex
 
 import pytest
 
-from tests.machines.light.clusters import HOLDFAST, cluster
 from tests.machines.light.docker_daemons import docker_daemon
+from tests.support.cluster import HOLDFAST, cluster
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

@@ -8,7 +8,7 @@ from functools import partial
 from typing import NamedTuple
 
 from tests.integration.drills.drill import REPORT_S, Drill, DrillOutcome, ProblemReport
-from tests.waiting import until
+from tests.support.waiting import until
 
 
 class NoEffectError(Exception):

@@ -21,7 +21,7 @@ from tests.integration.drills.accidents import Accident, NoEffectError
 from tests.integration.drills.drill import Drill, about_machine
 from tests.integration.drills.owned_paths import DATA, VOLUMES
 from tests.integration.lifecycle.clusters import FIRST
-from tests.waiting import until
+from tests.support.waiting import until
 
 WORKER = "node-1"
 """It has the database."""

@@ -12,7 +12,7 @@ from tests.integration.drills.earlier_copies import WORKER
 from tests.integration.drills.observer import DATABASE_POD
 from tests.integration.drills.owned_paths import DATA
 from tests.integration.lifecycle.clusters import FIRST
-from tests.waiting import until
+from tests.support.waiting import until
 
 
 class ProgramFault(NamedTuple):

@@ -17,10 +17,10 @@ import pytest
 from holdfast.api import times
 from tests.cli.advice import cure, follow_advice, problems
 from tests.cli.federated import federated_clusters
-from tests.cli.harness import Cluster, cluster
-from tests.integration.credentials.test_clock_jumps import ENVIRONMENT
-from tests.integration.data_protection.test_backup_commands import CLAIM, addition
-from tests.waiting import until
+from tests.integration.data_protection.applications import CLAIM, addition
+from tests.support.hollow_cluster import HollowCluster, hollow_cluster
+from tests.support.shifted_clocks import ENVIRONMENT
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 
@@ -77,7 +77,7 @@ spec:
 
 
 class ClockedCluster(NamedTuple):
-    admin: Cluster
+    admin: HollowCluster
     offset: Path
 
     def skip(self, duration_s: int) -> None:
@@ -95,21 +95,21 @@ def clocked(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClockedCluster
     variables = dict(line.split("=") for line in ENVIRONMENT)
     variables["LD_PRELOAD"] = str(next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1")))
     variables["FAKETIME_TIMESTAMP_FILE"] = str(offset)
-    with cluster(directory, environment={**os.environ, **variables}) as admin:
+    with hollow_cluster(directory, environment={**os.environ, **variables}) as admin:
         yield ClockedCluster(admin.inside("team"), offset)
 
 
 @pytest.fixture
-def team(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    with cluster(tmp_path_factory.mktemp("advice")) as admin:
+def team(tmp_path_factory: pytest.TempPathFactory) -> Iterator[HollowCluster]:
+    with hollow_cluster(tmp_path_factory.mktemp("advice")) as admin:
         yield admin.inside("team")
 
 
-def apply(user: Cluster, manifest: str) -> None:
+def apply(user: HollowCluster, manifest: str) -> None:
     user.run("apply", "-f", "-", stdin=manifest)
 
 
-def set_status(user: Cluster, subject: str, **status: object) -> None:
+def set_status(user: HollowCluster, subject: str, **status: object) -> None:
     patch = json.dumps({"status": status})
     user.run("patch", subject, "--subresource=status", "--type=merge", "-p", patch)
 
@@ -145,7 +145,7 @@ def test_the_cluster_has_no_backup(
     assert "(verified)" in clocked.admin.run("backup", "inspect", saved.name)
 
 
-def add_repository(admin: Cluster, directory: Path) -> None:
+def add_repository(admin: HollowCluster, directory: Path) -> None:
     (directory / "password").write_text("a long password for the test")
     admin.run(*addition(directory))
 
@@ -166,7 +166,7 @@ def test_a_schedule_has_a_read_only_repository(clocked: ClockedCluster, tmp_path
     admin.run("backup", "create")
 
 
-def test_a_backup_has_failed(team: Cluster, tmp_path: Path) -> None:
+def test_a_backup_has_failed(team: HollowCluster, tmp_path: Path) -> None:
     add_repository(team, tmp_path)
     apply(team, CLAIM.format(name="data", node="node-0"))  # A hollow node cannot read it.
     team.eventually("Bound", "get", "pvc/data")
@@ -190,7 +190,7 @@ def test_a_machine_is_gone_for_good(clocked: ClockedCluster, has_data: bool) -> 
     assert "gone" not in team.run("why", "-A") + team.run("get", "nodes")
 
 
-def test_a_volume_cannot_be_reclaimed(team: Cluster) -> None:
+def test_a_volume_cannot_be_reclaimed(team: HollowCluster) -> None:
     spec = "accessModes: [ReadWriteOnce], capacity: {storage: 1Gi}, nfs: {server: a, path: /a}"
     claim = f"claimRef: {{namespace: {team.namespace}, name: a, uid: deleted}}"
     apply(
@@ -202,7 +202,7 @@ def test_a_volume_cannot_be_reclaimed(team: Cluster) -> None:
     assert "orphan" not in team.run("get", "pv")
 
 
-def test_an_operator_leaves_its_apis_behind(team: Cluster) -> None:
+def test_an_operator_leaves_its_apis_behind(team: HollowCluster) -> None:
     apply(team, LEFT_BEHIND)
     team.run("wait", "--for=condition=Established", "crd/tools.example.com")
     apply(team, "{apiVersion: example.com/v1, kind: Tool, metadata: {name: a}}")
@@ -211,7 +211,7 @@ def test_an_operator_leaves_its_apis_behind(team: Cluster) -> None:
 
 
 @pytest.mark.parametrize("step", ["patch", "delete"])
-def test_a_policy_denies_a_controllers_writes(team: Cluster, step: str) -> None:
+def test_a_policy_denies_a_controllers_writes(team: HollowCluster, step: str) -> None:
     apply(team, POLICY)
     team.run("create", "deployment", "web", "--image=web")
     team.run("expose", "deployment/web", "--port=80")
@@ -219,12 +219,12 @@ def test_a_policy_denies_a_controllers_writes(team: Cluster, step: str) -> None:
     team.eventually("web", "get", "endpointslices", "-o", "name")
 
 
-def test_an_ingress_names_another_class(team: Cluster) -> None:
+def test_an_ingress_names_another_class(team: HollowCluster) -> None:
     team.run("create", "ingress", "web", "--class=traefik", "--rule=a.test/*=web:80")
     cure(team, "OtherClass", "patch", "ingress/web")
 
 
-def test_two_bad_releases_are_paused(team: Cluster) -> None:
+def test_two_bad_releases_are_paused(team: HollowCluster) -> None:
     team.run("create", "deployment", "web", "--image=web")
     team.run("patch", "deployment/web", "-p", '{"spec":{"progressDeadlineSeconds":5}}')
     team.run("rollout", "status", "deployment/web", "--timeout=1m")
@@ -239,7 +239,7 @@ def test_two_bad_releases_are_paused(team: Cluster) -> None:
     assert "disk" not in team.run("get", subject, "-o", "jsonpath={.spec.template}")
 
 
-def until_proposed(user: Cluster, subject: str) -> str:
+def until_proposed(user: HollowCluster, subject: str) -> str:
     """Return the reason of an object's first problem that has a step."""
 
     def reasons() -> list[str]:
@@ -250,7 +250,7 @@ def until_proposed(user: Cluster, subject: str) -> str:
 
 
 @pytest.mark.parametrize("verb", ["undo", "retry"])
-def test_a_release_was_rolled_back(team: Cluster, verb: str) -> None:
+def test_a_release_was_rolled_back(team: HollowCluster, verb: str) -> None:
     team.run("create", "deployment", "web", "--image=web")
     settings = ("auto-rollback=true", "rollback-window=1s")
     team.run("annotate", "deployment/web", *(f"holdfast.dev/{each}" for each in settings))

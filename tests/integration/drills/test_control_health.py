@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from tests.alert_sinks import WebhookSink
 from tests.integration.drills.drill import Drill, DrillOutcome
 from tests.integration.lifecycle.clusters import FIRST
-from tests.waiting import until
+from tests.support.alert_sinks import WebhookSink
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
 

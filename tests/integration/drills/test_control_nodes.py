@@ -11,7 +11,7 @@ import pytest
 from tests.integration.ansible.playbooks import run_playbook
 from tests.integration.drills.drill import Drill, DrillOutcome, about_machine
 from tests.integration.lifecycle.clusters import FIRST
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
 

@@ -8,10 +8,10 @@ import time
 import pytest
 
 from holdfast.api.objects.storage import directories
-from tests.integration.cluster.test_volume_history import NOTES, READ_NOTE, WRITE_NOTE
 from tests.integration.drills.drill import EFFECT_S, Drill, DrillOutcome
 from tests.integration.lifecycle.clusters import FIRST, WAIT_S
-from tests.waiting import until
+from tests.support.manifests import NOTES, READ_NOTE, WRITE_NOTE
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
 

@@ -25,7 +25,7 @@ from tests.integration.drills.labs import REPLICATED, WITH_WORKER, ClusterLayout
 from tests.integration.drills.results import FAILED, NO_EFFECT, CaseResult, CaseResults
 from tests.integration.lifecycle.clusters import FIRST, WAIT_S
 from tests.sampling import sample
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 

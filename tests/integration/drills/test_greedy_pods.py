@@ -11,7 +11,7 @@ from holdfast.node.agent import allocatable, log_rotation
 from holdfast.node.eviction.thresholds import EvictionSettings
 from tests.integration.drills.drill import EFFECT_S, Drill, DrillOutcome, say
 from tests.integration.lifecycle.clusters import FIRST
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
 

@@ -19,7 +19,7 @@ from tests.integration.drills.drill import (
     say,
 )
 from tests.integration.lifecycle.clusters import FIRST
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
 

@@ -12,7 +12,7 @@ import pytest
 
 from tests.integration.drills.drill import Drill, DrillOutcome
 from tests.integration.lifecycle.clusters import FIRST, WAIT_S, InstalledCluster
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(2400)]
 

@@ -6,41 +6,22 @@ A high reserve makes the pool full, which saves writing gigabytes.
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from tests.integration.drills.drill import Drill, DrillOutcome
+from tests.integration.drills.pool_space import DISKS, GIB, TEAM, as_team, status, wait_for
 from tests.integration.lifecycle.clusters import FIRST, WAIT_S
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(2400)]
 
 POOL = "storagepools.holdfast.dev/replicated"
-DISKS = "/var/lib/holdfast/node/storage/disks"
-TEAM = Path(__file__).with_name("filler.yaml")
-GIB = 1 << 30
-
-
-def status(pool: Drill) -> Any:
-    return pool.observer.request("GET", "/apis/holdfast.dev/v1/storagepools/replicated")["status"]
-
-
-def wait_for(pool: Drill, description: str, holds: Callable[[Any], object]) -> None:
-    try:
-        until(lambda: holds(status(pool)), description, WAIT_S, 1)
-    finally:
-        pool.type(FIRST, "holdfast storage status")
 
 
 def add_team(pool: Drill) -> None:
     pool.cluster.holdfast("apply", "-f", "-", "--wait", "--timeout=5m", stdin=TEAM.read_text())
-
-
-def as_team(pool: Drill, script: str) -> str:
-    return pool.cluster.holdfast("exec", "-n", "team", "writer", "--", "sh", "-ec", script)
 
 
 def write(pool: Drill) -> None:

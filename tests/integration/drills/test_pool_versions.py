@@ -8,7 +8,7 @@ import shutil
 import pytest
 
 from tests.integration.drills.drill import Drill
-from tests.integration.drills.test_pool_space import DISKS, GIB, TEAM, as_team, wait_for
+from tests.integration.drills.pool_space import DISKS, GIB, TEAM, as_team, wait_for
 from tests.integration.lifecycle.clusters import FIRST
 from tests.machines import packages
 

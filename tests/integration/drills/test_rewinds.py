@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.integration.drills.drill import Drill, DrillOutcome
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
 

@@ -17,7 +17,7 @@ import yaml
 from holdfast.runtime.images import archive, builtin
 from tests.clients import go_builds
 from tests.integration.drivers import binaries
-from tests.machines.light.clusters import Cluster
+from tests.support.cluster import Cluster
 
 DRIVER = "hostpath.csi.k8s.io"
 PLUGIN = "csi-hostpathplugin"

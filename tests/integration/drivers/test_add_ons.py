@@ -13,10 +13,10 @@ from typing import Any
 
 import pytest
 
-from tests import waiting
 from tests.integration.drivers import add_ons, binaries
 from tests.integration.drivers.scenarios import pod_with_claim
-from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
+from tests.support import waiting
+from tests.support.cluster import HOLDFAST, Cluster, cluster
 
 pytestmark = [
     pytest.mark.integration,

@@ -12,9 +12,9 @@ import pytest
 
 from tests.integration.drivers import add_ons
 from tests.integration.drivers.scenarios import pod_with_claim
-from tests.machines.light.clusters import HOLDFAST, cluster
 from tests.machines.light.journals import volume_directories
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST, cluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 

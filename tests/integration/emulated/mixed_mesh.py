@@ -17,7 +17,7 @@ from holdfast.netproxy.wireguard import device
 from tests.integration.netproxy.mesh_lab import NODE_PORT, SERVICE, MeshLab
 from tests.machines.bridges import Bridge
 from tests.machines.namespaces import Namespace
-from tests.waiting import until
+from tests.support.waiting import until
 
 OFF, PREPARING, SENDING, ENFORCED = EncryptionStage
 

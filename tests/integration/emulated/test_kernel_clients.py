@@ -23,7 +23,7 @@ from tests.integration.ansible.playbooks import bundle
 from tests.integration.emulated import lone_driver
 from tests.integration.lifecycle.clusters import FIRST, InstalledCluster
 from tests.machines import emulated, packages, sets
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 

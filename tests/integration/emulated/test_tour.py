@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from tests.integration.ansible.playbooks import ROOT, bundle
-from tests.integration.cluster.test_readme import tour
 from tests.machines import emulated, sets
+from tests.support.readme import tour
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(5400)]
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from tests.machines.claims import claim
-from tests.machines.light.clusters import HOLDFAST, Cluster, assert_no_network
 from tests.machines.namespaces import Namespace
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST, Cluster, assert_no_network
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
 

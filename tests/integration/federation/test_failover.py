@@ -12,9 +12,9 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.machines.light.clusters import HOLDFAST
 from tests.machines.light.federations import ClusterPair, MemberHost, federated_pair
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
 

@@ -12,9 +12,9 @@ import pytest
 from holdfast.netproxy import snapshot
 from holdfast.netproxy.cluster_state import ENDPOINT_SLICES
 from holdfast.netproxy.forwarding import source_cluster
-from tests.machines.light.clusters import HOLDFAST
 from tests.machines.light.federations import MemberHost, federated_pair
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
 

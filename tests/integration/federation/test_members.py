@@ -20,24 +20,24 @@ from holdfast.control.access.ca import open_ca
 from holdfast.control.features.federation.federation_tokens import MemberTokenSource, signing_key
 from holdfast.control.features.federation.links import endpoint_of
 from tests.cli.federated import federated_clusters, range_flags
-from tests.cli.harness import Cluster, cluster
-from tests.waiting import until
+from tests.support.hollow_cluster import HollowCluster, hollow_cluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 
 WAIT_S = 120
 
 
-def _field(observer: Cluster, member: str, path: str) -> str:
+def _field(observer: HollowCluster, member: str, path: str) -> str:
     get = ("get", "federationmember", member, "--ignore-not-found")
     return observer.run(*get, "-o", f"jsonpath={{{path}}}")
 
 
-def _wait_for_field(observer: Cluster, member: str, path: str, value: str) -> None:
+def _wait_for_field(observer: HollowCluster, member: str, path: str, value: str) -> None:
     until(lambda: _field(observer, member, path) == value, f"{member}{path}={value}", WAIT_S)
 
 
-def _wait_until_outside(former_member: Cluster) -> None:
+def _wait_until_outside(former_member: HollowCluster) -> None:
     until(lambda: not former_member.run("federation", "list"), "the cluster to leave", WAIT_S)
 
 
@@ -73,7 +73,7 @@ def test_takeover_during_a_partition_then_removal_and_leaving(tmp_path: Path) ->
 
 
 def test_a_member_only_reads_and_loses_its_watches_when_it_is_removed(tmp_path: Path) -> None:
-    async def call_as_us(eu: Cluster) -> None:
+    async def call_as_us(eu: HollowCluster) -> None:
         async with Client.connect(kubeconfig.load((eu.kubeconfig,))) as admin:
             local: FederationMember = await admin.get(federation.RESOURCE, "eu")
             source = MemberTokenSource(
@@ -113,23 +113,23 @@ def test_a_coordinator_restored_elsewhere_from_an_old_backup_keeps_all_members(
         (tmp_path / name).mkdir()
     backup, restored_dir = str(tmp_path / "eu.backup"), tmp_path / "restored"
     with contextlib.ExitStack() as stack:
-        us = stack.enter_context(cluster(tmp_path / "us", *range_flags(1)))
-        with cluster(tmp_path / "eu", *range_flags(0)) as eu:
+        us = stack.enter_context(hollow_cluster(tmp_path / "us", *range_flags(1)))
+        with hollow_cluster(tmp_path / "eu", *range_flags(0)) as eu:
             eu.run("federation", "init", "eu", "--grace-period=5")
             token = eu.run("federation", "token", "--uses=2")
             us.run("federation", "join", "us", stdin=token)
             eu.run("backup", "save", backup)
             (tmp_path / "twin").mkdir()
-            with cluster(tmp_path / "twin", *range_flags(1)) as twin:
+            with hollow_cluster(tmp_path / "twin", *range_flags(1)) as twin:
                 refusal = twin.refused("federation", "join", "twin", stdin=token)
             assert 'overlaps the pod range 10.101.0.0/16 of "us"' in refusal
-            asia = stack.enter_context(cluster(tmp_path / "asia", *range_flags(2)))
+            asia = stack.enter_context(hollow_cluster(tmp_path / "asia", *range_flags(2)))
             asia.run("federation", "join", "asia", stdin=token)
             _wait_for_field(us, "asia", ".metadata.name", "asia")
         with eu.process("backup", "restore", backup, "--data-dir", str(restored_dir)) as restore:
             _, errors = restore.communicate()
         assert restore.returncode == 0, errors
-        restored = stack.enter_context(cluster(restored_dir, *range_flags(0)))
+        restored = stack.enter_context(hollow_cluster(restored_dir, *range_flags(0)))
         _wait_for_field(restored, "asia", ".status.conditions[0].status", "True")
         _wait_for_field(restored, "eu", ".status.conditions[0].message", "")
         restored.run("federation", "label", "asia", "tier=gold")

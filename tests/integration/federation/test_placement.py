@@ -20,10 +20,9 @@ from holdfast.control.access.ca import open_ca
 from holdfast.control.features.federation.federation_tokens import MemberTokenSource, signing_key
 from holdfast.control.features.federation.links import endpoint_of
 from tests.cli.federated import FederatedClusters, federated_clusters
-from tests.cli.harness import Cluster
-from tests.clients.test_http import Http
-from tests.clients.test_metrics import scrape, total
-from tests.waiting import until
+from tests.support.hollow_cluster import HollowCluster
+from tests.support.https import Http, scrape, total
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
@@ -77,7 +76,7 @@ def clusters(tmp_path: Path) -> Iterator[FederatedClusters]:
         yield running
 
 
-def _wait_for_web(member: Cluster, path: str, value: str, namespace: str = "shop") -> None:
+def _wait_for_web(member: HollowCluster, path: str, value: str, namespace: str = "shop") -> None:
     get = ("get", "deployment", "web", "-n", namespace, "--ignore-not-found")
     until(
         lambda: member.run(*get, "-o", f"jsonpath={{{path}}}") == value, f"{path}={value}", WAIT_S
@@ -134,7 +133,7 @@ def test_rollout_failover_and_takeover(clusters: FederatedClusters, tmp_path: Pa
 def test_a_member_reads_only_the_records_that_are_for_it(
     clusters: FederatedClusters, tmp_path: Path
 ) -> None:
-    async def read_as_us(eu: Cluster) -> None:
+    async def read_as_us(eu: HollowCluster) -> None:
         async with Client.connect(kubeconfig.load((eu.kubeconfig,))) as admin:
             local = await admin.get(federation.RESOURCE, "eu")
             source = MemberTokenSource(

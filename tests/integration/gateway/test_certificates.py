@@ -27,8 +27,8 @@ from tests.features.gateway.controllers.gateway_api.cluster import listener, ter
 from tests.features.gateway.controllers.ingress.cluster import Tree, ingress, secret
 from tests.integration.certificates.servers import PEBBLE_ENVIRONMENT, configure_pebble
 from tests.machines.light import traffic
-from tests.machines.light.clusters import Cluster, cluster, node_address
-from tests.waiting import until
+from tests.support.cluster import Cluster, cluster, node_address
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

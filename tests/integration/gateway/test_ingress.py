@@ -31,9 +31,9 @@ from tests.features.gateway.controllers.ingress.cluster import (
     secret,
 )
 from tests.machines.light import traffic
-from tests.machines.light.clusters import Cluster, cluster, node_address
 from tests.machines.namespaces import ROOT
-from tests.waiting import until
+from tests.support.cluster import Cluster, cluster, node_address
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

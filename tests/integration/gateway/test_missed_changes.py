@@ -12,9 +12,9 @@ from holdfast.api.features.gateway.gateway import INGRESS_SERVICE, SERVICE_LABEL
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from tests.features.gateway.controllers.ingress.cluster import backend, ingress
 from tests.machines.light import traffic
-from tests.machines.light.clusters import Cluster, cluster
 from tests.machines.namespaces import ROOT
-from tests.waiting import until
+from tests.support.cluster import Cluster, cluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

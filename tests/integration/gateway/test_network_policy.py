@@ -6,12 +6,12 @@ import json
 
 import pytest
 
-from tests.machines.light.clusters import Cluster, cluster
-from tests.waiting import until
+from tests.integration.gateway.applications import POLICY, WAIT_S
+from tests.support.cluster import Cluster, cluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
-WAIT_S = 120
 NODE_PORT = 30080
 APPLICATION = """
 apiVersion: v1
@@ -34,14 +34,6 @@ apiVersion: networking.k8s.io/v1
 kind: Ingress
 metadata: {name: web}
 spec: {defaultBackend: {service: {name: web, port: {number: 8080}}}}
-"""
-POLICY = """---
-apiVersion: networking.k8s.io/v1
-kind: NetworkPolicy
-metadata: {name: web}
-spec:
-  podSelector: {}
-  ingress: [{from: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: %s}}}]}]
 """
 
 

@@ -20,10 +20,10 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.tls import credentials
 from holdfast.control.access.ca import open_ca
 from holdfast.control.access.listeners import ServerCertificate
-from tests.async_waiting import until
 from tests.gateway.leader import ScriptedLeader, ScriptedStream, frontends, scripted_leader
-from tests.machines.light.clusters import haproxy_pids
-from tests.ports import free_port
+from tests.support.async_waiting import until
+from tests.support.cluster import haproxy_pids
+from tests.support.ports import free_port
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
 

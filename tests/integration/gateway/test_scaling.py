@@ -10,39 +10,11 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.machines.light.clusters import Cluster, cluster, haproxy_pids, node_address
-from tests.waiting import until
+from tests.integration.gateway.applications import APPLICATION, send
+from tests.support.cluster import Cluster, cluster, haproxy_pids, node_address
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
-
-APPLICATION = """apiVersion: apps/v1
-kind: Deployment
-metadata: {name: NAME}
-spec:
-  selector: {matchLabels: {app: NAME}}
-  template:
-    metadata: {labels: {app: NAME}}
-    spec:
-      terminationGracePeriodSeconds: 1
-      containers: [{name: main, image: "localhost/holdfast-demo:1"}]
----
-apiVersion: v1
-kind: Service
-metadata: {name: NAME}
-spec:
-  selector: {app: NAME}
-  ports: [{port: 80, targetPort: 8080}]
----
-apiVersion: networking.k8s.io/v1
-kind: Ingress
-metadata: {name: NAME}
-spec:
-  rules:
-  - host: NAME.example
-    http:
-      paths:
-      - {path: /, pathType: Prefix, backend: {service: {name: NAME, port: {number: 80}}}}
-"""
 
 
 @pytest.fixture(scope="module")
@@ -50,18 +22,6 @@ def lab() -> Iterator[Cluster]:
     with cluster() as local, node_address(local):
         local.holdfast("up", "--detach")
         yield local
-
-
-def send(lab: Cluster, name: str, count: int) -> list[str]:
-    """Send concurrent requests to an application, and return their statuses."""
-    service = ("--namespace=kube-system", "service/holdfast-ingress")
-    address = lab.holdfast("get", *service, "-o", "jsonpath={.spec.clusterIP}")
-    result = lab.attempt(
-        *("curl", "-s", "-m", "100", "-o", "/dev/null", "-w", "%{http_code}\n"),
-        *("--parallel", "--parallel-immediate", "--parallel-max", str(count)),
-        *("-H", f"Host: {name}.example", f"http://{address}/?[1-{count}]"),
-    )
-    return result.stdout.split()
 
 
 def deploy(lab: Cluster, name: str, *autoscale_flags: str) -> None:

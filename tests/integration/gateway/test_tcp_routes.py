@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from tests.integration.gateway.test_network_policy import POLICY, WAIT_S
+from tests.integration.gateway.applications import POLICY, WAIT_S
 from tests.machines.light import public_images
-from tests.machines.light.clusters import HOLDFAST, cluster
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST, cluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

@@ -18,10 +18,10 @@ import pytest
 
 from holdfast.api import kubeconfig
 from holdfast.api.features.images.oci import digest_of
-from tests.cli import harness
 from tests.machines.light.disks import small_disk
 from tests.machines.light.layered_images import write_image
-from tests.waiting import until
+from tests.support import hollow_cluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 BASE = {"base": random.Random(1).randbytes(3 << 20)}
@@ -29,7 +29,7 @@ BASE = {"base": random.Random(1).randbytes(3 << 20)}
 
 @pytest.fixture(scope="module")
 def admin(tmp_path_factory):
-    with harness.cluster(tmp_path_factory.mktemp("registry")) as cluster:
+    with hollow_cluster.hollow_cluster(tmp_path_factory.mktemp("registry")) as cluster:
         assert not list(cluster.kubeconfig.parent.rglob("containerd.log"))
         yield cluster
 
@@ -180,7 +180,10 @@ def test_an_interrupted_upload_stores_nothing_and_can_be_repeated(team):
 
 
 def test_a_disk_without_room_refuses_pushes_and_keeps_its_images(tmp_path):
-    with small_disk(tmp_path / "disk", 2048) as disk, harness.cluster(disk) as cluster:
+    with (
+        small_disk(tmp_path / "disk", 2048) as disk,
+        hollow_cluster.hollow_cluster(disk) as cluster,
+    ):
         assert push(cluster, tmp_path).code == 0
         subprocess.run(["mount", "-o", "remount,size=512m", disk], check=True)
         refusal = push(cluster, tmp_path, "2").err

@@ -26,8 +26,8 @@ from holdfast.api import kubeconfig
 from holdfast.api.client import Client, Write, WriteVerb
 from holdfast.api.errors import ApiError
 from tests.integration.large_objects.shapes import CRD, REJECTED_SHAPES, SHAPES, ObjectShape
-from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST, Cluster, cluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
 

@@ -20,8 +20,8 @@ from string import Template
 from tests.integration.gateway.haproxy.harness import certificate
 from tests.integration.lifecycle.clusters import FIRST, WAIT_S, InstalledCluster
 from tests.machines.light import public_images
-from tests.postgres import PostgresSession
-from tests.waiting import until
+from tests.support.postgres import PostgresSession
+from tests.support.waiting import until
 from tests.year.load import ANSWER_S, WRITE_EVERY, SteadyLoad
 
 HOST = "web.example"

@@ -11,7 +11,7 @@ from typing import Any
 
 from tests.machines import packages
 from tests.machines.sets import Machines
-from tests.waiting import until
+from tests.support.waiting import until
 
 COMMAND_S = 600.0
 WAIT_S = 300.0

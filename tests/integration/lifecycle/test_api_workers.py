@@ -19,7 +19,7 @@ from holdfast.api.identity import Identity
 from tests.integration.lifecycle.clusters import FIRST, WAIT_S, InstalledCluster
 from tests.integration.workers.nodes import MAPS, ControlProcess, binding, named
 from tests.machines import packages, sets
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
 

@@ -8,9 +8,9 @@ import pytest
 
 from holdfast.node.agent.encryption_gate import WAITING
 from tests.integration.lifecycle.clusters import FIRST, WAIT_S, InstalledCluster
-from tests.integration.lifecycle.test_install import traces
+from tests.integration.lifecycle.traces import traces
 from tests.machines import sets
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
 

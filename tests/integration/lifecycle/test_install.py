@@ -15,16 +15,11 @@ from holdfast.api.tls import tokens
 from tests.integration.ansible.playbooks import assert_no_token_leaked
 from tests.integration.lifecycle import applications
 from tests.integration.lifecycle.clusters import FIRST, InstalledCluster
+from tests.integration.lifecycle.traces import traces
 from tests.machines import packages, sets
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
 
-TRACES = """
-ls -d /etc/holdfast /opt/holdfast /var/lib/holdfast/[!l]* /usr/local/bin/holdfast 2>/dev/null
-find /etc/systemd -name 'holdfast*'
-ip -brief link | grep holdfast
-pgrep -l 'haproxy|containerd-shim' || :
-"""
 OCCUPY = """
 import socket, subprocess, sys
 held = [socket.create_server(("", port)) for port in (80, 6444)]
@@ -44,10 +39,6 @@ for each in installed_programs.survey(is_node=True):
     assert each.version and not each.problem, each
     print(each.path)
 """
-
-
-def traces(cluster: InstalledCluster, machine: str) -> str:
-    return cluster.run(machine, "sh", "-c", TRACES)
 
 
 def names_of_nodes(cluster: InstalledCluster) -> list[str]:

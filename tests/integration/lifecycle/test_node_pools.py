@@ -18,7 +18,7 @@ import pytest
 from tests.integration.lifecycle.applications import ApplicationUsers, deploy_web
 from tests.integration.lifecycle.clusters import FIRST, WAIT_S, InstalledCluster
 from tests.machines import packages, sets
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
 

@@ -16,7 +16,7 @@ from tests.integration.lifecycle.applications import (
 )
 from tests.integration.lifecycle.clusters import FIRST, WAIT_S, InstalledCluster
 from tests.machines import sets
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1500)]
 

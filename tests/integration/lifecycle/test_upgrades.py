@@ -23,7 +23,7 @@ from tests.integration.lifecycle.applications import ApplicationUsers, under_loa
 from tests.integration.lifecycle.clusters import COMMAND_S, FIRST, InstalledCluster
 from tests.machines import packages, sets
 from tests.released.commits import RELEASES
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
 

@@ -25,7 +25,7 @@ from holdfast.netproxy.config import NetproxyConfig, ProxyMode
 from tests.machines.bridges import Bridge
 from tests.machines.namespaces import Namespace
 from tests.netproxy.builders import endpoints, node, service
-from tests.waiting import until
+from tests.support.waiting import until
 
 SERVICE, NODE_PORT, PORT = "10.96.1.1", 30080, 8080
 """A Service whose endpoint is the pod of machine 2."""

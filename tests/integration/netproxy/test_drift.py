@@ -29,7 +29,7 @@ from tests.integration.netproxy import topology
 from tests.machines.light.programs import Program
 from tests.netproxy.builders import endpoints, node, service
 from tests.netproxy.policy import updates
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.integration
 

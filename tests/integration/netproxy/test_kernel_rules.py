@@ -29,12 +29,10 @@ from holdfast.netproxy.forwarding import (
     ServicePort,
 )
 from holdfast.netproxy.iptables.backend import IptablesFilter
-from holdfast.netproxy.iptables.fake import FakeIptables
 from holdfast.netproxy.iptables.kernel import KernelTool
 from holdfast.netproxy.routes import kernel, neighbours, sysctls
 from holdfast.netproxy.routes.desired import KernelRoute
 from holdfast.netproxy.routes.paths import TUNNEL_PORT
-from tests.async_waiting import until
 from tests.integration.netproxy.topology import (
     ANSWER_S,
     CLIENT,
@@ -46,6 +44,8 @@ from tests.integration.netproxy.topology import (
     serve,
 )
 from tests.netproxy.iptables.examples import example_forwarding
+from tests.support.async_waiting import until
+from tests.support.fake_iptables import FakeIptables
 
 pytestmark = pytest.mark.integration
 

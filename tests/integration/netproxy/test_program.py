@@ -19,7 +19,7 @@ from tests.integration.netproxy.topology import NODES as ADDRESSES
 from tests.integration.netproxy.topology import PODS, Topology, ask, create_topology, serve
 from tests.machines.light.programs import Program
 from tests.netproxy.builders import endpoints, node, service
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.integration
 

@@ -35,11 +35,11 @@ from holdfast.netproxy.host_site import build_site, node_ips
 from holdfast.netproxy.routes import kernel, neighbours, probes, tunnel
 from holdfast.netproxy.routes.paths import DEVICE, PROBE_PORT, TUNNEL_PORT
 from holdfast.netproxy.routes.router import PodRouter
-from tests.async_waiting import until
 from tests.machines.bridges import Bridge
 from tests.machines.claims import claim
 from tests.machines.namespaces import Namespace
 from tests.netproxy.builders import node
+from tests.support.async_waiting import until
 
 pytestmark = pytest.mark.integration
 

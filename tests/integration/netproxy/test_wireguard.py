@@ -17,7 +17,7 @@ from holdfast.netproxy.wireguard import device, receive_buffers
 from tests.integration.netproxy.mesh_lab import MARKER, NODE_PORT, PORT, SERVICE, MeshLab
 from tests.machines.namespaces import command
 from tests.machines.networks import internet, nat, topologies
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.integration
 

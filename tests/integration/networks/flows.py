@@ -21,11 +21,11 @@ from tests.integration.networks.workloads import (
 from tests.integration.upgrades import database
 from tests.integration.upgrades.database import cluster_ip
 from tests.machines.light import public_images
-from tests.machines.light.clusters import Cluster
 from tests.machines.light.programs import Program
 from tests.machines.networks.captures import PacketCapture, capturing
 from tests.machines.networks.clusters import TIMEOUT, NetworkCluster
-from tests.waiting import eventually
+from tests.support.cluster import Cluster
+from tests.support.waiting import eventually
 
 MARKED_FLOW = rf"{endpoint.MARKER}:([\w-]+)".encode()
 """Matches a marker. Its group is the name of the flow."""

@@ -19,7 +19,7 @@ from holdfast.api.objects.node_network import NAT_ADDRESS
 from tests.machines.light.programs import Program
 from tests.machines.networks import nat, topologies
 from tests.machines.networks.internet import MachineNetwork, NetworkMachine
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 HOLDFAST = (sys.executable, "-m", "holdfast.cli.main")

@@ -25,7 +25,7 @@ from tests.integration.upgrades.database import cluster_ip
 from tests.machines.light import journals
 from tests.machines.networks import nat, topologies
 from tests.machines.networks.clusters import NetworkCluster
-from tests.waiting import eventually, until
+from tests.support.waiting import eventually, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

@@ -26,7 +26,7 @@ from tests.machines.light.federations import federated_pair
 from tests.machines.networks.captures import capturing
 from tests.machines.networks.clusters import TIMEOUT, MachineNode, NetworkCluster
 from tests.machines.networks.internet import blocked
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

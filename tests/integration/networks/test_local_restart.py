@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.machines.light.clusters import cluster
+from tests.support.cluster import cluster
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 

@@ -19,10 +19,10 @@ from tests.features.gateway.controllers.ingress.cluster import (
 )
 from tests.integration.networks import endpoint
 from tests.machines.light import public_images
-from tests.machines.light.clusters import HOLDFAST, Cluster
 from tests.machines.networks.clusters import TIMEOUT, NetworkCluster, cluster_on
 from tests.machines.networks.topologies import TOPOLOGIES
-from tests.waiting import eventually
+from tests.support.cluster import HOLDFAST, Cluster
+from tests.support.waiting import eventually
 
 IMAGE = "localhost/network-endpoint:1"
 SECURE_HOST = "shop.test"

@@ -7,8 +7,8 @@ import base64
 import json
 
 from holdfast.runtime.images import archive
-from tests.busybox import static_busybox
 from tests.integration.node.harness import ScenarioCluster, until
+from tests.support.busybox import static_busybox
 
 PORT = 5000
 HOST = f"127.0.0.1:{PORT}"

@@ -23,7 +23,6 @@ from holdfast.runtime import containerd
 from holdfast.runtime.cri import CriRuntime
 from holdfast.runtime.images import archive
 from holdfast.runtime.interface import SandboxSpec
-from tests.busybox import static_busybox
 from tests.integration.node import (
     bandwidth,
     first_requests,
@@ -40,6 +39,7 @@ from tests.integration.node import (
     workloads,
 )
 from tests.integration.node.harness import SLEEP, ScenarioCluster, container, pod, ready
+from tests.support.busybox import static_busybox
 
 
 async def life(world: ScenarioCluster) -> None:

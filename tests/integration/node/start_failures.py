@@ -10,8 +10,8 @@ from holdfast.control.planning.diagnosis.start_failures import StartFailure, cla
 from holdfast.runtime import containerd
 from holdfast.runtime.images import archive
 from holdfast.runtime.images.archive import LayerEntry
-from tests.busybox import static_busybox
 from tests.integration.node.harness import ScenarioCluster, first_container, pod
+from tests.support.busybox import static_busybox
 
 IMAGE, STRANGER_IMAGE = "localhost/broken:1", "localhost/stranger:1"
 CASES: dict[str, tuple[dict[str, Any], StartFailure]] = {

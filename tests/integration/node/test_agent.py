@@ -6,12 +6,10 @@ stop no process share one node.
 
 from __future__ import annotations
 
-import sys
-
 import pytest
 
 from tests.integration.node.scenarios import SCENARIOS
-from tests.machines.light.containers import container_host
+from tests.support.node_scenarios import run_scenarios
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 
@@ -47,15 +45,3 @@ DISRUPTIVE = (
 )
 def test_scenarios(names: list[str]) -> None:
     run_scenarios("tests.integration.node.scenarios", names)
-
-
-def run_scenarios(program: str, names: list[str], runtime: str = "") -> None:
-    """Run the named scenarios of the module `program` on a new test machine."""
-    with container_host(runtime=runtime) as host:
-        argv = (sys.executable, "-m", program, str(host.directory))
-        result = host.home.attempt(*argv, *names, timeout_s=280)
-        logs = "".join(
-            f"\n--- {path.name}\n{path.read_text(errors='replace')[-3000:]}"
-            for path in sorted(host.directory.glob("*.log"))
-        )
-        assert result.returncode == 0, result.stdout + result.stderr + logs

@@ -15,8 +15,7 @@ from holdfast.node.agent import _orphans
 from holdfast.node.cgroups import CgroupManager, ContainerCgroup, PidLimits
 from holdfast.node.specs.limits import PodLimits
 from holdfast.node.stats import pid_limits
-from tests.node.agent.harness import AgentHarness
-from tests.node.agent.test_agent import pod, running
+from tests.node.agent.harness import AgentHarness, pod, running
 
 pytestmark = pytest.mark.integration
 

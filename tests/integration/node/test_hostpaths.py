@@ -9,7 +9,7 @@ from __future__ import annotations
 import pytest
 
 from tests.integration.node import hostpaths
-from tests.integration.node.test_agent import run_scenarios
+from tests.support.node_scenarios import run_scenarios
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 

@@ -14,7 +14,7 @@ from holdfast.node.volumemanager import mounter
 from holdfast.node.volumes import local_devices, mountpoints
 from holdfast.node.volumes.files import VolumeError
 from tests.control.controllers.persistentvolume.storage import volume
-from tests.node.volumemanager.test_pvc import POD, cluster_with_bound_claim, from_json, mount
+from tests.node.volumemanager.claims import POD, cluster_with_bound_claim, from_json, mount
 
 pytestmark = pytest.mark.integration
 

@@ -5,23 +5,15 @@ from __future__ import annotations
 import asyncio
 import os
 import subprocess
-from pathlib import Path
 
 import pytest
 
-from holdfast.api.features.storagepool.pools import DISK_BYTES_MIN
 from holdfast.storaged.pool import devices
+from tests.integration.node.devices import device
+
+__all__ = ["device"]
 
 pytestmark = pytest.mark.integration
-
-
-@pytest.fixture
-def device(tmp_path):
-    with (tmp_path / "disk").open("wb") as file:
-        file.truncate(DISK_BYTES_MIN)
-    path = subprocess.check_output(["losetup", "--find", "--show", file.name], text=True).strip()
-    yield Path(path)
-    subprocess.run(["losetup", "--detach", path], check=True)
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ import pytest
 from tests.integration.node.harness import container, pod
 from tests.machines.light.containers import container_host
 from tests.machines.light.programs import Program
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 

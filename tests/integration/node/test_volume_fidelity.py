@@ -16,16 +16,16 @@ from holdfast.node.volumedata.directories import confined
 from holdfast.node.volumedata.mirror import DirectoryMirror
 from holdfast.node.volumemanager import mounter
 from holdfast.node.volumes import mountpoints, ownership, subpaths
-from tests.integration.node import test_volume_moves as moves
-from tests.integration.node import test_volume_tasks as volume_tasks
-from tests.integration.node.test_volume_tasks import MOUNTED, SOURCE, access_to
+from tests.integration.node import volume_movers as moves
+from tests.integration.node import volume_nodes
+from tests.integration.node.volume_nodes import MOUNTED, SOURCE, access_to
 from tests.node.volumedata import sample_tree
 from tests.node.volumedata.sample_tree import describe
-from tests.node.volumemanager.test_pvc import POD, cluster_with_bound_claim, from_json, local, mount
+from tests.node.volumemanager.claims import POD, cluster_with_bound_claim, from_json, local, mount
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 
-empty_repository, node = volume_tasks.empty_repository, volume_tasks.node
+empty_repository, node = volume_nodes.empty_repository, volume_nodes.node
 
 
 def fill(root):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 import subprocess
 import time
@@ -12,46 +11,12 @@ from typing import Any
 import pytest
 
 from holdfast.api.errors import ApiError
-from holdfast.api.rpc.v1.sessions_pb2 import Frame
-from holdfast.api.rpc.v1.volume_moves_pb2 import VolumeMoveRequest, VolumeMoveSize
 from holdfast.node.features.volumes import move_manifests
-from holdfast.node.features.volumes.moves import VolumeMover
-from holdfast.node.object_cache import NodeObjectCache
 from holdfast.node.volumedata import directories
-from holdfast.node.volumedata.context import VolumeContext
-from holdfast.node.volumedata.executor import VolumeTaskExecutor
+from tests.integration.node.volume_movers import MoverNode, copy
 from tests.machines.light.disks import small_disk
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
-
-
-class QueueStream:
-    def __init__(self) -> None:
-        self.incoming: asyncio.Queue[Frame] = asyncio.Queue()
-        self.outgoing: asyncio.Queue[Frame] = asyncio.Queue()
-
-    async def read(self) -> Frame:
-        return await self.incoming.get()
-
-    async def write(self, frame: Frame) -> None:
-        await self.outgoing.put(frame)
-
-
-class MoverNode:
-    def __init__(self, data: Path, reserve_bytes: int = 0) -> None:
-        self.volume = data / "volumes/pvc-1"
-        self.volume.parent.mkdir(parents=True)
-        no_cgroups: Any = None
-        self.expects_volumes = asyncio.Event()
-        context = VolumeContext(
-            data.name, data, no_cgroups, {}, lambda _: reserve_bytes, self.expects_volumes.set
-        )
-        tasks = VolumeTaskExecutor(context)
-        self.mover = VolumeMover(tasks, NodeObjectCache(time.time))
-
-    async def serve(self, action: str, stream: QueueStream | None = None, **fields: Any) -> None:
-        request = VolumeMoveRequest(action=action, move_uid="m", volume="pvc-1", **fields)
-        await self.mover.serve(request, stream or QueueStream())
 
 
 @pytest.fixture
@@ -64,22 +29,6 @@ def source(tmp_path: Path) -> MoverNode:
 @pytest.fixture
 def target(tmp_path: Path) -> MoverNode:
     return MoverNode(tmp_path / "target")
-
-
-async def copy(source: MoverNode, target: MoverNode, *, final: bool) -> None:
-    sender, receiver = QueueStream(), QueueStream()
-    receiver.incoming, receiver.outgoing = sender.outgoing, sender.incoming
-
-    async def receive() -> None:
-        size_bytes = VolumeMoveSize.FromString((await receiver.read()).data).size_bytes
-        await target.serve("RECEIVE", receiver, final=final, size_bytes=size_bytes)
-
-    try:
-        async with asyncio.TaskGroup() as group:
-            group.create_task(source.serve("SEND", sender, final=final))
-            group.create_task(receive())
-    except ExceptionGroup as errors:
-        raise errors.exceptions[0] from None
 
 
 def contents(root: Path) -> dict[str, Any]:

@@ -19,7 +19,7 @@ from typing import Any
 import psutil
 
 from tests.features.gateway.controllers.ingress.cluster import key_pair
-from tests.machines.light.clusters import Cluster
+from tests.support.cluster import Cluster
 
 NAMESPACE = "failures"
 IMAGE = "localhost/holdfast-demo:1"

@@ -7,8 +7,8 @@ import time
 
 import pytest
 
-from tests.integration.cluster.test_control_nodes import HOLLOW, follower
-from tests.machines.light.clusters import cluster
+from tests.support.cluster import cluster
+from tests.support.control_nodes import HOLLOW, follower
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

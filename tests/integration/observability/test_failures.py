@@ -11,8 +11,8 @@ from playwright.sync_api import Page, expect
 from tests.integration.observability import failures
 from tests.integration.observability.failures import FAILURES, NAMESPACE, EverydayFailure
 from tests.machines.light.browsers import browser_tab, chromium
-from tests.machines.light.clusters import Cluster, cluster
-from tests.waiting import until
+from tests.support.cluster import Cluster, cluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from holdfast.cli.cluster.settings import LocalClusterSettings
-from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST, Cluster, cluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

@@ -12,7 +12,7 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from holdfast.api import kubeconfig
-from tests.machines.light.clusters import Cluster, cluster, node_address
+from tests.support.cluster import Cluster, cluster, node_address
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

@@ -31,9 +31,9 @@ from urllib.parse import quote
 import pytest
 import yaml
 
-from tests.machines.light.clusters import Cluster, cluster, node_address
 from tests.machines.namespaces import ROOT
-from tests.waiting import until
+from tests.support.cluster import Cluster, cluster, node_address
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

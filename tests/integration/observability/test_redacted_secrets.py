@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.integration.alerts.inboxes import FIRING, inboxes
-from tests.machines.light.clusters import cluster
+from tests.support.cluster import cluster
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

@@ -13,9 +13,9 @@ import pytest
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
-from tests.collector import FakeCollector, attributes
-from tests.machines.light.clusters import HOLDFAST, Cluster, cluster, node_address
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST, Cluster, cluster, node_address
+from tests.support.collector import FakeCollector, attributes
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from tests.integration.gateway.test_scaling import APPLICATION, send
-from tests.machines.light.clusters import Cluster, cluster, node_address
-from tests.waiting import until
+from tests.integration.gateway.applications import APPLICATION, send
+from tests.support.cluster import Cluster, cluster, node_address
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

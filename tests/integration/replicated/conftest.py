@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.machines.light.clusters import Cluster
 from tests.machines.light.storage_pools import cluster_with_pool
+from tests.support.cluster import Cluster
 
 
 @pytest.fixture(scope="module")

@@ -10,7 +10,7 @@ import pytest
 
 from holdfast.api import storage_files
 from tests.machines.light import storage_pools
-from tests.machines.light.clusters import HOLDFAST, cluster
+from tests.support.cluster import HOLDFAST, cluster
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

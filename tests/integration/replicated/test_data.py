@@ -16,9 +16,9 @@ from typing import Any
 import pytest
 
 from holdfast.runtime.images.builtin import DEMO
-from tests import waiting
-from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
 from tests.node.volumedata import sample_tree
+from tests.support import waiting
+from tests.support.cluster import HOLDFAST, Cluster, cluster
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

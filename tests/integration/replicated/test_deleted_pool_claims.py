@@ -8,9 +8,9 @@ from functools import partial
 import pytest
 
 from holdfast.runtime.images.builtin import DEMO
-from tests import waiting
 from tests.machines.light import storage_pools
-from tests.machines.light.clusters import HOLDFAST, Cluster
+from tests.support import waiting
+from tests.support.cluster import HOLDFAST, Cluster
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1500)]
 

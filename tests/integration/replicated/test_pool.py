@@ -21,11 +21,11 @@ from holdfast.api.features.storagepool import pools
 from holdfast.api.features.storagepool.pools import PoolPhase
 from holdfast.cli.cluster.settings import LocalClusterSettings
 from holdfast.storaged.pool import devices
-from tests.integration.node.test_pool_devices import device  # noqa: F401
+from tests.integration.node.devices import device  # noqa: F401
 from tests.machines.light import storage_pools
-from tests.machines.light.clusters import HOLDFAST
 from tests.machines.light.storage_pools import POLL_S, WAIT_S, status, wait_for_phase
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(2400)]
 

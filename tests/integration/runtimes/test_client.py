@@ -6,7 +6,7 @@ import pytest
 
 from holdfast.runtime.cri import CriRuntime
 from holdfast.runtime.images.builtin import DEMO
-from tests.integration.node.test_cri import _Lab
+from tests.integration.node.cri_suite import CriLab
 from tests.machines.light import runtimes
 from tests.machines.light.containers import container_host
 from tests.runtime.conformance.containers import Containers
@@ -23,7 +23,7 @@ def machine(request):
 @pytest.fixture
 async def lab(machine):
     runtime = CriRuntime(machine.containerd.socket)
-    yield _Lab(runtime, DEMO, machine.directory / "logs", machine)
+    yield CriLab(runtime, DEMO, machine.directory / "logs", machine)
     await runtime.close()
     await machine.remove_pods()
 

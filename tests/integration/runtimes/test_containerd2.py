@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.integration.node.test_cri import *  # noqa: F403
+from tests.integration.node.cri_suite import *  # noqa: F403
 from tests.machines.light import runtimes
 from tests.machines.light.containers import container_host
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.integration.node.test_agent import run_scenarios
 from tests.machines.light import runtimes
+from tests.support.node_scenarios import run_scenarios
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

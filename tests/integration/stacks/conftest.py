@@ -10,7 +10,7 @@ import pytest
 
 from tests.integration.stacks import images
 from tests.integration.stacks.teams import StackTeam
-from tests.machines.light.clusters import HOLDFAST, Cluster
+from tests.support.cluster import HOLDFAST, Cluster
 
 
 @pytest.fixture(scope="module")

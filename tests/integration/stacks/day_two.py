@@ -17,11 +17,11 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-from tests.integration.cluster.test_control_nodes import leader, pid_of
 from tests.integration.stacks import programs
 from tests.integration.stacks.teams import DEPLOY, MONITOR, StackTeam, TeamCommand
 from tests.integration.stacks.visitors import StackBrowser
-from tests.waiting import eventually, until
+from tests.support.control_nodes import leader, pid_of
+from tests.support.waiting import eventually, until
 
 _MIGRATION = """\
 from django.db import migrations

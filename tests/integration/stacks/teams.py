@@ -19,8 +19,8 @@ from typing import Any
 
 from tests.integration.stacks import images
 from tests.integration.stacks.visitors import StackBrowser
-from tests.machines.light.clusters import HOLDFAST, Cluster
-from tests.waiting import eventually
+from tests.support.cluster import HOLDFAST, Cluster
+from tests.support.waiting import eventually
 
 COMMAND_S = 1800.0
 COMPOSE_LINES_MAX = 40

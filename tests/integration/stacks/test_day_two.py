@@ -14,7 +14,7 @@ import pytest
 
 from tests.integration.stacks.day_two import STEPS, DayTwo
 from tests.integration.stacks.visitors import steady_visits
-from tests.machines.light.clusters import HOLDFAST, cluster
+from tests.support.cluster import HOLDFAST, cluster
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 

@@ -11,7 +11,7 @@ import pytest
 from tests.integration.stacks import images, programs
 from tests.integration.stacks.teams import DEPLOY
 from tests.integration.stacks.visitors import StackBrowser, steady_visits
-from tests.machines.light.clusters import HOLDFAST, cluster, node_address
+from tests.support.cluster import HOLDFAST, cluster, node_address
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 

@@ -13,7 +13,7 @@ import threading
 from collections.abc import Sequence
 from pathlib import Path
 
-from tests.ports import free_ports
+from tests.support.ports import free_ports
 
 CURRENT = "v3.6.9"
 """The etcd release that `build_recent_etcd` builds."""

@@ -12,8 +12,8 @@ from pathlib import Path
 import psutil
 
 from tests.integration.versions.builds import Build
-from tests.machines.light.clusters import HOLDFAST, Cluster
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST, Cluster
+from tests.support.waiting import until
 
 NODES = ("node-1", "node-2")
 CONTROL_NODES = ("control-1", "control-2", "control-3")

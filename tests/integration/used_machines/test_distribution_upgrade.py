@@ -10,7 +10,7 @@ import pytest
 from tests.integration.lifecycle.applications import deploy_database, deploy_web, under_load
 from tests.integration.lifecycle.clusters import WAIT_S, InstalledCluster
 from tests.machines import packages, sets
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3000)]
 

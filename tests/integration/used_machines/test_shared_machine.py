@@ -16,7 +16,7 @@ from bundle import debs
 from tests.integration.ansible.playbooks import run_playbook
 from tests.integration.lifecycle.clusters import FIRST, WAIT_S, InstalledCluster
 from tests.machines import packages, sets
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
 

@@ -14,7 +14,6 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem
-from tests.async_waiting import until
 from tests.integration.gateway.haproxy.harness import backend, frontend, get, to
 from tests.integration.visitors.cases import Case
 from tests.integration.visitors.clients import Visitor
@@ -28,7 +27,8 @@ from tests.integration.visitors.proxies import (
     site_route,
 )
 from tests.integration.visitors.visits import WARM_UP_PATH, Visit
-from tests.ports import free_port
+from tests.support.async_waiting import until
+from tests.support.ports import free_port
 
 _THREADS = (1, 4)
 _CASES_MAX = 100

@@ -17,7 +17,6 @@ from holdfast.gateway.haproxy.plane import stop
 from holdfast.gateway.metrics.access_log import AccessLog
 from holdfast.gateway.metrics.aggregator import RequestAggregator
 from holdfast.gateway.metrics.receiver import receive_lines
-from tests.async_waiting import until
 from tests.integration.gateway.haproxy.harness import (
     RunningPlane,
     backend,
@@ -28,7 +27,8 @@ from tests.integration.gateway.haproxy.harness import (
 )
 from tests.integration.visitors.pods import ScriptedPod
 from tests.integration.visitors.visits import WARM_UP_PATH
-from tests.ports import free_port
+from tests.support.async_waiting import until
+from tests.support.ports import free_port
 
 _CERTIFICATE = certificate("site", "*.site.localhost")
 _NGINX = """

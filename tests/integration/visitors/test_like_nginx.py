@@ -18,7 +18,7 @@ from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem
 from tests.integration.gateway.haproxy.conftest import site  # noqa: F401
 from tests.integration.gateway.haproxy.harness import backend, connect, route, to
 from tests.integration.visitors import proxies
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 pytestmark = [pytest.mark.integration, pytest.mark.asyncio(loop_scope="module")]
 

@@ -18,11 +18,11 @@ import aiohttp
 import pytest
 import pytest_asyncio
 
-from tests.async_waiting import until
 from tests.integration.gateway.haproxy.harness import backend, connect, curl, frontend
 from tests.integration.visitors.proxies import IngressGateway, site_route
 from tests.machines.light.browsers import TIMEOUT_MS, chromium
-from tests.ports import free_port
+from tests.support.async_waiting import until
+from tests.support.ports import free_port
 
 pytestmark = [pytest.mark.integration, pytest.mark.asyncio(loop_scope="module")]
 

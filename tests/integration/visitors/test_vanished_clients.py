@@ -11,11 +11,11 @@ import struct
 import h2.connection
 import pytest
 
-from tests.async_waiting import until
 from tests.integration.gateway.haproxy.conftest import site  # noqa: F401
 from tests.integration.gateway.haproxy.harness import backend, route, to
-from tests.integration.gateway.haproxy.test_downloads import chunk
-from tests.integration.gateway.haproxy.test_site_settings import LISTENERS, admin
+from tests.integration.gateway.haproxy.raw_http import chunk
+from tests.integration.gateway.haproxy.routes import LISTENERS, admin
+from tests.support.async_waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.asyncio(loop_scope="module")]
 

@@ -24,9 +24,9 @@ from holdfast.api.identity import ADMINS, Identity
 from holdfast.api.tls import keys
 from holdfast.api.transport.tls_contexts import load
 from holdfast.control.access.ca import open_ca
-from tests.cli.harness import Cluster
-from tests.ports import free_ports
-from tests.waiting import until
+from tests.support.hollow_cluster import HollowCluster
+from tests.support.ports import free_ports
+from tests.support.waiting import until
 
 WAIT_S = 240.0
 ADMIN = Identity("holdfast-admin", (ADMINS,))
@@ -164,7 +164,7 @@ class Node(ControlProcess):
 
     directory: Path
     child: subprocess.Popen[bytes]
-    cli: Cluster
+    cli: HollowCluster
 
     def run(self, *arguments: str) -> str:
         """Run a `holdfast` command, and again if the machine is too busy to connect in time."""
@@ -185,7 +185,7 @@ def control_node(directory: Path, workers: int, *flags: str) -> Iterator[Node]:
     """Run a control node without any worker nodes, and yield it once its workers accept."""
     directory.mkdir(exist_ok=True)
     metrics_port, peer_port, port = _ports()
-    cli = Cluster(directory / "admin.kubeconfig", port)
+    cli = HollowCluster(directory / "admin.kubeconfig", port)
     argv = [
         *("setpriv", "--pdeathsig", "KILL", sys.executable, "-m", "holdfast.control"),
         *("--data-dir", str(directory / "data"), "--kubeconfig", str(cli.kubeconfig)),

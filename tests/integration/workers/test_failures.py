@@ -14,7 +14,7 @@ import pytest
 
 from tests.integration.store.etcd_servers import EtcdServers
 from tests.integration.workers.nodes import MAPS, WAIT_S, Rest, control_node, named
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

@@ -22,7 +22,7 @@ from tests.integration.workers.nodes import (
     named,
     serves,
 )
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

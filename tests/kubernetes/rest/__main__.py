@@ -24,7 +24,7 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from tests.integration.store.etcd_servers import EtcdServers
 from tests.kubernetes.rest import exchanges, programs
 from tests.kubernetes.rest.exchanges import HttpRequest, HttpResponse
-from tests.ports import free_ports
+from tests.support.ports import free_ports
 
 READY_S = 120
 TOKEN = "recorder"

@@ -35,8 +35,8 @@ from holdfast.control.sessions.streams import StreamBroker
 from holdfast.control.verbs.streams import PodStreams
 from holdfast.control.verbs.usage import UsageHandler
 from holdfast.control.verbs.verbs import ApiVerbs, TokenIssuers
-from tests.control.registry.world import ADMIN, World, world
 from tests.kubernetes.rest.exchanges import HttpRequest, HttpResponse
+from tests.support.registry import ADMIN, RegistryLab, registry_lab
 
 QUIET_S = 0.05
 """A watch that is silent for this long is assumed to have sent all its events."""
@@ -53,19 +53,19 @@ async def _authenticate(credentials: RequestCredentials) -> Identity:
 @contextlib.asynccontextmanager
 async def gateway(
     path: Path, nodes: Any = None, *, calls_webhooks: bool = False
-) -> AsyncIterator[tuple[ApiServerHandler, World]]:
-    """Yield the REST handler of a new cluster, and its registry and store (`World`).
+) -> AsyncIterator[tuple[ApiServerHandler, RegistryLab]]:
+    """Yield the REST handler of a new cluster, and its registry and store (`RegistryLab`).
 
     Callers without a token are admins. `nodes` replaces the broker that opens streams to nodes.
     """
-    async with world(path, now=time.time(), calls_webhooks=calls_webhooks) as env:
+    async with registry_lab(path, now=time.time(), calls_webhooks=calls_webhooks) as env:
         with gateway_of(env, path, nodes) as (rest, _):
             yield rest, env
 
 
 @contextlib.contextmanager
 def gateway_of(
-    env: World, path: Path, nodes: Any
+    env: RegistryLab, path: Path, nodes: Any
 ) -> Iterator[tuple[ApiServerHandler, DiscoveryCatalog]]:
     """Yield a REST handler for the cluster `env`, and its discovery catalog, not yet started."""
     engine, cache = env.engine, env.cache

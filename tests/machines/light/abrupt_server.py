@@ -14,10 +14,10 @@ from pathlib import Path
 
 from holdfast.cli.cluster import network
 from holdfast.cli.cluster.settings import LocalClusterSettings
-from tests.machines.light.clusters import Cluster
 from tests.machines.light.services import wait_for_backends
 from tests.machines.light.traffic import TrafficOutcomes, requests
 from tests.machines.namespaces import Namespace
+from tests.support.cluster import Cluster
 
 NAME = "abrupt-server"
 APP = f"deployment/{NAME}"

@@ -17,8 +17,8 @@ from typing import Literal
 
 from playwright.sync_api import Browser, ConsoleMessage, Page, ViewportSize, expect, sync_playwright
 
-from tests.machines.light.clusters import Cluster
 from tests.machines.namespaces import ROOT
+from tests.support.cluster import Cluster
 
 CHROMIUM = "/usr/bin/chromium"
 TIMEOUT_MS = 90_000

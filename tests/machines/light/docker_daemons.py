@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from tests.waiting import until
+from tests.support.waiting import until
 
 
 @contextlib.contextmanager

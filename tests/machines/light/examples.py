@@ -8,9 +8,9 @@ from __future__ import annotations
 import re
 
 from tests.machines.light import public_images
-from tests.machines.light.clusters import Cluster
 from tests.machines.namespaces import ROOT
-from tests.waiting import until
+from tests.support.cluster import Cluster
+from tests.support.waiting import until
 
 REQUEST = re.compile(r"^curl | -- wget ")
 """Matches a command line that sends one HTTP request."""

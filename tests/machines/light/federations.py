@@ -16,9 +16,9 @@ from pathlib import Path
 from holdfast.cli.cluster import network
 from holdfast.cli.cluster.settings import LocalClusterSettings
 from tests.machines.claims import claim
-from tests.machines.light.clusters import HOLDFAST, Cluster
 from tests.machines.namespaces import Namespace, command
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST, Cluster
+from tests.support.waiting import until
 
 UP_S = 600.0
 _UPLINK = "hf-wan"

@@ -11,8 +11,8 @@ from typing import Any
 
 from holdfast.node.volumemanager import ledger
 from holdfast.node.volumemanager.deletion_records import DIRECTORY
-from tests.machines.light.clusters import Cluster
-from tests.waiting import until
+from tests.support.cluster import Cluster
+from tests.support.waiting import until
 
 CLAIM = "data-journal-0"
 WAIT_S = 300.0

@@ -8,9 +8,9 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 
-from tests.machines.light.clusters import Cluster
 from tests.machines.namespaces import Namespace
-from tests.waiting import until
+from tests.support.cluster import Cluster
+from tests.support.waiting import until
 
 
 def wait_for_backends(cluster: Cluster, app: str, clients: Sequence[Namespace] = ()) -> str:

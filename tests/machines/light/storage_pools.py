@@ -12,8 +12,8 @@ from typing import Any
 from holdfast.api import storage_files
 from holdfast.api.features.storagepool import pools
 from holdfast.api.objects.storage import replicated
-from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST, Cluster, cluster
+from tests.support.waiting import until
 
 DISK_SIZE = "2Gi"
 WAIT_S = 600.0

@@ -21,12 +21,12 @@ from holdfast.cli.program_table import GATEWAY
 from holdfast.cli.programs import module_argv
 from holdfast.netproxy.routes import kernel
 from tests.machines.light import runtimes
-from tests.machines.light.clusters import Cluster
 from tests.machines.light.programs import Program
 from tests.machines.namespaces import command
 from tests.machines.networks.internet import MachineNetwork, NetworkMachine
 from tests.machines.networks.wireguard import SOCKETS
-from tests.waiting import until
+from tests.support.cluster import Cluster
+from tests.support.waiting import until
 
 WAIT_S = 110
 TIMEOUT = f"--timeout={WAIT_S}s"

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from tests.machines.light.programs import Program
 from tests.machines.namespaces import Namespace, command
-from tests.waiting import until
+from tests.support.waiting import until
 
 PORT = 51820
 SOCKETS = Path("/run/wireguard")

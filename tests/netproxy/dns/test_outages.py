@@ -9,11 +9,11 @@ import dns.rcode
 import pytest
 
 from holdfast.netproxy.dns.outages import DOMAINS_MIN, FAILING_S, QUIET_S, UpstreamOutage
-from tests.netproxy.dns import test_forwarder
-from tests.netproxy.dns.test_forwarder import ForwarderHarness
-from tests.netproxy.dns.test_server import example_answer
+from tests.netproxy.dns import forwarders
+from tests.netproxy.dns.forwarders import ForwarderHarness
+from tests.netproxy.dns.servers import example_answer
 
-world = test_forwarder.world
+world = forwarders.world
 
 
 def answering_only(*names: str) -> Callable[[bytes], bytes]:

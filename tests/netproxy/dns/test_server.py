@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator
 
 import dns.asyncquery
 import dns.flags
@@ -12,35 +11,18 @@ import dns.message
 import dns.rcode
 import pytest
 
-from holdfast.netproxy.cluster_state import ENDPOINT_SLICES, SERVICES, ProxyState
+from holdfast.netproxy.cluster_state import ENDPOINT_SLICES, SERVICES
 from holdfast.netproxy.dns import server as server_module
 from holdfast.netproxy.dns import upstream as upstream_module
-from holdfast.netproxy.dns.server import DnsServer
-from holdfast.netproxy.dns.upstream import UpstreamResolver
 from tests.netproxy.builders import endpoints, service
-from tests.netproxy.dns.zones import example_state
-from tests.ports import free_port
-
-HOST = "127.0.0.1"
-WEB = "web.default.svc.cluster.local"
-
-
-class DnsHarness:
-    """A DNS server with its zone and its upstream resolver."""
-
-    def __init__(self) -> None:
-        self.state: ProxyState = example_state()
-        self.upstream = UpstreamResolver()
-        self.server = DnsServer(self.state.zone, self.upstream)
-        self.port = free_port()
-
-    async def udp(self, name: str, kind: str = "A", **options: object) -> dns.message.Message:
-        query = dns.message.make_query(name, kind, **options)  # type: ignore[arg-type]
-        return await dns.asyncquery.udp(query, HOST, timeout=30, port=self.port)
-
-    async def tcp(self, name: str, kind: str = "A") -> dns.message.Message:
-        query = dns.message.make_query(name, kind)
-        return await dns.asyncquery.tcp(query, HOST, timeout=30, port=self.port)
+from tests.netproxy.dns.servers import (
+    HOST,
+    WEB,
+    DnsHarness,
+    example_answer,
+    fake_upstream,
+)
+from tests.support.ports import free_port
 
 
 @pytest.fixture
@@ -51,49 +33,6 @@ async def world() -> AsyncIterator[DnsHarness]:
     yield harness
     await harness.server.stop()
     await harness.upstream.close()
-
-
-class FakeUpstream(asyncio.DatagramProtocol):
-    """A fake upstream DNS server that answers with a function's result, or not at all for None.
-
-    `asked` holds the queries that it received, and `ports` their source ports.
-    """
-
-    def __init__(self, responder: Callable[[bytes], bytes | None]) -> None:
-        self.respond = responder
-        self.asked: list[bytes] = []
-        self.ports: set[int] = set()
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self.transport = transport
-
-    def datagram_received(self, data: bytes, addr: tuple[str | object, int]) -> None:
-        self.asked.append(data)
-        self.ports.add(addr[1])
-        answer = self.respond(data)
-        if answer is not None:
-            self.transport.sendto(answer, addr)  # type: ignore[attr-defined]
-
-
-def example_answer(data: bytes) -> bytes:
-    """Answer any A query with the address of example.org."""
-    reply = dns.message.make_response(dns.message.from_wire(data))
-    name = reply.question[0].name
-    reply.answer.append(dns.rrset.from_text(name, 60, "IN", "A", "93.184.216.34"))
-    return reply.to_wire()
-
-
-@asynccontextmanager
-async def fake_upstream(port: int, responder: Callable[[bytes], bytes | None], host: str = HOST):  # type: ignore[no-untyped-def]
-    loop = asyncio.get_running_loop()
-    transport, upstream = await loop.create_datagram_endpoint(
-        lambda: FakeUpstream(responder), local_addr=(host, port)
-    )
-    try:
-        yield upstream
-    finally:
-        transport.close()
-        await asyncio.sleep(0)
 
 
 async def test_udp_and_tcp(world: DnsHarness) -> None:

@@ -10,8 +10,8 @@ import pytest
 
 from holdfast.netproxy.dns.sockets import DnsSocketStore
 from tests.control.store.replicated.group import within
-from tests.netproxy.dns.test_server import HOST, WEB, DnsHarness, example_answer, fake_upstream
-from tests.ports import free_port
+from tests.netproxy.dns.servers import HOST, WEB, DnsHarness, example_answer, fake_upstream
+from tests.support.ports import free_port
 
 
 @pytest.fixture

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from holdfast.netproxy.forwarding import Forwarding, ports_of
 from holdfast.netproxy.iptables.backend import IptablesFilter
-from holdfast.netproxy.iptables.fake import FakeIptables
-from holdfast.netproxy.iptables.trace import Packet, PacketOutcome, trace
 from tests.netproxy.builders import SITE, endpoints, service
+from tests.support.fake_iptables import FakeIptables
+from tests.support.packet_trace import Packet, PacketOutcome, trace
 
 NODE = ("192.168.7.1", "127.0.0.1", "10.96.0.10")
 """The local addresses of the node: its own, loopback and the cluster DNS address."""

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from holdfast.netproxy.forwarding import Forwarding, ports_of
 from holdfast.netproxy.iptables.text import parse
-from holdfast.netproxy.iptables.trace import Packet
 from tests.netproxy.builders import SITE, endpoints, service
 from tests.netproxy.iptables.examples import POD, applied, trace_packet
+from tests.support.packet_trace import Packet
 
 
 async def test_endpoint_chains_record_recent_clients() -> None:

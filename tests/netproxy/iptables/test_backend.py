@@ -9,8 +9,8 @@ import pytest
 from holdfast.netproxy.filters import ApplyResult, FilterError
 from holdfast.netproxy.forwarding import Forwarding, ServiceEndpoint, ServicePort
 from holdfast.netproxy.iptables.backend import IptablesFilter
-from holdfast.netproxy.iptables.fake import FakeIptables
 from tests.netproxy.iptables.examples import example_forwarding
+from tests.support.fake_iptables import FakeIptables
 
 FOREIGN = "*nat\n:HOLDFASTISH - [0:0]\n-A HOLDFASTISH -j RETURN\nCOMMIT\n"
 

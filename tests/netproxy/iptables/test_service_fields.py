@@ -15,10 +15,10 @@ from holdfast.netproxy.dns.zone import DnsZone
 from holdfast.netproxy.filters import FilterError
 from holdfast.netproxy.forwarding import Forwarding, ports_of
 from holdfast.netproxy.iptables.backend import PROBE_CHAIN, IptablesFilter
-from holdfast.netproxy.iptables.fake import FakeIptables
-from holdfast.netproxy.iptables.trace import Packet, PacketAction
 from tests.netproxy.builders import SITE, endpoints, node, service
 from tests.netproxy.iptables.examples import NODE, OUTSIDE, POD, applied, trace_packet
+from tests.support.fake_iptables import FakeIptables
+from tests.support.packet_trace import Packet, PacketAction
 
 LOCAL, SECOND, THIRD = "10.244.1.5", "10.244.2.5", "10.244.3.5"
 CLUSTER_IP, EXTERNAL_IP = "10.96.1.1", "192.0.2.50"

@@ -21,7 +21,6 @@ from holdfast.netproxy.forwarding import (
     ports_of,
 )
 from holdfast.netproxy.iptables import chains
-from holdfast.netproxy.iptables.trace import Packet, PacketAction, trace
 from tests.netproxy.builders import SITE, endpoints, service
 from tests.netproxy.iptables.examples import (
     BALANCER,
@@ -32,6 +31,7 @@ from tests.netproxy.iptables.examples import (
     example_forwarding,
     trace_packet,
 )
+from tests.support.packet_trace import Packet, PacketAction, trace
 
 WEB = {("10.244.1.5", 8080), ("10.244.1.6", 8080), ("10.244.2.7", 8080)}
 

@@ -6,9 +6,9 @@ import pytest
 
 from holdfast.netproxy.forwarding import Forwarding, ProxySite
 from holdfast.netproxy.iptables.backend import IptablesFilter
-from holdfast.netproxy.iptables.fake import FakeIptables
-from holdfast.netproxy.iptables.trace import Packet, PacketAction, trace
 from holdfast.netproxy.routes.paths import TUNNEL_PORT
+from tests.support.fake_iptables import FakeIptables
+from tests.support.packet_trace import Packet, PacketAction, trace
 
 OWN, PEER = "192.168.7.1", "192.168.8.3"
 

@@ -29,7 +29,8 @@ from holdfast.node.uplink.recorder import NodeEventRecorder
 from holdfast.node.uplink.writer import StatusWriter
 from holdfast.runtime.hollow import INSTANT, HollowMachine, HollowTimings, consecutive_addresses
 from holdfast.runtime.hollow_runtime import HollowRuntime
-from tests import async_waiting
+from tests.node.machine.driver import pod as bare
+from tests.support import async_waiting
 
 IMAGE = "localhost/demo:1"
 
@@ -146,3 +147,16 @@ class AgentHarness:
     async def until(self, check, description: str):
         """Poll `check` for up to 5 s, and return its first truthy result."""
         return await async_waiting.until(check, description, 5)
+
+
+def pod(**changes):
+    """Return a test pod whose containers use the image that the hollow runtime has."""
+    message = bare(**changes)
+    for container in message.spec.containers:
+        container.image = IMAGE
+    return message
+
+
+def running(stage):
+    """Return a check for whether the first container in the agent harness `stage` is running."""
+    return lambda: stage.container().state.HasField("running")

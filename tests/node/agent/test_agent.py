@@ -38,22 +38,8 @@ from holdfast.runtime.interface import (
     Sandbox,
     SandboxSpec,
 )
-from tests.node.agent.harness import IMAGE, AgentHarness
+from tests.node.agent.harness import IMAGE, AgentHarness, pod, running
 from tests.node.machine.driver import deleted
-from tests.node.machine.driver import pod as bare
-
-
-def pod(**changes):
-    """Return a test pod whose containers use the image that the hollow runtime has."""
-    message = bare(**changes)
-    for container in message.spec.containers:
-        container.image = IMAGE
-    return message
-
-
-def running(stage):
-    """Return a check for whether the first container in the agent harness `stage` is running."""
-    return lambda: stage.container().state.HasField("running")
 
 
 async def test_a_pod_runs_and_ends(tmp_path):

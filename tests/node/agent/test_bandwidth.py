@@ -12,14 +12,14 @@ from holdfast.api.errors import ApiError
 from holdfast.api.objects.pods.bandwidth import ANNOTATIONS, valid_limits
 from holdfast.node.agent import cni
 from holdfast.runtime.runtime_config import RuntimeConfig
-from tests.control.controllers import world
+from tests.support import objects, world
 
 INGRESS, EGRESS = ANNOTATIONS
 
 
 @pytest.mark.parametrize("text", ["fast", "", "999", "2P", "-1M", "10Mbit"])
 async def test_invalid_rate_is_rejected(text: str) -> None:
-    cluster, pod = await world.World().boot(), world.pod("web")
+    cluster, pod = await world.World().boot(), objects.pod("web")
     pod["metadata"]["annotations"] = {INGRESS: "10M", EGRESS: text}
     with pytest.raises(ApiError, match=r"egress-bandwidth\].*from 1k to 1P"):
         await cluster.create("pods", pod)

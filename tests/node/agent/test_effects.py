@@ -11,9 +11,8 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.mount_table import MountEntry
 from holdfast.api.objects.node_network import DIVERGED
 from holdfast.node.agent.effects import HEAL_AFTER, REPORT_AFTER, EffectCallbacks, EffectChecker
-from tests.node.agent.harness import AgentHarness
-from tests.node.agent.test_agent import pod, running
-from tests.node.agent.test_orphans import ID, occupy
+from tests.node.agent.cgroups import ID, occupy
+from tests.node.agent.harness import AgentHarness, pod, running
 
 
 class CheckedNode:

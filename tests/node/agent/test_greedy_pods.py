@@ -15,8 +15,7 @@ from holdfast.node.logs import archive
 from holdfast.node.specs import reservations
 from holdfast.node.specs.reservations import MachineRoles
 from holdfast.node.stats.greedy_pods import greediest
-from tests.node.agent.harness import AgentHarness
-from tests.node.agent.test_agent import pod, running
+from tests.node.agent.harness import AgentHarness, pod, running
 
 MIB = 1 << 20
 

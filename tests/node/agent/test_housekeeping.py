@@ -13,8 +13,7 @@ from holdfast.netproxy.reporter import AgentReporter
 from holdfast.node.agent import cni, log_rotation, proxy_listener
 from holdfast.node.agent.housekeeping import NodeHousekeeper
 from holdfast.runtime.hostports import NETWORK
-from tests.node.agent.harness import AgentHarness
-from tests.node.agent.test_agent import pod, running
+from tests.node.agent.harness import AgentHarness, pod, running
 
 
 @pytest.fixture

@@ -12,19 +12,9 @@ from holdfast.node.cgroups import CgroupManager
 from holdfast.node.machine import adoption, events, status
 from holdfast.node.machine.state import PodLifecycle
 from holdfast.runtime import traits
-from tests.node.agent.harness import AgentHarness
-from tests.node.agent.test_agent import pod, running
+from tests.node.agent.cgroups import ID, PID, occupy
+from tests.node.agent.harness import AgentHarness, pod, running
 from tests.node.machine.driver import deleted
-
-PID = 2**22 + 1
-ID = "a" * 64
-
-
-def occupy(group):
-    """List the process in a cgroup, and return the file whose removal ends it."""
-    group.mkdir(parents=True)
-    (group / "cgroup.procs").write_text(f"{PID}\n")
-    return group / "cgroup.procs"
 
 
 @pytest.mark.parametrize(

@@ -13,10 +13,9 @@ from holdfast.node.agent import _orphans, cni
 from holdfast.node.agent.overdue_steps import EXPECTED_S, OverdueSteps
 from holdfast.node.machine import events, instructions
 from holdfast.runtime.hollow import HollowTimings
-from tests.async_waiting import until
-from tests.node.agent.harness import AgentHarness
-from tests.node.agent.test_agent import pod, running
-from tests.node.agent.test_orphans import ID, PID, occupy
+from tests.node.agent.cgroups import ID, PID, occupy
+from tests.node.agent.harness import AgentHarness, pod, running
+from tests.support.async_waiting import until
 
 
 async def test_a_sandbox_that_never_comes_is_overdue(tmp_path: Path) -> None:

@@ -15,8 +15,7 @@ from holdfast.node.eviction import pressure, thresholds
 from holdfast.node.eviction.manager import NOT_THE_PODS, EvictionCallbacks, EvictionManager
 from holdfast.node.eviction.thresholds import EvictionSettings, EvictionSignal
 from holdfast.node.stats.collector import StatsCollector
-from tests.node.agent.harness import AgentHarness
-from tests.node.agent.test_agent import pod
+from tests.node.agent.harness import AgentHarness, pod
 
 MIB = 1 << 20
 LIMIT = 1000 * MIB

@@ -3,24 +3,13 @@
 from __future__ import annotations
 
 import base64
-import json
 
 import pytest
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.node.images import keyring
 from holdfast.runtime.interface import RegistryCredentials
-
-JSON, DOCKERCFG = "kubernetes.io/dockerconfigjson", "kubernetes.io/dockercfg"
-
-
-def secret(auths: object, type_: str = JSON, name: str = "pull") -> core.Secret:
-    """Return an image pull Secret. `auths` maps registry patterns to credentials."""
-    message = core.Secret(type=type_)
-    message.metadata.name = name
-    key, tree = (".dockerconfigjson", {"auths": auths}) if type_ == JSON else (".dockercfg", auths)
-    message.data[key] = json.dumps(tree).encode()
-    return message
+from tests.node.images.pull_secrets import DOCKERCFG, JSON, secret
 
 
 def entry(user: str) -> dict[str, str]:

@@ -20,7 +20,7 @@ from holdfast.runtime.hollow import INSTANT, HollowMachine, consecutive_addresse
 from holdfast.runtime.hollow_runtime import HollowRuntime
 from holdfast.runtime.interface import ContainerRuntimeError, RegistryCredentials
 from tests.node.agent.harness import FakeObjectCache
-from tests.node.images.test_keyring import secret
+from tests.node.images.pull_secrets import secret
 
 PRIVATE = "localhost/private:1"
 PULLER = RegistryCredentials("puller", "hunter2")

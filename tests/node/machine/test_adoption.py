@@ -13,46 +13,9 @@ import math
 import pytest
 
 from holdfast.node.machine import adoption, events
-from holdfast.node.specs.builder import fingerprint
-from holdfast.runtime.interface import ANNOTATION_HASH, ContainerState, RuntimeContainer, Sandbox
-from tests.node.machine.driver import PodDriver, deleted, pod
-
-
-def found(name="main", attempt=0, state=ContainerState.RUNNING, code=0, mark=None, image="image:1"):
-    """Return a container as the runtime lists it.
-
-    Its spec hash is `mark`, or by default the hash of a spec with the given `image`.
-    """
-    spec = pod(name).spec.containers[0]
-    spec.image = image
-    started = 900.0 if state is not ContainerState.CREATED else 0.0
-    return RuntimeContainer(
-        id=f"{name}-{attempt}",
-        sandbox_id="sandbox-0",
-        name=name,
-        attempt=attempt,
-        state=state,
-        image="image:1",
-        image_ref="ref",
-        created_at=899.0,
-        labels={},
-        annotations={ANNOTATION_HASH: mark or fingerprint(spec)},
-        started_at=started,
-        finished_at=990.0 if state is ContainerState.EXITED else 0.0,
-        exit_code=code,
-        reason="Error" if code else "Completed",
-    )
-
-
-def sandbox(attempt=0, ready=True):
-    return Sandbox(
-        f"sandbox-{attempt}", "uid-1", "web", "default", attempt, ready, 899.0, {}, "10.0.0.9"
-    )
-
-
-def adopted(test_pod, sandboxes, containers):
-    """Return a driver for the pod, after it has adopted these sandboxes and containers."""
-    return PodDriver(test_pod, adoption.adopt(test_pod, sandboxes, containers, 1000.0))
+from holdfast.runtime.interface import ContainerState
+from tests.node.machine.adoption import adopted, found, sandbox
+from tests.node.machine.driver import deleted, pod
 
 
 def test_running_container_is_adopted():

@@ -14,24 +14,14 @@ from __future__ import annotations
 
 import pytest
 
-from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.node.machine import adoption, events
+from holdfast.node.machine import events
 from holdfast.node.machine.containers import StartCheckpoint
 from holdfast.runtime.interface import ContainerState
+from tests.node.machine.adoption import found, restart_agent, sandbox
 from tests.node.machine.driver import PodDriver, deleted, pod
-from tests.node.machine.test_adoption import found, sandbox
 
 STARTED = {"main": StartCheckpoint(0, "main-0")}
 """Checkpoints that record that the previous agent began to start attempt 0 of "main"."""
-
-
-def restart_agent(driver, sandboxes=(), containers=(), checkpoints=None):
-    """Return the same pod under a new agent, with the status that the old agent last reported."""
-    test_pod = core.Pod()
-    test_pod.CopyFrom(driver.pod)
-    test_pod.status.CopyFrom(driver.status())
-    machine = adoption.adopt(test_pod, sandboxes, containers, 1000.0, checkpoints=checkpoints or {})
-    return PodDriver(test_pod, machine)
 
 
 def start_pod(test_pod, *names):

@@ -9,9 +9,8 @@ import pytest
 from holdfast.node.agent.shutdown import CompletionGuard
 from holdfast.node.machine import events
 from holdfast.runtime.interface import ContainerState
+from tests.node.machine.adoption import found, restart_agent, sandbox
 from tests.node.machine.driver import PodDriver, pod
-from tests.node.machine.test_adoption import found, sandbox
-from tests.node.machine.test_at_most_once import restart_agent
 
 
 @pytest.fixture

@@ -12,8 +12,8 @@ from typing import Any
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.node.machine import events, instructions
 from holdfast.runtime.interface import ContainerState
+from tests.node.machine.adoption import adopted, found, sandbox
 from tests.node.machine.driver import PodDriver, deleted, pod
-from tests.node.machine.test_adoption import adopted, found, sandbox
 
 
 def with_debugger(test_pod: core.Pod, target: str = "") -> core.Pod:

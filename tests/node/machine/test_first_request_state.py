@@ -9,9 +9,9 @@ import pytest
 from holdfast.api.objects.first_request import FIRST_REQUEST
 from holdfast.node.machine import events
 from holdfast.node.machine.events import ProbeKind
+from tests.node.machine.adoption import adopted, found, sandbox
 from tests.node.machine.driver import PodDriver, deleted
-from tests.node.machine.test_adoption import adopted, found, sandbox
-from tests.node.machine.test_probes import probe_finished, with_probes
+from tests.node.machine.probes import probe_finished, with_probes
 
 REQUEST = "probe main FirstRequest"
 ANSWERED = probe_finished(ProbeKind.FIRST_REQUEST, True, "")

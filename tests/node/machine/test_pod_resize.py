@@ -11,8 +11,8 @@ from typing import Any
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.node.machine import adoption, events, instructions, pod_resize
+from tests.node.machine.adoption import found, sandbox
 from tests.node.machine.driver import PodDriver, pod
-from tests.node.machine.test_adoption import found, sandbox
 
 ALLOCATABLE = {"cpu": "4", "memory": "1Gi"}
 

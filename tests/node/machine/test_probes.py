@@ -15,6 +15,7 @@ import pytest
 from holdfast.node.machine import events
 from holdfast.node.machine.events import ProbeKind
 from tests.node.machine.driver import PodDriver, deleted, pod
+from tests.node.machine.probes import probe_finished, with_probes
 
 
 def test_a_liveness_probe_that_fails_often_enough_restarts_the_container():
@@ -39,22 +40,6 @@ def test_a_liveness_probe_that_fails_often_enough_restarts_the_container():
     ]
     assert driver.send(failure) == []
     assert "image main" in driver.exited(code=137)
-
-
-def probe_finished(kind, ok, message="refused"):
-    """Return the event that a probe of "main" has finished. `ok` is None for an unknown result."""
-    return events.ProbeFinished("main", "main-0", kind, ok, message)
-
-
-def with_probes(**probes):
-    """Return a pod with the given probes. Each keyword maps a probe's name to its fields."""
-    test_pod = pod()
-    for name, fields in probes.items():
-        probe = getattr(test_pod.spec.containers[0], name)
-        probe.handler.tcpSocket.port.intVal = 80
-        for field, value in fields.items():
-            setattr(probe, field, value)
-    return test_pod
 
 
 def test_other_probes_wait_for_the_startup_probe():

@@ -11,8 +11,8 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.pods import features
 from holdfast.node.machine import adoption, events
 from holdfast.runtime.interface import ContainerState, RuntimeContainer
+from tests.node.machine.adoption import found, sandbox
 from tests.node.machine.driver import PodDriver, deleted, pod
-from tests.node.machine.test_adoption import found, sandbox
 
 CONDITION = "AllContainersRestarting"
 

@@ -13,8 +13,8 @@ import pytest
 from holdfast.node.machine import adoption, events
 from holdfast.node.machine.events import ProbeKind
 from holdfast.runtime.interface import ContainerState
+from tests.node.machine.adoption import found, sandbox
 from tests.node.machine.driver import PodDriver, deleted, pod
-from tests.node.machine.test_adoption import found, sandbox
 
 
 def running_pod(**options):

@@ -33,9 +33,9 @@ from holdfast.node.metrics import relay
 from holdfast.node.timers import SteadyClock, TimerHeap
 from holdfast.node.uplink.link import StartupMilestones
 from holdfast.runtime.hollow import HollowMachine, HollowTimings, consecutive_addresses
-from tests.async_waiting import until
-from tests.node.test_fleet import pod, ready
-from tests.ports import free_port
+from tests.node.fleet_pods import pod, ready
+from tests.support.async_waiting import until
+from tests.support.ports import free_port
 
 
 class ScrapedCluster:

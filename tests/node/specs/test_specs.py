@@ -8,17 +8,11 @@ import pytest
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.node.specs import builder, limits, pod_dns
-from holdfast.node.specs.builder import NodeContext
 from holdfast.node.specs.environment import ContainerConfigError, EnvSources
-from holdfast.node.specs.pod_dns import ClusterDns
 from holdfast.runtime import translate
 from holdfast.runtime.interface import ContainerMount, DnsConfig, PortMapping, RuntimeImage
+from tests.node.specs.places import PLACE
 
-HOST_DNS = DnsConfig(("192.0.2.53",), ("example.com",), ("timeout:1",))
-PLACE = NodeContext(
-    "node-1", "192.0.2.1", Path("/data"), "/holdfast/n", 1 << 30, ClusterDns(host=HOST_DNS)
-)
-"""The context of the node for which the specs are built."""
 IMAGE = RuntimeImage("sha256:0", ("i",), (), 1)
 
 

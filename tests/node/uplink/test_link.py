@@ -29,8 +29,8 @@ from holdfast.node.timers import SteadyClock, TimerHeap
 from holdfast.node.uplink.link import StartupMilestones, Uplink, UplinkHandlers
 from holdfast.node.uplink.recorder import NodeEventRecorder
 from holdfast.node.uplink.writer import StatusWriter
-from tests.async_waiting import until
-from tests.node.uplink.test_session import FakeSessionsService, write
+from tests.node.uplink.sessions import FakeSessionsService, write
+from tests.support.async_waiting import until
 
 
 class FakeResourcesService(resources_pb2_grpc.ResourcesServicer):

@@ -14,7 +14,7 @@ from holdfast.api.objects.storage import claims, directories, forgotten
 from holdfast.node.uplink.volume_auditor import RECORD_EVERY_S, VolumeAuditor
 from holdfast.node.volumemanager import ledger, pvc
 from tests.control.rpc.server import Site, site
-from tests.node.volumemanager.test_pvc import local
+from tests.node.volumemanager.claims import local
 
 NAME = "pvc-u"
 START = 1_800_000_000

@@ -15,7 +15,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.node.volumemanager import mounter
 from holdfast.node.volumes import atomic_writer, files, ownership
 from holdfast.node.volumes.files import VolumeError, VolumeFile
-from tests.node.volumemanager.test_pvc import FixedObjectCache
+from tests.node.volumemanager.claims import FixedObjectCache
 
 
 def source(*items, optional=False):

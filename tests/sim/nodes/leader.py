@@ -21,7 +21,8 @@ from holdfast.control.controllers.statefulset import StatefulSetController
 from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.sessions import node_updates
 from holdfast.control.sessions.liveness import INTERVAL_S_MIN, LivenessMonitor, NodeLiveness
-from tests.control.controllers.world import ADMIN, World, template
+from tests.support.objects import template
+from tests.support.world import ADMIN, World
 
 SET = "statefulsets.apps"
 WORKLOADS = {"db": SET, "fenced": SET, "web": "replicasets.apps", "writer": "replicasets.apps"}

@@ -12,9 +12,10 @@ from typing import Any
 from holdfast.api.objects import configuration, dependencies, readiness, rollouts
 from holdfast.api.objects.pods.sources import source_uses
 from holdfast.control.controllers import create_controllers
-from tests.control.controllers.world import World, pod
-from tests.control.planning.test_readiness import state
 from tests.features.rollouts.releases import REPLICAS, Release, manifest
+from tests.support.objects import pod
+from tests.support.plans import state
+from tests.support.world import World
 
 SUPERVISED = {
     rollouts.CANARY_STEPS: "25%:20s, 50%:20s",

@@ -6,8 +6,8 @@ import pytest
 
 from holdfast.api.objects import readiness, rollouts
 from tests.control.controllers.applications.application import Application
+from tests.features.rollouts.disturbances import DISTURBANCES, disturb
 from tests.features.rollouts.releases import RESOURCES
-from tests.features.rollouts.test_convergence import DISTURBANCES, disturb
 
 
 @pytest.mark.parametrize("resource", RESOURCES)

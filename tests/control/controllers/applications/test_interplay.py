@@ -21,7 +21,7 @@ from tests.control.controllers.applications.application import (
     Application,
 )
 from tests.features.dependencies import manifests
-from tests.features.objectives.test_objective_controller import objective
+from tests.features.objectives.scenario import objective
 from tests.features.rollouts.releases import (
     DAEMON_SETS,
     DEPLOYMENTS,

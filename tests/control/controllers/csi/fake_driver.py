@@ -10,7 +10,7 @@ from holdfast.api.objects.storage import csi
 from holdfast.api.storage.v1 import storage_pb2 as storage
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.sessions.drivers import CsiDriverError
-from tests.control.controllers.world import World
+from tests.support.world import World
 
 NAME = "disks.test"
 NOT_FOUND, EXISTS, FAILED, UNAVAILABLE = 5, 6, 9, 14

@@ -9,14 +9,15 @@ from typing import Any
 
 from holdfast.api.objects.storage import claims, csi
 from tests.control.controllers.csi.fake_driver import FakeCsiDriver, register
-from tests.control.controllers.csi.test_volumes import settle_storage, start_controllers
+from tests.control.controllers.csi.storage_world import settle_storage, start_controllers
 from tests.control.controllers.persistentvolume.storage import (
     claim,
     mounting,
     storage_class,
     volume,
 )
-from tests.control.controllers.world import World, pod
+from tests.support.objects import pod
+from tests.support.world import World
 
 CLAIMS, VOLUMES, CLASSES = claims.CLAIMS, claims.VOLUMES, claims.CLASSES
 NAME = "ebs.csi.aws.com"

@@ -16,14 +16,15 @@ import pytest
 from holdfast.api.objects.storage import claims, csi
 from holdfast.control.registry import Intent, IntentVerb
 from tests.control.controllers.csi.fake_driver import NAME, FakeCsiDriver
-from tests.control.controllers.csi.test_volumes import prepared, settle_storage, start_controllers
+from tests.control.controllers.csi.storage_world import prepared, settle_storage, start_controllers
 from tests.control.controllers.persistentvolume.storage import (
     claim,
     mounting,
     storage_class,
     volume,
 )
-from tests.control.controllers.world import World, pod
+from tests.support.objects import pod
+from tests.support.world import World
 
 CLAIMS, VOLUMES, ATTACHMENTS = claims.CLAIMS, claims.VOLUMES, csi.ATTACHMENTS
 LEASES = "leases.coordination.k8s.io"

@@ -22,83 +22,24 @@ from hypothesis import strategies as st
 from holdfast.api.objects.storage import claims, csi
 from holdfast.control.controllers.csi import (
     CsiAttacher,
-    CsiDeleter,
-    CsiModifier,
-    CsiProvisioner,
-    CsiResizer,
-    CsiTopologyLabeler,
 )
-from holdfast.control.controllers.persistentvolume import ClaimBinder, VolumeLifecycleController
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.sessions.drivers import CsiDriverError
-from tests.control.controllers.csi.fake_driver import NAME, FakeCsiDriver, register
-from tests.control.controllers.persistentvolume.storage import claim, mounting, storage_class
-from tests.control.controllers.persistentvolume.test_convergence import create_intent
-from tests.control.controllers.test_convergence import write
-from tests.control.controllers.world import World, pod
-
-CLAIMS, VOLUMES, CLASSES, ATTACHMENTS = (
-    claims.CLAIMS,
-    claims.VOLUMES,
-    claims.CLASSES,
-    csi.ATTACHMENTS,
+from tests.control.controllers.csi.fake_driver import NAME, register
+from tests.control.controllers.csi.storage_world import (
+    ATTACHMENTS,
+    CLAIMS,
+    CLASSES,
+    VOLUMES,
+    prepared,
+    settle_storage,
+    start_controllers,
+    sync_node_finalizers,
 )
-
-
-def start_controllers(world: World) -> None:
-    """Start or restart all storage controllers."""
-    csi_controllers = (CsiProvisioner(), CsiDeleter(), CsiAttacher(), CsiResizer(), CsiModifier())
-    world.start(ClaimBinder(), VolumeLifecycleController(), *csi_controllers, CsiTopologyLabeler())
-
-
-async def prepared(seed: int = 1, **extra: Any) -> tuple[World, FakeCsiDriver]:
-    """Return a two-node cluster with running storage controllers, and its fake CSI driver.
-
-    `extra` holds fields of the StorageClass "disks".
-    """
-    world, disks = await World(seed).boot(), FakeCsiDriver(seed)
-    world.drivers = disks
-    for name in ("n1", "n2"):
-        await world.node(name)
-        await register(world, name)
-    immediate = {"volumeBindingMode": "Immediate"}
-    await world.create(CLASSES, storage_class("disks", NAME, **{**immediate, **extra}))
-    start_controllers(world)
-    return world, disks
-
-
-async def settle_storage(world: World) -> None:
-    """Run the controllers and the simulated node agents until nothing is left to do."""
-    for _ in range(20):
-        await world.wait(60, agents=False)
-        if not await sync_node_finalizers(world) and not world.requeue_at:
-            return
-
-
-async def sync_node_finalizers(world: World) -> bool:
-    """Simulate the node agents, which hold a finalizer on an attachment while its node has pods.
-
-    Return whether any attachment needed a change.
-    """
-    changed = False
-    for entry in world.cache.list(ATTACHMENTS):
-        attachment = entry.message
-        node, has_finalizer = (
-            attachment.spec.nodeName,
-            csi.ON_NODE in attachment.metadata.finalizers,
-        )
-        has_pods = any(other.spec.nodeName == node for other in world.all("pods"))
-        if has_finalizer == has_pods or (not has_finalizer and not attachment.status.attached):
-            continue
-        if not has_finalizer and attachment.metadata.HasField("deletionTimestamp"):
-            continue
-        copy = type(attachment)()
-        copy.CopyFrom(attachment)
-        remaining = [other for other in attachment.metadata.finalizers if other != csi.ON_NODE]
-        copy.metadata.finalizers[:] = remaining if has_finalizer else [*remaining, csi.ON_NODE]
-        await write(world, Intent(IntentVerb.UPDATE, *entry.key, copy))
-        changed = True
-    return changed
+from tests.control.controllers.persistentvolume.storage import claim, mounting, storage_class
+from tests.control.controllers.writes import create_intent, write
+from tests.support.objects import pod
+from tests.support.world import World
 
 
 async def test_volume_is_provisioned_attached_detached_and_deleted() -> None:

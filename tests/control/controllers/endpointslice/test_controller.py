@@ -13,17 +13,9 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.control.controllers.endpointslice import EndpointSliceController
 from holdfast.control.controllers.endpointslice.controller import desired_endpoints
 from holdfast.control.controllers.endpointslice.members import ServiceMember
-from tests.control.controllers.world import World, pod
-
-RESOURCE = "endpointslices.discovery.k8s.io"
-
-
-def service(name: str = "web", **spec: Any) -> dict[str, Any]:
-    ports = [{"port": 80, "targetPort": 8080}]
-    return {
-        "metadata": {"name": name, "namespace": "default", "labels": {"team": "a"}},
-        "spec": {"selector": {"app": "web"}, "ports": ports, **spec},
-    }
+from tests.control.controllers.endpointslice.services import RESOURCE, service, state
+from tests.support.objects import pod
+from tests.support.world import World
 
 
 async def create_service_and_pods(world: World, pod_count: int = 3, **spec: Any) -> None:
@@ -32,15 +24,6 @@ async def create_service_and_pods(world: World, pod_count: int = 3, **spec: Any)
     for index in range(pod_count):
         await world.create("pods", pod(f"p{index}"))
     await world.settle()
-
-
-def state(world: World) -> dict[str, tuple[bool, bool, bool]]:
-    """Return (ready, serving, terminating) by pod name."""
-    return {
-        e.targetRef.name: (e.conditions.ready, e.conditions.serving, e.conditions.terminating)
-        for slice_ in world.all(RESOURCE)
-        for e in slice_.endpoints
-    }
 
 
 async def test_lists_the_pods_behind_a_service(world: World) -> None:

@@ -13,8 +13,9 @@ from holdfast.control.controllers.endpointslice import (
     EndpointSliceController,
     EndpointSliceMirroringController,
 )
-from tests.control.controllers.endpointslice.test_controller import RESOURCE, service
-from tests.control.controllers.world import World, pod
+from tests.control.controllers.endpointslice.services import RESOURCE, service
+from tests.support.objects import pod
+from tests.support.world import World
 
 USER_ENDPOINTS: dict[str, Any] = {
     "metadata": {"name": "web", "namespace": "default"},

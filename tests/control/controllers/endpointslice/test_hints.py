@@ -12,8 +12,9 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
 from holdfast.api.objects import topology
 from holdfast.control.controllers.endpointslice import EndpointSliceController, hints
-from tests.control.controllers.endpointslice.test_controller import RESOURCE, service
-from tests.control.controllers.world import World, pod
+from tests.control.controllers.endpointslice.services import RESOURCE, service
+from tests.support.objects import pod
+from tests.support.world import World
 
 
 async def _set_zone(world: World, name: str, zone: str) -> None:

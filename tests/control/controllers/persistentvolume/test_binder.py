@@ -24,7 +24,8 @@ from tests.control.controllers.persistentvolume.storage import (
     storage_class,
     volume,
 )
-from tests.control.controllers.world import World, pod
+from tests.support.objects import pod
+from tests.support.world import World
 
 CLAIMS, VOLUMES, CLASSES = claims.CLAIMS, claims.VOLUMES, claims.CLASSES
 

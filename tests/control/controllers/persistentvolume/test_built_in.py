@@ -12,32 +12,15 @@ from typing import Any
 
 import pytest
 
-from holdfast.api.objects.storage import claims
-from holdfast.control.controllers.persistentvolume import ClaimBinder, VolumeLifecycleController
-from tests.control.controllers.persistentvolume.storage import claim, mounting
-from tests.control.controllers.world import World, pod
+from tests.control.controllers.persistentvolume.storage import (
+    CLAIMS,
+    VOLUMES,
+    provisioned_world,
+    resize_disk,
+)
+from tests.support.world import World
 
-CLAIMS, VOLUMES = claims.CLAIMS, claims.VOLUMES
 DIRECTORY, ACCEPT = "holdfast.dev/directory", "holdfast.dev/accept-data-loss"
-
-
-async def provisioned_world(**spec: Any) -> World:
-    """Return a cluster with a default-class claim, bound for the pod "db" on a 100Gi node."""
-    world = await World().boot()
-    await world.node()
-    await resize_disk(world, "100Gi")
-    world.start(ClaimBinder(), VolumeLifecycleController())
-    await world.create(CLAIMS, claim(**spec))
-    await world.create("pods", pod("db", **mounting("data", nodeName="n1")))
-    await world.settle(agents=False)
-    return world
-
-
-async def resize_disk(world: World, size: str) -> None:
-    def report(node: Any) -> None:
-        node.status.capacity.get_or_create("ephemeral-storage").string = size
-
-    await world.change("nodes", "n1", report, "status")
 
 
 def directory(world: World) -> str | None:

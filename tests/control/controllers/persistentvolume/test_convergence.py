@@ -10,12 +10,10 @@ from __future__ import annotations
 
 import asyncio
 import random
-from typing import Any
 
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from holdfast.api import codec, kinds
 from holdfast.api.objects.storage import claims
 from holdfast.control.controllers.persistentvolume import ClaimBinder, VolumeLifecycleController
 from holdfast.control.registry import Intent, IntentVerb
@@ -26,8 +24,9 @@ from tests.control.controllers.persistentvolume.storage import (
     storage_class,
     volume,
 )
-from tests.control.controllers.test_convergence import write
-from tests.control.controllers.world import World, pod
+from tests.control.controllers.writes import create_intent, write
+from tests.support.objects import pod
+from tests.support.world import World
 
 CLAIMS, VOLUMES, CLASSES = claims.CLAIMS, claims.VOLUMES, claims.CLASSES
 DISTURBANCES = (
@@ -41,13 +40,6 @@ expands a claim, and "force volume" removes a volume's finalizers. "crash" resta
 "steps" lets them run for a few steps, and "agent" simulates the node agents.
 """
 NODES = ("n1", "n2")
-
-
-def create_intent(resource: str, tree: dict[str, Any]) -> Intent:
-    """Return a request to create the object whose JSON manifest is `tree`."""
-    message, causes = codec.from_json(kinds.by_resource(resource).message, tree)
-    assert not causes, causes
-    return Intent(IntentVerb.CREATE, resource, "", "", message)
 
 
 async def disturb(world: World, name: str, rng: random.Random) -> None:

@@ -14,7 +14,8 @@ from holdfast.control.controllers.persistentvolume import (
     VolumeLifecycleController,
 )
 from tests.control.controllers.persistentvolume.storage import claim
-from tests.control.controllers.world import World, pod
+from tests.support.objects import pod
+from tests.support.world import World
 
 TEMPLATE = {"metadata": {"labels": {"for": "scratch"}}, "spec": claim(size="2Gi")["spec"]}
 VOLUMES = [{"name": "scratch", "ephemeral": {"volumeClaimTemplate": TEMPLATE}}]

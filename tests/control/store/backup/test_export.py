@@ -22,15 +22,15 @@ from holdfast.control.store.backup.restore import GAP, create_store
 from holdfast.control.store.commands import ANY, Commit, Key, StoreRow, StoreWrite
 from holdfast.control.store.engine import Engine, ExpiredError, StoreError
 from holdfast.control.store.replicated.loader import InitialState
-from tests.control.registry.world import World, world
+from tests.support.registry import RegistryLab, registry_lab
 
 INITIAL_STATE = InitialState("test", 5, (5,))  # The cluster ID that `world` expects.
 ROW = StoreRow(Key("pods", "default", "a"), b"v", 3, 2)
 
 
 @pytest.fixture
-async def env(tmp_path: Path) -> AsyncIterator[World]:
-    async with world(tmp_path / "data") as env:
+async def env(tmp_path: Path) -> AsyncIterator[RegistryLab]:
+    async with registry_lab(tmp_path / "data") as env:
         yield env
 
 
@@ -47,7 +47,7 @@ async def read(engine: Engine, revision: int, *resources: str) -> list[StoreRow]
     return [row async for _, rows in read_chunks(engine, revision, resources) for row in rows]
 
 
-async def test_export_is_unaffected_by_concurrent_writes(env: World) -> None:
+async def test_export_is_unaffected_by_concurrent_writes(env: RegistryLab) -> None:
     engine = env.engine
     revision = await commit(engine, *(put(f"pod-{n:04}") for n in range(500)))
     before = engine.rows("~pods")
@@ -62,14 +62,14 @@ async def test_export_is_unaffected_by_concurrent_writes(env: World) -> None:
     assert engine.rows("~pods") != before
 
 
-async def test_resources_are_exported_in_order(env: World) -> None:
+async def test_resources_are_exported_in_order(env: RegistryLab) -> None:
     writes = [put(f"{n}", resource=resource) for resource in ("~a", "~b", "~c") for n in range(40)]
     revision = await commit(env.engine, *writes)
     rows = await read(env.engine, revision, "~a", "~b", "~c", "~none")
     assert rows == [row for name in ("~a", "~b", "~c") for row in env.engine.rows(name)]
 
 
-async def test_export_fails_if_its_revision_is_compacted(env: World) -> None:
+async def test_export_fails_if_its_revision_is_compacted(env: RegistryLab) -> None:
     engine = env.engine
     revision = await commit(engine, *(put(f"{n:03}") for n in range(100)))
     reading = read_chunks(engine, revision, ["~pods"])
@@ -97,7 +97,7 @@ async def test_a_store_restored_from_rows_is_a_new_cluster(tmp_path: Path) -> No
     store_dir.mkdir()
     count, new_revision = create_store(store_dir, INITIAL_STATE, 9_000, [rows[:1000], rows[1000:]])
     assert (count, new_revision) == (3000, 9_000 + GAP)
-    async with world(store_dir, booted=False) as env:
+    async with registry_lab(store_dir, booted=False) as env:
         engine = env.engine
         assert engine.rows("~pods") == rows
         assert engine.status().cluster_id == "test"
@@ -109,7 +109,7 @@ async def test_a_store_restored_from_rows_is_a_new_cluster(tmp_path: Path) -> No
                 await engine.page("~pods", "", old, None, 10)
         assert await engine.page("~pods", "", new_revision, None, 5000) == rows
         assert await commit(engine, put("more")) > new_revision
-    async with world(store_dir, booted=False) as env:
+    async with registry_lab(store_dir, booted=False) as env:
         assert len(env.engine.rows("~pods")) == 3001
 
 
@@ -120,7 +120,7 @@ async def test_rows_that_share_a_revision_get_distinct_revisions(tmp_path: Path)
     keys = [Key(resource, "", name) for resource in ("pods.x", "~ips") for name in "ab"]
     rows = [StoreRow(key, b"v", 7, 7) for key in keys]
     create_store(store_dir, INITIAL_STATE, 7, [rows])
-    async with world(store_dir, booted=False) as env:
+    async with registry_lab(store_dir, booted=False) as env:
         assert env.engine.rows("pods.x")[0] == rows[0]
         stored_rows = [*env.engine.rows("pods.x"), *env.engine.rows("~ips")]
         assert [row.key for row in stored_rows] == keys

@@ -14,7 +14,7 @@ from holdfast.control.store.commands import CommitResult, Key, StoreWriteOutcome
 from holdfast.control.store.etcd import values
 from holdfast.control.store.etcd.layout import RESULT_SLOTS, EtcdLayout
 from holdfast.control.store.etcd.revisions import CHANGES_MAX, GAP, RevisionMap, mapping_after
-from tests.texts import texts
+from tests.support.texts import texts
 
 part = texts(4) | st.text("\0\1\2a/-.", max_size=4)
 keys = st.builds(Key, part, part, part)

@@ -24,7 +24,7 @@ from holdfast.control.access.attributes import AccessAttributes
 from holdfast.control.controllers.flowschema import FlowSchemaController
 from holdfast.control.verbs.flowcontrol import flowschemas
 from holdfast.control.verbs.flowcontrol.controller import FlowController
-from tests.control.controllers.world import World
+from tests.support.world import World
 
 ANN, BEN = Identity("ann", ("team",)), Identity("ben", ("team",))
 ROBOT = Identity("system:serviceaccount:ci:robot")

@@ -19,7 +19,7 @@ from holdfast.api.objects import labels
 from holdfast.api.objects.storage import claims
 from holdfast.cli.apply import applyset
 from holdfast.cli.features.backups.restore_output import plan_lines
-from tests.features.backups.restore.test_plan import (
+from tests.features.backups.restore.saved_objects import (
     RENAMED,
     WHOLE,
     claim_with_volume,

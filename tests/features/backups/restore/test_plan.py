@@ -3,13 +3,12 @@
 import pytest
 
 from holdfast.api.backups.v1.backups_pb2 import Backup
-from holdfast.api.bulk.batching import CRD_RESOURCE, BulkKey
+from holdfast.api.bulk.batching import CRD_RESOURCE
 from holdfast.api.errors import ApiError
 from holdfast.api.features.backups import restores
 from holdfast.api.features.backups.restore import choice, exclusions, plan
 from holdfast.api.features.backups.restore.objects import (
     RESTORED_FROM,
-    BackupContents,
     RestoreScope,
 )
 from holdfast.api.features.backups.restore.plan import RestoreAction
@@ -18,37 +17,15 @@ from holdfast.api.features.storagepool import pools
 from holdfast.api.features.volumes import snapshots
 from holdfast.api.objects import template_namespaces
 from holdfast.api.objects.storage import claims, replicated
-
-WHOLE = RestoreScope()
-RENAMED = RestoreScope({"shop": "copy"})
-CLAIM_KEY = BulkKey(claims.CLAIMS, "shop", "data")
-BOUND = {claims.BIND_COMPLETED: "yes", claims.BOUND_BY_CONTROLLER: "yes"}
-
-
-def saved(resource, name, namespace="shop", metadata=None, **fields):
-    meta = {"name": name, "uid": f"uid-{name}", **(metadata or {})}
-    return {BulkKey(resource, namespace, name): {"metadata": meta, **fields}}
-
-
-def owned_by(kind):
-    return {"ownerReferences": [{"kind": kind, "name": "o", "uid": "uid-o", "controller": True}]}
-
-
-def claim_with_volume(provisioner):
-    reference = {"namespace": "shop", "name": "data", "uid": "uid-data"}
-    spec = {"claimRef": reference, "persistentVolumeReclaimPolicy": "Delete"}
-    annotations = {claims.PROVISIONED_BY: provisioner} if provisioner else {}
-    return saved(
-        claims.CLAIMS,
-        "data",
-        metadata={"annotations": BOUND},
-        spec={"volumeName": "pv", "storageClassName": "fast"},
-    ) | saved(claims.VOLUMES, "pv", "", {"annotations": annotations}, spec=spec)
-
-
-def prepare(objects, scope=WHOLE, *, has_data=True, withheld=()):
-    volume_bytes = {CLAIM_KEY: 7} if has_data else {}
-    return plan.prepare(BackupContents("nightly", objects, volume_bytes, withheld), scope)
+from tests.features.backups.restore.saved_objects import (
+    CLAIM_KEY,
+    RENAMED,
+    WHOLE,
+    claim_with_volume,
+    owned_by,
+    prepare,
+    saved,
+)
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,7 @@ from holdfast.api.objects.dns_service import FORWARD_ANNOTATION
 from holdfast.api.objects.gateway_settings import HEADER_SIZE, HSTS, INITIAL
 from holdfast.api.objects.host_ports import HOST_PORTS_ANNOTATION as PORTS
 from holdfast.api.objects.storage import claims
-from tests.features.backups.restore.test_plan import WHOLE, prepare, saved
+from tests.features.backups.restore.saved_objects import WHOLE, prepare, saved
 
 NEW = {"uid": "new", "managedFields": [{"manager": "system:controller:bootstrap"}]}
 EDITED = {"managedFields": [{"manager": "kubectl"}]}

@@ -24,7 +24,7 @@ from holdfast.control.features.federation.services.watcher import MCS_API
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.registry.shipped_crds import install_crds
 from holdfast.netproxy.forwarding import ports_of
-from tests.control.controllers.world import World
+from tests.support.world import World
 
 SLICES = "endpointslices.discovery.k8s.io"
 NUMBERS = {"east": 1, "west": 2}

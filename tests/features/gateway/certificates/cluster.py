@@ -28,7 +28,6 @@ from holdfast.control.features.gateway.certificates.status import (
 from holdfast.control.features.gateway.distributor import RoutingTerm
 from holdfast.control.recorder import EventRecorder
 from holdfast.control.registry import IdGenerator, Intent, IntentVerb
-from tests.async_waiting import until
 from tests.features.gateway.controllers.gateway_api.cluster import definition
 from tests.features.gateway.controllers.ingress.cluster import (
     HOST,
@@ -36,6 +35,7 @@ from tests.features.gateway.controllers.ingress.cluster import (
     Tree,
     ingress,
 )
+from tests.support.async_waiting import until
 
 ACME = {ISSUER_ANNOTATION: "test"}
 

@@ -20,7 +20,6 @@ from holdfast.control.features.gateway.certificates.status import (
     CertificateState,
 )
 from holdfast.control.store.commands import ANY, Commit, StoreWrite
-from tests.async_waiting import until
 from tests.features.gateway.certificates.cluster import (
     ACME,
     CertificateWorld,
@@ -35,6 +34,7 @@ from tests.features.gateway.controllers.ingress.cluster import (
     key_pair,
     secret,
 )
+from tests.support.async_waiting import until
 
 DAY_S = 86400
 TLS_ACME = {"kubernetes.io/tls-acme": "true"}

@@ -13,7 +13,6 @@ from holdfast.api.rpc.v1.challenges_pb2 import PresentChallengesRequest
 from holdfast.control.features.gateway.certificates import orders
 from holdfast.control.features.gateway.certificates.federated import service, sharing
 from holdfast.control.features.gateway.certificates.issuers import CertificateIssuer
-from tests.control.controllers.world import ADMIN
 from tests.features.gateway.certificates.cluster import ACME
 from tests.features.gateway.controllers.ingress.cluster import HOST, Tree, ingress, ingress_class
 from tests.sim.federation.clusters import (
@@ -23,6 +22,7 @@ from tests.sim.federation.clusters import (
     manifest,
     placement,
 )
+from tests.support.world import ADMIN
 
 RECORD = placements.placed_name(INGRESSES, TEMPLATES, "web")
 

@@ -12,7 +12,7 @@ from holdfast.gateway.haproxy.plane import stop
 from holdfast.gateway.haproxy.stages.htx import AVOIDING_VARIABLE
 from tests.integration.gateway.haproxy.harness import agent, backend, echo_server, frontend
 from tests.integration.gateway.haproxy.shared import Site
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")

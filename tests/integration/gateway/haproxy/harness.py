@@ -21,7 +21,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from holdfast.api.features.gateway.routing.keys import backend_key
 from holdfast.api.rpc.v1.gateways_pb2 import BackendReference, RoutingItem, RoutingUpdate
 from holdfast.gateway.haproxy.plane import HaproxyDataPlane
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 
 def reference(service: str, protocol: str = "HTTP1") -> BackendReference:

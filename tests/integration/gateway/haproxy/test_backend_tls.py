@@ -13,7 +13,6 @@ from holdfast.api.features.gateway.routing.keys import backend_key
 from holdfast.api.rpc.v1.gateways_pb2 import BackendTls, RoutingItem, RoutingUpdate
 from holdfast.gateway.haproxy import process
 from holdfast.gateway.haproxy.plane import stop
-from tests.async_waiting import until
 from tests.integration.gateway.haproxy.harness import (
     agent,
     backend,
@@ -24,7 +23,8 @@ from tests.integration.gateway.haproxy.harness import (
 )
 from tests.integration.gateway.haproxy.pki import Issued
 from tests.integration.gateway.haproxy.shared import Site
-from tests.ports import free_port
+from tests.support.async_waiting import until
+from tests.support.ports import free_port
 
 pytestmark = [pytest.mark.integration, pytest.mark.asyncio(loop_scope="module")]
 

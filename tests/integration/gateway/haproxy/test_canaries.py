@@ -16,10 +16,10 @@ from holdfast.gateway.haproxy.plane import stop
 from holdfast.gateway.metrics.access_log import AccessLog
 from holdfast.gateway.metrics.aggregator import RequestAggregator
 from holdfast.gateway.metrics.receiver import receive_lines
-from tests.async_waiting import until
 from tests.integration.gateway.haproxy import harness
 from tests.integration.gateway.haproxy.harness import backend, connect, frontend, get, route
-from tests.ports import free_port
+from tests.support.async_waiting import until
+from tests.support.ports import free_port
 
 pytestmark = pytest.mark.integration
 

@@ -16,7 +16,6 @@ import pytest
 from holdfast.api.features.gateway.routing.keys import backend_key, validation_id
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem
 from holdfast.gateway.haproxy.trust_quota import NAMESPACE_MAX
-from tests.async_waiting import until
 from tests.features.gateway.controllers.ingress import cluster
 from tests.features.gateway.controllers.ingress.cluster import HOST, ingress, path
 from tests.integration.gateway.haproxy.harness import (
@@ -28,8 +27,9 @@ from tests.integration.gateway.haproxy.harness import (
     route,
 )
 from tests.integration.gateway.haproxy.pki import Issued
+from tests.integration.gateway.haproxy.routes import tls_host
 from tests.integration.gateway.haproxy.shared import Site
-from tests.integration.gateway.haproxy.test_tls import tls_host
+from tests.support.async_waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.asyncio(loop_scope="module")]
 

@@ -11,20 +11,17 @@ from h2.events import DataReceived, StreamEnded, StreamReset
 from h2.settings import SettingCodes
 
 from holdfast.gateway.haproxy.directory import send_command
-from tests.async_waiting import until
 from tests.integration.gateway.haproxy.harness import backend, curl, frontend, route, to
-from tests.integration.gateway.haproxy.test_mirrors import mirror
-from tests.ports import free_port
+from tests.integration.gateway.haproxy.raw_http import chunk
+from tests.integration.gateway.haproxy.routes import mirror
+from tests.support.async_waiting import until
+from tests.support.ports import free_port
 
 pytestmark = [pytest.mark.integration, pytest.mark.asyncio(loop_scope="module")]
 
 HTTP2 = "--http2-prior-knowledge"
 CHUNKED = b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n"
 RULES = {"plain": {}, "mirrored": {"mirrors": [mirror("echo")]}}
-
-
-def chunk(size):
-    return b"%x\r\n%b\r\n" % (size, bytes(size))
 
 
 @contextlib.asynccontextmanager

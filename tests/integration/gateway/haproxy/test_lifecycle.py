@@ -17,7 +17,6 @@ from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem, RoutingUpdate
 from holdfast.gateway.haproxy import process
 from holdfast.gateway.haproxy.directory import send_commands
 from holdfast.gateway.haproxy.plane import stop
-from tests.async_waiting import until
 from tests.integration.gateway.haproxy.harness import (
     agent,
     backend,
@@ -29,7 +28,8 @@ from tests.integration.gateway.haproxy.harness import (
     route,
     to,
 )
-from tests.ports import free_port
+from tests.support.async_waiting import until
+from tests.support.ports import free_port
 
 pytestmark = pytest.mark.integration
 

@@ -11,17 +11,14 @@ from typing import Any
 import grpc
 import pytest
 
-from tests.async_waiting import until
-from tests.integration.gateway.haproxy.harness import backend, echo_server, reference, route, to
+from tests.integration.gateway.haproxy.harness import backend, echo_server, route, to
+from tests.integration.gateway.haproxy.raw_http import lenient_server, send
+from tests.integration.gateway.haproxy.routes import mirror
 from tests.integration.gateway.haproxy.shared import Site
-from tests.integration.gateway.haproxy.test_nginx import lenient_server, send
-from tests.ports import free_port
+from tests.support.async_waiting import until
+from tests.support.ports import free_port
 
 pytestmark = [pytest.mark.integration, pytest.mark.asyncio(loop_scope="module")]
-
-
-def mirror(service: str, fraction: float = 1, protocol: str = "HTTP1") -> dict[str, Any]:
-    return {"backend": reference(service, protocol), "fraction": fraction}
 
 
 @pytest.mark.parametrize("size", [0, 100, 900_000])

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import base64
 import contextlib
 from collections.abc import AsyncIterator
@@ -11,11 +10,12 @@ import psutil
 import pytest
 
 from holdfast.api.features.gateway.routing.keys import backend_key
-from tests.async_waiting import until
 from tests.features.gateway.controllers.ingress import cluster
 from tests.features.gateway.controllers.ingress.cluster import HOST, Tree, ingress, path
 from tests.integration.gateway.haproxy.harness import backend, route, to
+from tests.integration.gateway.haproxy.raw_http import lenient_server, send
 from tests.integration.gateway.haproxy.shared import Site
+from tests.support.async_waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.asyncio(loop_scope="module")]
 
@@ -41,28 +41,6 @@ async def serving(site: Site, *trees: Tree, port: int = 0) -> AsyncIterator[None
         yield
     finally:
         await site.plane.put(removed=[item.key for item in routes])
-
-
-@contextlib.asynccontextmanager
-async def lenient_server(headers: bytes = b"", address: str = "127.0.0.1") -> AsyncIterator[int]:
-    """Answer any request with its client's address and its head, and yield the port."""
-
-    async def respond(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        head, client = await reader.readuntil(b"\r\n\r\n"), writer.get_extra_info("peername")[0]
-        body = b"%s %s" % (client.encode(), head)
-        start = b"HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: %d\r\n" % len(body)
-        writer.write(start + headers + b"\r\n" + body)
-        writer.close()
-
-    async with await asyncio.start_server(respond, address) as server:
-        yield server.sockets[0].getsockname()[1]
-
-
-async def send(site: Site, head: bytes) -> bytes:
-    reader, writer = await asyncio.open_connection("127.0.0.1", site.ports["http"])
-    with contextlib.closing(writer):
-        writer.write(head + b"\r\nhost: shop.example\r\nconnection: close\r\n\r\n")
-        return await reader.read()
 
 
 @pytest.mark.parametrize(

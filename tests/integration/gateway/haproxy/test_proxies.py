@@ -16,7 +16,6 @@ from holdfast.api.features.gateway.routing.keys import SETTINGS_KEY
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem
 from holdfast.gateway.dataplane import LOG_SOCKET
 from holdfast.gateway.haproxy.directory import socket_address
-from tests.async_waiting import until
 from tests.integration.gateway.haproxy.harness import (
     Reply,
     backend,
@@ -27,10 +26,11 @@ from tests.integration.gateway.haproxy.harness import (
     server_context,
     to,
 )
+from tests.integration.gateway.haproxy.raw_http import lenient_server
+from tests.integration.gateway.haproxy.routes import tls_host
 from tests.integration.gateway.haproxy.shared import Site
-from tests.integration.gateway.haproxy.test_nginx import lenient_server
-from tests.integration.gateway.haproxy.test_tls import tls_host
-from tests.ports import free_port
+from tests.support.async_waiting import until
+from tests.support.ports import free_port
 
 pytestmark = [pytest.mark.integration, pytest.mark.asyncio(loop_scope="module")]
 

@@ -9,10 +9,10 @@ import pytest
 
 from holdfast.gateway.haproxy import process
 from holdfast.gateway.haproxy.directory import send_command
-from tests.async_waiting import until
 from tests.integration.gateway.haproxy.harness import backend, route, to
 from tests.integration.gateway.haproxy.shared import Site
-from tests.ports import free_port
+from tests.support.async_waiting import until
+from tests.support.ports import free_port
 
 pytestmark = [pytest.mark.integration, pytest.mark.asyncio(loop_scope="module")]
 

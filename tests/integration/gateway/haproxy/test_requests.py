@@ -19,7 +19,6 @@ from holdfast.api.features.gateway.routing.matching import GatewayRequest, selec
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem
 from holdfast.gateway.dataplane import LOG_SOCKET
 from holdfast.gateway.metrics.receiver import receive_lines
-from tests.async_waiting import until
 from tests.integration.gateway.haproxy.harness import (
     backend,
     connect,
@@ -30,7 +29,8 @@ from tests.integration.gateway.haproxy.harness import (
     to,
 )
 from tests.integration.gateway.haproxy.shared import Site
-from tests.ports import free_port
+from tests.support.async_waiting import until
+from tests.support.ports import free_port
 
 pytestmark = [pytest.mark.integration, pytest.mark.asyncio(loop_scope="module")]
 

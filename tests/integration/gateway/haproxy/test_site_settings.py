@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import gzip
-import os
 import random
 import zlib
 
@@ -11,8 +10,6 @@ import pytest
 
 from holdfast.api.features.gateway.routing.keys import SETTINGS_KEY
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem
-from holdfast.gateway.haproxy.directory import send_command
-from tests.async_waiting import until
 from tests.integration.gateway.haproxy.harness import (
     backend,
     connect,
@@ -21,21 +18,14 @@ from tests.integration.gateway.haproxy.harness import (
     route,
     to,
 )
-from tests.integration.gateway.haproxy.test_downloads import chunk
-from tests.integration.gateway.haproxy.test_mirrors import mirror
-from tests.integration.gateway.haproxy.test_tls import tls_host
+from tests.integration.gateway.haproxy.raw_http import chunk
+from tests.integration.gateway.haproxy.routes import LISTENERS, admin, mirror, tls_host
+from tests.support.async_waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.asyncio(loop_scope="module")]
 
-LISTENERS = ["http/all", "ingress-tls/all"]
 BROWSER = {"accept": "text/html,*/*;q=0.8", "accept-encoding": "gzip, br"}
 BODY = random.Random(1).randbytes(900_000)
-
-
-async def admin(site, command):
-    return await send_command(
-        max(site.directory.glob("admin*.sock"), key=os.path.getmtime), command
-    )
 
 
 @contextlib.asynccontextmanager

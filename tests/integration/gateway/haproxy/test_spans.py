@@ -12,7 +12,6 @@ from holdfast.gateway.dataplane import LOG_SOCKET
 from holdfast.gateway.haproxy.plane import stop
 from holdfast.gateway.metrics.receiver import receive_lines
 from holdfast.gateway.metrics.spans import RequestSpans
-from tests.async_waiting import until
 from tests.integration.gateway.haproxy.harness import (
     agent,
     backend,
@@ -21,7 +20,8 @@ from tests.integration.gateway.haproxy.harness import (
     get,
     route,
 )
-from tests.ports import free_port
+from tests.support.async_waiting import until
+from tests.support.ports import free_port
 
 pytestmark = pytest.mark.integration
 

@@ -20,8 +20,8 @@ from tests.integration.gateway.haproxy.harness import (
     frontend,
     route,
 )
-from tests.integration.gateway.haproxy.test_mirrors import mirror
-from tests.ports import free_port
+from tests.integration.gateway.haproxy.routes import mirror
+from tests.support.ports import free_port
 
 pytestmark = pytest.mark.integration
 

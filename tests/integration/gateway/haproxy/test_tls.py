@@ -22,14 +22,10 @@ from tests.integration.gateway.haproxy.harness import (
     server_context,
     to,
 )
+from tests.integration.gateway.haproxy.routes import tls_host
 from tests.integration.gateway.haproxy.shared import Site
 
 pytestmark = [pytest.mark.integration, pytest.mark.asyncio(loop_scope="module")]
-
-
-def tls_host(hostname: str, *certificates: Any, **fields: Any) -> RoutingItem:
-    value = {"frontend": "https", "hostname": hostname, "certificates": certificates, **fields}
-    return RoutingItem(key=f"tls/{hostname}", tls_host=value)
 
 
 async def test_server_names_select_certificates(site: Site) -> None:

@@ -25,11 +25,11 @@ from holdfast.control.verbs.verbs import always_leader
 from holdfast.gateway.dataplane import LOG_SOCKET
 from holdfast.gateway.haproxy.plane import stop
 from holdfast.gateway.metrics.reporter import TrafficReporter, find_reachable
-from tests.async_waiting import until
 from tests.features.gateway.traffic import traffic_leader
 from tests.integration.gateway.haproxy import harness
 from tests.integration.gateway.haproxy.harness import backend, frontend, get, route
-from tests.ports import free_port
+from tests.support.async_waiting import until
+from tests.support.ports import free_port
 
 pytestmark = pytest.mark.integration
 

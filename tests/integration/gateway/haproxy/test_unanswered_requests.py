@@ -14,7 +14,6 @@ from h2.connection import H2Connection
 from h2.events import RequestReceived
 
 from holdfast.gateway.dataplane import LOG_SOCKET
-from tests.async_waiting import until
 from tests.integration.gateway.haproxy.harness import (
     backend,
     connect,
@@ -25,8 +24,9 @@ from tests.integration.gateway.haproxy.harness import (
     server_context,
     to,
 )
-from tests.integration.gateway.haproxy.test_mirrors import mirror
-from tests.ports import free_port
+from tests.integration.gateway.haproxy.routes import mirror
+from tests.support.async_waiting import until
+from tests.support.ports import free_port
 
 pytestmark = [pytest.mark.integration, pytest.mark.asyncio(loop_scope="module")]
 

@@ -23,12 +23,12 @@ from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem, RoutingUpdate
 from holdfast.gateway.haproxy import process
 from holdfast.gateway.haproxy.directory import HaproxyError, send_command
 from holdfast.gateway.haproxy.plane import stop
-from tests.async_waiting import until
 from tests.integration.gateway.haproxy import harness
 from tests.integration.gateway.haproxy.harness import agent, connect, frontend
-from tests.machines.light.clusters import haproxy_pids
-from tests.ports import free_port
 from tests.released import commits
+from tests.support.async_waiting import until
+from tests.support.cluster import haproxy_pids
+from tests.support.ports import free_port
 
 OWN, INCLUDED = Path("/usr/sbin/haproxy"), Path(sys.prefix, "libexec/haproxy")
 pytestmark = [

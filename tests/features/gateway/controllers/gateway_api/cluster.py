@@ -25,7 +25,8 @@ from holdfast.control.features.gateway.controllers.gateway_api.controller import
 )
 from holdfast.control.features.gateway.controllers.gateway_api.objects import KIND_NAMES, Tree
 from holdfast.control.registry import Intent, IntentVerb
-from tests.control.controllers.world import World, owned_by
+from tests.support.objects import owned_by
+from tests.support.world import World
 
 ADDRESS = "192.0.2.10"
 WEB = {"name": "web", "port": 80}

@@ -15,8 +15,7 @@ from tests.features.gateway.controllers.gateway_api.cluster import (
     summary,
     terminating,
 )
-
-CA_PEM = key_pair("ca")["tls.crt"]
+from tests.features.gateway.objects import CA_PEM
 
 
 async def backend_tls(cluster: GatewayWorld, key_suffix: str = "") -> BackendTls | None:

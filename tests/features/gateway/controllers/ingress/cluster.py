@@ -19,7 +19,7 @@ from holdfast.api.rpc.v1.gateways_pb2 import RouteRule
 from holdfast.control.features.gateway.controllers.ingress import frontends, translation
 from holdfast.control.features.gateway.controllers.ingress.controller import IngressController
 from holdfast.control.registry.intents import Intent, IntentVerb
-from tests.control.controllers.world import World
+from tests.support.world import World
 
 Tree = dict[str, Any]
 HOST = "shop.example"

@@ -11,7 +11,6 @@ from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.api.networking.v1.networking_pb2 import Ingress
 from holdfast.control.features.gateway.controllers.ingress.translation import may_use_host
 from holdfast.control.registry.intents import Intent, IntentVerb
-from tests.control.controllers.world import ADMIN
 from tests.features.gateway.controllers.ingress.cluster import (
     HOST,
     NAMESPACES,
@@ -23,6 +22,7 @@ from tests.features.gateway.controllers.ingress.cluster import (
     path,
     secret,
 )
+from tests.support.world import ADMIN
 
 
 @pytest.mark.parametrize(

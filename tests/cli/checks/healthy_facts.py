@@ -1,0 +1,96 @@
+"""The facts of a healthy cluster, of which a test of a check replaces one."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from holdfast.api.storagepools.v1.storagepools_pb2 import StoragePool
+from holdfast.cli.checks import facts
+from holdfast.cli.checks.facts import CertificateSubject
+from holdfast.cli.checks.objects import ObjectsFact
+from holdfast.cli.checks.results import CheckResult, evaluate_checks
+from holdfast.cli.checks.table import check_registry
+from holdfast.cli.features.backups.checks import BackupFact, RestoresFact, StandbysFact
+from holdfast.cli.features.federation.checks import (
+    FederationFact,
+    PeerNodesFact,
+    PlacementsFact,
+    SharedServicesFact,
+)
+from holdfast.cli.features.machines.public_api import PublicApiFact
+from holdfast.cli.features.machines.repair.check import InstallationFact
+from holdfast.cli.features.storagepool.checks import StoragePoolFact
+from holdfast.cli.features.users.checks import UsersFact
+from holdfast.cli.features.volumes.checks import VolumeMovesFact
+
+CHECKS = check_registry().checks
+GIB, DAY_S, NOW = 1 << 30, 86400.0, 1_800_000_000.0
+MEMBERS = tuple(
+    facts.MemberFact(f"control-{n}", is_leader=n == 1, version="0.2.0", matched=1.0, ahead_s=0.1)
+    for n in (1, 2, 3)
+)
+NODE = facts.NodeFact("node-1", agent="v0.2.0", runtime="1.6.20~ds1", ahead_s=-1)
+CLUSTER = facts.ClusterFact(MEMBERS, (NODE,), client_version="0.2.0")
+DISK = facts.DiskFact("/var", 100 * GIB, 50 * GIB)
+RUNTIME = facts.RuntimeFact("/run/c.sock", "1.6.20", networks=("00-holdfast.conflist", "10-x.conf"))
+KEY = facts.FileFact("/d/ca.key", 0o600, 0o600)
+ADMIN = facts.CertificateFact(
+    CertificateSubject.ADMIN, "/d/admin.kubeconfig", NOW - DAY_S, NOW + 364 * DAY_S
+)
+AGENT = facts.CertificateFact(
+    CertificateSubject.NODE, "/d/tls.crt", NOW - DAY_S / 2, NOW + DAY_S / 2
+)
+CA_CERTIFICATE = facts.CertificateFact(
+    CertificateSubject.CA, "/d/ca.pem", NOW - DAY_S, NOW + 3649 * DAY_S
+)
+TOKEN = facts.TokenFact("abcdef", DAY_S)
+HEALTHY: dict[type, Any] = {
+    type(fact): fact
+    for fact in (
+        facts.PythonFact("3.11.2", ">=3.11"),
+        facts.MemoryFact(2 * GIB, GIB, GIB, "6.12.0"),
+        facts.KernelFact("6.1.0-18-amd64", conntrack_count=100, conntrack_max=65536),
+        facts.CgroupsFact(2, frozenset({"cpu", "memory", "pids"})),
+        facts.ClockFact(synchronized=True, single_machine=False),
+        facts.DisksFact((DISK,)),
+        facts.SyncLatencyFact("/d", 0.002),
+        facts.ToolsFact({"containerd": "1.6.20", "ip": ""}),
+        facts.PreflightFact(),
+        facts.ProgramsFact((facts.ProgramFact("control", True), facts.ProgramFact("node", True))),
+        facts.RuntimesFact((RUNTIME,)),
+        facts.KernelRulesFact({"netproxy": ()}),
+        facts.FilesFact((KEY,)),
+        facts.EtcdFact(("db-1:2379", "db-2"), encrypted=True),
+        FederationFact({"eu": "", "us": ""}, ("eu", "us")),
+        PlacementsFact({}, ()),
+        facts.CertificatesFact(NOW, (ADMIN, AGENT, CA_CERTIFICATE)),
+        CLUSTER,
+        RestoresFact(1, ()),
+        ObjectsFact(()),
+        StandbysFact((("main", "it holds the backup nightly", ""),)),
+        SharedServicesFact({"serviceexport web -n shop": []}),
+        PeerNodesFact(2),
+        facts.TokensFact((TOKEN,)),
+        InstallationFact(()),
+        PublicApiFact("11.0.0.1", is_open=False, is_chosen=False),
+        UsersFact((), {}),
+        VolumeMovesFact((("a", "data", ""),)),
+        StoragePoolFact(StoragePool(), ()),
+        BackupFact(DAY_S, 90 * DAY_S),
+        facts.PodsFact(
+            (
+                facts.PodFact("kube-system", "agent", ("main",), ("/",)),
+                facts.PodFact("default", "web", (), ("/srv/data",)),
+            )
+        ),
+    )
+}
+
+
+def check_results(check: str, fact: Any) -> list[CheckResult]:
+    """Return one check's results when `fact` replaces the healthy fact of the same type."""
+    return [
+        outcome.result
+        for outcome in evaluate_checks(CHECKS, HEALTHY | {type(fact): fact})
+        if outcome.check == check
+    ]

@@ -1,0 +1,54 @@
+"""The manifests and commands that the tests of `apply --wait` share."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+from tests.support.hollow_cluster import HollowCluster, Result
+
+WORKLOAD = """apiVersion: apps/v1
+kind: {kind}
+metadata: {{name: web}}
+spec:
+  selector: {{matchLabels: {{app: web}}}}
+  template:
+    metadata: {{labels: {{app: web}}}}
+    spec:
+      containers:
+      - name: main
+        image: demo
+        command: [{command!r}]
+        ports: [{{name: http, containerPort: 8080}}]
+"""
+PROBE = "        readinessProbe: {tcpSocket: {port: http}}\n"
+"""Ends a pod's last container. Without a probe, a wait gives the container seconds to crash."""
+FAILING_JOB = """apiVersion: batch/v1
+kind: Job
+metadata: {name: migrate}
+spec:
+  backoffLimit: 0
+  template: {spec: {restartPolicy: Never, containers: [{name: c, image: demo, command: ["false"]}]}}
+"""
+CLAIM = """apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: data}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}
+"""
+NAMESPACE = "{{apiVersion: v1, kind: Namespace, metadata: {{name: {}}}}}\n"
+
+
+def web(command: str = "serve", kind: str = "Deployment", probe: str = PROBE) -> str:
+    return WORKLOAD.format(kind=kind, command=command) + probe
+
+
+def apply(lab: HollowCluster, flags: str, *manifests: str) -> Result:
+    return lab.attempt("apply", "-f", "-", *flags.split(), stdin="---\n".join(manifests))
+
+
+def get(lab: HollowCluster, name: str) -> Any:
+    return json.loads(lab.run("get", name, "-o", "json"))
+
+
+def exists(lab: HollowCluster, *words: str) -> bool:
+    return lab.attempt("get", *words).code == 0
