@@ -283,17 +283,6 @@ def validate(new: Any, old: Any) -> FieldErrors:
     return errors
 
 
-def changed_keys(new: Any, old: Any) -> list[str]:
-    """Return the rollout annotations that a write adds or changes. `old` is None for a create."""
-    annotations = new.metadata.annotations
-    return [
-        key
-        for key in _PARSERS
-        if key in annotations
-        and (old is None or old.metadata.annotations.get(key) != annotations.get(key))
-    ]
-
-
 def warnings(workload: Any) -> Iterator[str]:
     """Yield a warning for each rollout annotation that is misspelled or has no effect."""
     keys = sorted(key for key in workload.metadata.annotations if key.startswith(PREFIX))

@@ -37,7 +37,6 @@ from holdfast.control.access.revocations import RESOURCE as REVOCATIONS
 from holdfast.control.access.revocations import Revocations
 from holdfast.control.access.service_accounts import ServiceAccountTokens
 from holdfast.control.audit import recording
-from holdfast.control.store import formats
 
 CACHE_SIZE = 16_384
 """The maximum number of cached callers (about 1.5 KiB each). The oldest is evicted first."""
@@ -47,12 +46,6 @@ VERIFICATIONS_AT_ONCE = 64
 They take turns as TLS handshakes do, so that thousands of reconnecting nodes stall no other call.
 """
 
-IMPERSONATION_FORMAT_MIN = 2
-"""The lowest storage format at which every control node supports impersonation.
-
-The storage format is a cluster-wide version number that rises only after an upgrade. An older
-control node would run the request as the caller, who may have more permissions.
-"""
 
 USERS_MAX = 1000
 """How many users' certificates are remembered for warnings. The oldest is dropped first."""
@@ -131,9 +124,6 @@ class Authenticator:
                 self._monitor(request, credential)
         if not credentials.impersonation:
             return caller
-        if formats.in_view(self._view) < IMPERSONATION_FORMAT_MIN:
-            message = "impersonation is unavailable until all control nodes run this release"
-            raise ApiError(Reason.FORBIDDEN, message)
         impersonated = impersonate(caller, credentials.impersonation, self._view)
         recording.record_user(caller, impersonated)
         if request is not None:

@@ -15,11 +15,12 @@ from typing import TYPE_CHECKING
 import structlog
 
 from holdfast.api import release
+from holdfast.api.errors import ApiError
 from holdfast.api.release import Release
 from holdfast.control.store.engine import StoreError
 
 if TYPE_CHECKING:
-    from holdfast.control.registry import Registry
+    from holdfast.control.migrations.objects import ObjectMigrator
 
 SETTLED_S = 600.0
 """How long every control node must have supported a newer format before it is adopted."""
@@ -29,7 +30,7 @@ log = structlog.get_logger()
 
 
 class FormatUpgrader:
-    """Raises the format on the leader.
+    """Raises the format on the leader, and repeats its migrations until they succeed.
 
     `members` returns the release of each control node. `on_raised` creates the objects that had to
     wait for the new format. While any of `holds` returns true, the format does not rise by itself.
@@ -37,14 +38,14 @@ class FormatUpgrader:
 
     def __init__(
         self,
-        registry: Registry,
+        migrator: ObjectMigrator,
         members: Callable[[], Sequence[Release]],
         on_raised: Callable[[], Awaitable[None]] | None = None,
         holds: Sequence[Callable[[], bool]] = (),
     ) -> None:
         self._holds = holds
         self._on_raised = on_raised
-        self._registry = registry
+        self._migrator = migrator
         self._members = members
 
     async def run(self, term: int) -> None:
@@ -54,20 +55,23 @@ class FormatUpgrader:
         while True:
             if (lowest := self._lowest()) != last_lowest or any(hold() for hold in self._holds):
                 last_lowest, stable_since = lowest, clock()
-            elif clock() >= stable_since + SETTLED_S:
-                try:
+            try:
+                if clock() >= stable_since + SETTLED_S:
                     await self.raise_now(term)
-                except StoreError as error:
-                    log.info("format not raised", why=str(error))  # the next poll retries
+                else:
+                    await self._migrator.run_pending(term)
+            except (ApiError, StoreError) as error:
+                log.warning("format upgrade postponed", why=str(error))  # the next poll retries
             await asyncio.sleep(POLL_S)
 
     async def raise_now(self, term: int = 0) -> None:
-        """Adopt the newest format that all control nodes support. Raises StoreError."""
-        number = self._lowest()
-        if await self._registry.raise_format(number, term):
-            log.warning("format raised", format=number)
-            if self._on_raised is not None:
-                await self._on_raised()
+        """Adopt the newest format that all control nodes support, and migrate the objects to it.
+
+        Raises ApiError or StoreError.
+        """
+        if await self._migrator.raise_format(self._lowest(), term) and self._on_raised:
+            await self._on_raised()
+        await self._migrator.run_pending(term)
 
     def _lowest(self) -> int:
         return min((member.format for member in self._members()), default=release.FIRST)

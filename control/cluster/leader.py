@@ -26,6 +26,7 @@ from holdfast.control.controllers import create_controllers
 from holdfast.control.controllers.registration import ControllerCredentials
 from holdfast.control.controllers.runner import ControllerRunner
 from holdfast.control.manager import Component
+from holdfast.control.migrations.objects import ObjectMigrator
 from holdfast.control.planning.advice import SmallestChangeAdvisor
 from holdfast.control.planning.rebalancer import Rebalancer
 from holdfast.control.registry import bootstrap
@@ -63,8 +64,9 @@ class TermComponents:
         self._manager = manager
         self._api_endpoints = api_endpoints
         self._floating_address = floating_address
+        self._migrator = ObjectMigrator(manager.engine, manager.registry, manager.hooks.migrations)
         self._format_upgrader = manager.format_upgrader = FormatUpgrader(
-            manager.registry,
+            self._migrator,
             manager.member_list.releases,
             self._bootstrap,
             manager.hooks.format_holds,
@@ -232,6 +234,7 @@ class TermComponents:
         """Create the built-in objects and keys, retrying transient errors. Raises ApiError."""
         while True:
             try:
+                await self._migrator.raise_old_store()
                 await bootstrap(self._manager.registry)
                 for bundle in self._manager.hooks.crds:
                     await install_crds(self._manager.registry, self._manager.cache, bundle)

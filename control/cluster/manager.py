@@ -39,6 +39,7 @@ if TYPE_CHECKING:
     from holdfast.control.controllers.tainteviction import DefaultTolerations
     from holdfast.control.event_budget import EventBudget
     from holdfast.control.manager import Component, Hook
+    from holdfast.control.migrations.objects import ObjectMigration
     from holdfast.control.planning.planner import Planner
     from holdfast.control.planning.readiness.waiter import RouteProgrammer
     from holdfast.control.recorder import EventRecorder
@@ -136,6 +137,8 @@ class ControlHooks:
         self.crds: list[CrdBundle | CrdAddition] = []
         self.bootstrap: list[Callable[[], Coroutine[Any, Any, None]]] = []
         """They create built-in objects, at the start of each term and when the format has risen."""
+        self.migrations: dict[int, ObjectMigration] = {}
+        """By data format, what rewrites the objects once that format has begun."""
         self.format_holds: list[Callable[[], bool]] = []
         """While one of them returns true, the data format does not rise by itself."""
 
@@ -201,7 +204,7 @@ class ControlManager:
 
         The leader installs them once in a cluster's life, unless it has any CRD of that group.
         """
-        self.hooks.crds.append(CrdBundle(group, directory.absolute(), format_min=0))
+        self.hooks.crds.append(CrdBundle(group, directory.absolute()))
 
     def shared(self, create: Callable[[ControlManager], _T]) -> _T:
         """Return an object that several features use. `create` is called only the first time."""

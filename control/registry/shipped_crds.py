@@ -18,7 +18,6 @@ from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.errors import ApiError, Reason
 from holdfast.control.registry.bootstrap import IDENTITY
 from holdfast.control.registry.intents import Intent, IntentVerb
-from holdfast.control.store import formats
 
 if TYPE_CHECKING:
     from holdfast.control.cache import Cache
@@ -36,8 +35,6 @@ class CrdBundle(NamedTuple):
     group: str
     directory: str | Path
     """Where the definitions' files are: one of `bundles.DIRECTORIES`, or an absolute path."""
-    format_min: int
-    """The data format from which all control nodes can serve the API."""
 
 
 class CrdAddition(NamedTuple):
@@ -60,8 +57,6 @@ async def install_crds(registry: Registry, cache: Cache, bundle: CrdBundle | Crd
     a leader, so that is only logged, and the next leader tries again.
     """
     shipped, added = bundle if isinstance(bundle, CrdAddition) else (bundle, ())
-    if formats.in_view(cache) < shipped.format_min:
-        return
 
     def intents() -> list[Intent]:
         return [

@@ -10,6 +10,6 @@ its components in `replicated`) and `etcd` (an external etcd).
 - `image` is the SQLite schema of the saved state. `database`, `directory` and `disk` manage the
   files.
 - `group_commit` batches concurrent commits, and `batches` has fast paths for large ones.
-- `formats` and `migrations` version the storage format.
+- `formats` has the version of the storage format. The migrations are in `control.migrations`.
 - `encryption` encrypts Secrets at rest, and `backup` exports and restores all objects.
 """

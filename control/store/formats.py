@@ -1,8 +1,9 @@
 """The storage format version that the members of a cluster write.
 
 The version is an ordinary row, so it is part of the log, snapshots and backups. The leader raises
-it once all control nodes support a newer one, and `migrations` then upgrades each member's
-database.
+it once all control nodes support a newer one, and `control.migrations` then upgrades the objects
+and each member's database. A running control node may assume `release.OLDEST_FORMAT`, so only
+later formats have a constant and gates.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -18,29 +19,10 @@ from holdfast.control.store.engine import FatalStoreError
 
 KEY = Key("~formats", "", "cluster")
 """The key of the row that holds the format. The "~" prefix marks an internal resource."""
+PENDING = "~migrations"
+"""The resource with a row for each format whose migration of objects has not finished."""
 _USER_VERSION_OFFSET = 1
 """The offset between a format and SQLite's `user_version`: format 1 files have version 2."""
-
-
-APPLICATIONS = 5
-"""The first format whose releases all know objectives, Operations, dependencies, automatic
-rollbacks and configuration in revisions."""
-DATA_PROTECTION = 6
-"""The first format whose releases all know scheduled backups, volume snapshots, volume moves and
-federation."""
-LIFECYCLE = 7
-"""The first format whose releases all know alerts, and the rotation of the CA and of the token
-signing key."""
-ANY_NETWORK = 8
-"""The first format whose releases all know the encryption between nodes."""
-REPLICATED_VOLUMES = 9
-"""The first format whose releases all know the storage pool."""
-NODE_POOLS = 10
-"""The first format whose releases all know node pools, and join tokens for one name."""
-STORED_IMAGES = 11
-"""The first format whose releases all keep images."""
-EPOCHS = 12
-"""The first format whose releases all apply the command that begins an epoch."""
 
 
 class RowLookup(Protocol):
@@ -65,6 +47,16 @@ def in_view(view: RowLookup) -> int:
     """Return the cluster's format, as the cache has it."""
     entry = view.get(*KEY)
     return from_value(entry.data if entry else None)
+
+
+def pending_key(number: int) -> Key:
+    """Return the key of the row that exists until the objects are migrated to a format."""
+    return Key(PENDING, "", str(number))
+
+
+def is_migrated(view: RowLookup, number: int) -> bool:
+    """Return whether the cluster writes this format or a later one, and has migrated to it."""
+    return in_view(view) >= number and view.get(*pending_key(number)) is None
 
 
 def until(number: int) -> str:

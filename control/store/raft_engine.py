@@ -17,6 +17,8 @@ from pathlib import Path
 
 import structlog
 
+from holdfast.api import release
+from holdfast.control.migrations import old_stores
 from holdfast.control.raft.errors import ProposalDroppedError, RaftPanic
 from holdfast.control.raft.messages import HardState, RaftSnapshot
 from holdfast.control.raft.shell.interfaces import (
@@ -145,6 +147,7 @@ class RaftEngine:
             self.disk.release()
             raise
         try:
+            old_stores.check_raft_store(store)
             await self._notify_loaded(store)
             await self._begin(store)
         except BaseException:
@@ -263,14 +266,14 @@ class RaftEngine:
                 components.driver.propose(records.encode([epoch]))
 
     def _epoch_after(self, revision: int, written_at: int) -> Epoch | None:
-        """Return a new epoch, or None if this member has no clock or a peer may not know them."""
-        if self._options.clock is None or formats.current(self.row) < formats.EPOCHS:
+        """Return a new epoch, or None without a clock or before the cluster's first bootstrap."""
+        if self._options.clock is None or formats.current(self.row) < release.OLDEST_FORMAT:
             return None
         now = self._options.clock()
         return Epoch(epochs.first_revision(revision, now, self._randomness), int(now), written_at)
 
     async def skip_past(self, revision: int) -> None:
-        """Make sure that a revision above the latest is never assigned, if the format allows that.
+        """Make sure that a revision above the latest is never assigned.
 
         Raises StoreError.
         """
@@ -350,6 +353,7 @@ class RaftEngine:
         Returns a function that switches all of them to the new state.
         """
         all_rows = list(rows)
+        old_stores.check_snapshot(all_rows)
         switches = [await reset(all_rows) for reset in self._resets]
 
         def switch() -> None:

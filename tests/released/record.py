@@ -107,7 +107,7 @@ def pack(directory: Path) -> None:
 def main() -> None:
     """Record the archive."""
     with tempfile.TemporaryDirectory() as release:
-        build = builds.released(Path(release))
+        build = builds.released(Path(release), "a09a1d2")
         with cluster() as local_cluster:
             for _ in range(3):
                 local_cluster.member(build)

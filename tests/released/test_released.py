@@ -12,7 +12,6 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from random import Random
 from secrets import randbelow
-from typing import Any
 
 import pytest
 
@@ -25,17 +24,11 @@ from holdfast.control.cache import Cache
 from holdfast.control.registry import IdGenerator, Intent, IntentVerb, Registry, bootstrap
 from holdfast.control.registry.bootstrap import IDENTITY, STORAGE_CLASS
 from holdfast.control.store import formats
-from holdfast.control.store.commands import ANY, Commit, Key, StoreWrite
-from holdfast.control.store.raft_engine import RaftEngine, RaftEngineOptions
-from holdfast.control.store.replicated import members, recovery
-from holdfast.control.store.replicated.loader import InitialState
-from tests.control.store.replicated.group import (
-    TUNING,
-    MemoryNetwork,
-    MemoryTransport,
-    leads,
-    within,
-)
+from holdfast.control.store.disk import FileDisk
+from holdfast.control.store.engine import FatalStoreError
+from holdfast.control.store.raft_engine import RaftEngine
+from holdfast.control.store.replicated import queries, recovery
+from holdfast.control.store.replicated.loader import InitialState, open_store
 from tests.released.record import ARCHIVE
 
 MEMBERS = ("c1", "c2", "c3")
@@ -71,24 +64,10 @@ async def opened(path: Path) -> AsyncIterator[tuple[RaftEngine, Cache]]:
         await engine.stop()
 
 
-async def test_old_members_form_a_quorum_and_accept_writes(
-    data: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(members, "HAND_OVER_S", 0.05)
-    wires, engines = MemoryNetwork(), []
-    for number, name in enumerate(MEMBERS):
-        options, rng = RaftEngineOptions(tuning=TUNING), Random(number).randrange
-        engines.append(
-            RaftEngine(data / name, rng, options=options, transport=MemoryTransport(wires))
-        )
-        await engines[-1].start()
-    first: Any = await within(lambda: next(filter(leads, engines), None))
-    assert sorted(one.member.name for one in first.members()) == [*MEMBERS]
-    await first.commit(Commit(b"", (StoreWrite(Key("pods", "default", "new"), b"x", ANY),)))
-    await within(lambda: len({engine.revision for engine in engines}) == 1)
-    assert formats.current(first.row) == release.FIRST
-    for engine in engines:
-        await engine.stop()
+@pytest.mark.parametrize("name", MEMBERS)
+async def test_a_member_with_peers_refuses_its_old_store(data: Path, name: str) -> None:
+    with pytest.raises(FatalStoreError, match="has data format 1, "):
+        await RaftEngine(data / name, randbelow).start()
 
 
 @pytest.mark.parametrize("name", MEMBERS)
@@ -113,14 +92,12 @@ async def test_default_storage_class_is_created_only_once(data: Path) -> None:
 
 
 async def test_old_revisions_are_readable(data: Path) -> None:
-    engine = RaftEngine(data / "c1", randbelow, transport=MemoryTransport(MemoryNetwork()))
-    await engine.start()
-    changes = await engine.history(engine.status().floor, 1_000)
+    store = await open_store(FileDisk(data / "c1"), None, "")
+    changes = await queries.read_history(store, store.state.position.floor, 1_000)
     again = [one for one in changes if one.key.name == "single-1" and one.previous]
     assert len(again) == 4
-    before = await engine.page("configmaps", "default", again[0].revision - 1, None, 100)
-    assert next(one.value for one in before if one.key.name == "single-1") == again[0].previous
-    await engine.stop()
+    await store.reader.close()
+    await store.writer.close()
 
 
 async def test_old_backup_is_restored(data: Path) -> None:

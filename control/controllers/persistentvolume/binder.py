@@ -37,7 +37,6 @@ from holdfast.control.controllers.reconcile import (
 )
 from holdfast.control.controllers.registration import ControllerRegistration
 from holdfast.control.registry.intents import Intent, IntentVerb
-from holdfast.control.store import formats
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -295,9 +294,7 @@ def _provision_copy(
     except data_sources.DataSourceError as error:
         return updates.event_decision(entry, "ProvisioningFailed", str(error), warning=True)
     node = view.get("nodes", "", name)
-    if formats.in_view(view) < formats.DATA_PROTECTION:
-        problem = f"can copy it once the cluster writes data format {formats.DATA_PROTECTION}"
-    elif node is None:
+    if node is None:
         problem = "is not in the cluster"
     elif not local_provisioner.allows_node(
         storage_class.message, dict(node.message.metadata.labels)

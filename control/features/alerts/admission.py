@@ -18,7 +18,6 @@ from holdfast.control.access.authorization import decide
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.plugins import AdmissionRegistry
 from holdfast.control.registry.strategies.generic import Strategy
-from holdfast.control.store import formats
 
 if TYPE_CHECKING:
     from holdfast.api.messages import ApiObject
@@ -27,13 +26,6 @@ CLUSTER_RECEIVERS_MAX = 16
 NAMESPACE_RECEIVERS_MAX = 4
 SILENCES_MAX = 100
 _ONLY_HOLDFAST = "only Holdfast writes it"
-
-
-def require_format(view: formats.RowLookup) -> None:
-    """Raise ApiError while a control node that sends no alerts could become the leader."""
-    if formats.in_view(view) < formats.LIFECYCLE:
-        message = f"alerts are unavailable {formats.until(formats.LIFECYCLE)}"
-        raise ApiError(Reason.FORBIDDEN, message)
 
 
 class _LimitedStrategy(Strategy):
@@ -46,7 +38,6 @@ class _LimitedStrategy(Strategy):
     def admit(self, new: ApiObject, old: ApiObject | None, context: RequestContext) -> None:
         if old is not None:
             return
-        require_format(context.view)
         if 0 < self._count_max <= len(context.view.list(self._resource, new.metadata.namespace)):
             message = f"there can be at most {self._count_max} {self._resource}: remove one first"
             raise ApiError(Reason.FORBIDDEN, message, self._resource, new.metadata.name)

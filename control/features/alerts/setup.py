@@ -13,7 +13,6 @@ from holdfast.api.imports import preload
 from holdfast.api.rpc.v1.alerts_pb2 import TestReceiverReply, TestReceiverRequest
 from holdfast.control.access import authorize
 from holdfast.control.audit import recording
-from holdfast.control.features.alerts.admission import require_format
 from holdfast.control.informer import wait_until
 from holdfast.control.rpc.interceptors import leader_only, unary
 
@@ -49,7 +48,6 @@ class _OnDemand:
         cache, audience = self._manager.cache, request.namespace
         recording.record_read("test", RECEIVERS.of(audience), audience, request.name)
         authorize(caller, "create", RECEIVERS.of(audience), namespace=audience, view=cache)
-        require_format(cache)
         if audience and cache.get("namespaces", "", audience) is None:
             raise not_found("namespaces", audience)
         return await (await self._load()).test(request)

@@ -28,7 +28,6 @@ from holdfast.control.features.backups import protection
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
 from holdfast.control.registry.strategies.generic import Strategy
-from holdfast.control.store import formats
 from holdfast.control.store.commands import StoreWrite
 
 if TYPE_CHECKING:
@@ -62,13 +61,9 @@ class StandbyStrategy(Strategy):
     def admit(self, new: Standby, old: Standby | None, context: RequestContext) -> None:
         if old is not None and new.spec == old.spec:
             return
-        if formats.in_view(context.view) < formats.DATA_PROTECTION:
-            message = f"standbys are unavailable {formats.until(formats.DATA_PROTECTION)}"
-        elif not decide(context.caller, "*", "*.*", view=context.view).allowed:
+        if not decide(context.caller, "*", "*.*", view=context.view).allowed:
             message = "a standby can write any object, so only a cluster administrator may write it"
-        else:
-            return
-        raise ApiError(Reason.FORBIDDEN, message, standbys.RESOURCE, new.metadata.name)
+            raise ApiError(Reason.FORBIDDEN, message, standbys.RESOURCE, new.metadata.name)
 
 
 class _BackupKindStrategy(Strategy):
@@ -209,9 +204,6 @@ def _admit_owners(new: Backup, old: Backup | None, context: RequestContext) -> N
 
 def _admit(resource: str, name: str, namespaces: Sequence[str], context: RequestContext) -> None:
     """Raise ApiError unless the caller may back up the namespaces. None means all of them."""
-    if formats.in_view(context.view) < formats.DATA_PROTECTION:
-        message = f"scheduled backups are unavailable {formats.until(formats.DATA_PROTECTION)}"
-        raise ApiError(Reason.FORBIDDEN, message, resource, name)
     if problem := permission_problem(context.caller, namespaces, context.view):
         raise ApiError(Reason.FORBIDDEN, problem, resource, name)
 
@@ -297,8 +289,6 @@ def _denial(
     claim: PersistentVolumeClaim, namespace: str, name: str, context: RequestContext
 ) -> str:
     """Return why the caller may not restore the claim `name` of `namespace`, or ""."""
-    if formats.in_view(context.view) < formats.DATA_PROTECTION:
-        return f"claims from backups are unavailable {formats.until(formats.DATA_PROTECTION)}"
     if context.caller.is_controller:
         if namespace == claim.metadata.namespace:
             return ""

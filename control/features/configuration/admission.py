@@ -23,7 +23,6 @@ from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
 from holdfast.control.registry.strategies.generic import Strategy
 from holdfast.control.registry.strategies.secrets import CoreSecretStrategy
-from holdfast.control.store import formats
 from holdfast.control.store.commands import StoreWrite
 
 if TYPE_CHECKING:
@@ -66,10 +65,9 @@ def prepare_workload(
     _keep_annotation(new, old, RECORD)
     # `kubectl rollout undo` copies it from the revision, and it would keep its copies alive.
     new.metadata.annotations.pop(last_good.RECORD, None)
-    is_available = formats.in_view(context.view) >= formats.APPLICATIONS
-    _validate(new, old, is_available=is_available)
+    _validate(new, old)
     record = configuration.record_of(new)
-    if not is_available or not (record.bindings or configuration.is_opted_in(new)):
+    if not (record.bindings or configuration.is_opted_in(new)):
         return
     is_new_template = old is None or new.spec.template != old.spec.template
     if is_new_template and (record.bindings or configuration.used_keys(new.spec.template)):
@@ -112,7 +110,7 @@ def _unread_sources(workload: RollingWorkload) -> Iterator[str]:
                 yield configuration.label(resource, pattern[: reloader.PATTERN_CHARACTERS_MAX])
 
 
-def _validate(new: RollingWorkload, old: RollingWorkload | None, *, is_available: bool) -> None:
+def _validate(new: RollingWorkload, old: RollingWorkload | None) -> None:
     value = new.metadata.annotations.get(ROLL_ON_CHANGE)
     if value is None or (old is not None and value == old.metadata.annotations.get(ROLL_ON_CHANGE)):
         return
@@ -121,8 +119,6 @@ def _validate(new: RollingWorkload, old: RollingWorkload | None, *, is_available
         configuration.parse_selection(value)
     except ValueError as error:
         errors.invalid(_PATH, value, str(error))
-    if not errors and not is_available and value != "false":
-        errors.forbidden(_PATH, f"unavailable {formats.until(formats.APPLICATIONS)}")
     if errors:
         raise invalid(new.DESCRIPTOR.name, new.metadata.name, errors)
 

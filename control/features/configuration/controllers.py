@@ -42,7 +42,6 @@ from holdfast.control.features.configuration import bindings, pins
 from holdfast.control.features.configuration.bindings import REPLICA_SETS
 from holdfast.control.features.configuration.copies import CopySet, origin_of
 from holdfast.control.registry.intents import Intent, IntentVerb
-from holdfast.control.store import formats
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import ConfigMap, Secret
@@ -102,7 +101,6 @@ class ConfigurationController:
             **dict.fromkeys(configuration.WORKLOADS, self._workload_changed),
             **dict.fromkeys(configuration.KINDS, self._source_changed),
             **dict.fromkeys((REPLICA_SETS, history.RESOURCE), self._revision_changed),
-            formats.KEY.resource: lambda _view, _update: sorted(self._reads),
         }
 
     def reconcile(self, view: ClusterView, key: ReconcileKey, now: float) -> Decision:
@@ -111,8 +109,7 @@ class ConfigurationController:
         if entry is None or not accepts_new_objects(view, key.namespace):
             self._timers.pop(key, None)
             return NOTHING
-        is_deleted = entry.message.metadata.HasField("deletionTimestamp")
-        if is_deleted or formats.in_view(view) < formats.APPLICATIONS:
+        if entry.message.metadata.HasField("deletionTimestamp"):
             return NOTHING
         timers = self._timers.setdefault(key, _WorkloadTimers())
         copies = CopySet(view, entry, self._copies.get(key, ()))

@@ -27,7 +27,6 @@ from holdfast.control.cache.indexes import OWNER
 from holdfast.control.features.dependencies.lookup import CachedNamespace
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
-from holdfast.control.store import formats
 
 if TYPE_CHECKING:
     from holdfast.api.messages import UnknownObject, Workload
@@ -56,9 +55,8 @@ def admit(
     if resource == dependencies.PODS and old is not None:
         keep_gate(new, old)
     status = dependencies.status_of(old) if old is not None else _inherit(new, context)
-    is_supported = formats.in_view(context.view) >= formats.APPLICATIONS
-    path = _validate(new, old, is_supported=is_supported)
-    items = dependencies.of(new) if is_supported else ()
+    path = _validate(new, old)
+    items = dependencies.of(new)
     if items:
         status = _with_restored(status or _first_status(old), new)
         new.metadata.annotations[STATUS] = status.encode()
@@ -74,7 +72,7 @@ def _annotation_path(metadata_path: str) -> str:
     return f"{metadata_path}.annotations[{DEPENDS_ON}]"
 
 
-def _validate(new: ApiObject, old: ApiObject | None, *, is_supported: bool) -> str:
+def _validate(new: ApiObject, old: ApiObject | None) -> str:
     """Validate the annotations that the write changes, and return the path of one, or ""."""
     before = {} if old is None else dependencies.metadata_by_path(old)
     errors, changed_path = FieldErrors(), ""
@@ -84,11 +82,7 @@ def _validate(new: ApiObject, old: ApiObject | None, *, is_supported: bool) -> s
             continue
         changed_path = _annotation_path(path)
         try:
-            if dependencies.parse(text) and not is_supported:
-                errors.forbidden(
-                    changed_path,
-                    f"dependencies are unavailable {formats.until(formats.APPLICATIONS)}",
-                )
+            dependencies.parse(text)
         except ValueError as error:
             errors.invalid(changed_path, text, str(error))
     if errors:

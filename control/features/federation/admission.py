@@ -12,7 +12,7 @@ from ipaddress import ip_network
 from typing import TYPE_CHECKING
 
 from holdfast.api.errors import ApiError, Cause, Reason, invalid
-from holdfast.api.features.federation import federation, peer_nodes
+from holdfast.api.features.federation import federation
 from holdfast.api.features.federation.multicluster import EXPORTED_SERVICES
 from holdfast.api.ip_families import IpRange
 from holdfast.api.objects import template_namespaces
@@ -24,7 +24,6 @@ from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
 from holdfast.control.registry.strategies.addresses import CoreServiceCidrStrategy
 from holdfast.control.registry.strategies.generic import Strategy
-from holdfast.control.store import formats
 
 if TYPE_CHECKING:
     from holdfast.api.federation.v1.federation_pb2 import FederationMember
@@ -108,15 +107,6 @@ class ExportedServiceStrategy(Strategy):
             raise ApiError(Reason.FORBIDDEN, message, EXPORTED_SERVICES, new.metadata.name)
 
 
-class PeerNodeStrategy(Strategy):
-    """Keeps PeerNodes out of a store that older control nodes still read."""
-
-    def admit(self, _new: object, old: object, context: RequestContext) -> None:
-        if old is None and formats.in_view(context.view) < formats.DATA_PROTECTION:
-            message = f"PeerNodes are unavailable {formats.until(formats.DATA_PROTECTION)}"
-            raise ApiError(Reason.FORBIDDEN, message, peer_nodes.RESOURCE)
-
-
 class _MemberCidrStrategy(CoreServiceCidrStrategy):
     """Keeps a member within its ranges, because only a join checks them against the others'."""
 
@@ -136,7 +126,6 @@ class _MemberCidrStrategy(CoreServiceCidrStrategy):
 
 STRATEGIES = {
     federation.RESOURCE: FederationMemberStrategy(),
-    peer_nodes.RESOURCE: PeerNodeStrategy(),
     EXPORTED_SERVICES: ExportedServiceStrategy(),
     CIDRS: _MemberCidrStrategy(),
 }

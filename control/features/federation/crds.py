@@ -2,6 +2,5 @@
 
 from holdfast.api.features.federation import multicluster
 from holdfast.control.registry.shipped_crds import CrdBundle
-from holdfast.control.store import formats
 
-MCS_API = CrdBundle(multicluster.GROUP, "mcs_api", formats.DATA_PROTECTION)
+MCS_API = CrdBundle(multicluster.GROUP, "mcs_api")

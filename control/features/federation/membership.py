@@ -23,7 +23,6 @@ from holdfast.control.features.federation.federation_tokens import accepted_keys
 from holdfast.control.features.federation.links import SERVICE, endpoint_of, printable
 from holdfast.control.features.federation.runner import MembershipRunner
 from holdfast.control.informer import wait_until
-from holdfast.control.store import formats
 
 if TYPE_CHECKING:
     from holdfast.control.access.ca import SecureRandom
@@ -273,9 +272,6 @@ class Membership:
 
     def _is_member_as(self, name: str) -> bool:
         """Return whether this cluster is the member `name`, or False if it is free to become so."""
-        if formats.in_view(self.cluster.cache) < formats.DATA_PROTECTION:
-            message = f"federation is unavailable {formats.until(formats.DATA_PROTECTION)}"
-            raise ApiError(Reason.FORBIDDEN, message)
         if self.cluster.local_entry() is None:
             return False
         if (current := self._require_member().key.name) != name:

@@ -37,7 +37,7 @@ from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.planner import Planner
 from holdfast.control.registry.shipped_crds import CrdAddition, CrdBundle
 
-GATEWAY_API = CrdBundle(gateway.GROUP, "gateway_api", 3)
+GATEWAY_API = CrdBundle(gateway.GROUP, "gateway_api")
 ADDED_KINDS = CrdAddition(
     GATEWAY_API, (gateway.TCP_ROUTES, gateway.UDP_ROUTES, gateway.BACKEND_TLS_POLICIES)
 )

@@ -32,7 +32,6 @@ class StoredImageStrategy(Strategy):
 
     def admit(self, new: StoredImage, old: StoredImage | None, context: RequestContext) -> None:
         view, caller, meta = context.view, context.caller, new.metadata
-        policy.require_format(view)
         if old is None and len(view.list(images.RESOURCE, meta.namespace)) >= images.IMAGES_MAX:
             message = f"a namespace can have {images.IMAGES_MAX} StoredImages: delete some"
             raise ApiError(Reason.FORBIDDEN, message)

@@ -13,7 +13,6 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.images import images
 from holdfast.control.access.authorization import authorize
 from holdfast.control.cache.served_kinds import established_crds
-from holdfast.control.store import formats
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Namespace
@@ -28,14 +27,6 @@ def require(view: ClusterView, caller: Identity, verb: str, namespace: str) -> N
     if problem := names.label(namespace):
         raise ApiError(Reason.BAD_REQUEST, f"the namespace's name is invalid: {problem}")
     authorize(caller, verb, images.RESOURCE, namespace=namespace, view=view)
-    require_format(view)
-
-
-def require_format(view: ClusterView) -> None:
-    """Raise ApiError while a control node may not know StoredImages."""
-    if formats.in_view(view) < formats.STORED_IMAGES:
-        message = f"the cluster cannot keep images {formats.until(formats.STORED_IMAGES)}"
-        raise ApiError(Reason.METHOD_NOT_ALLOWED, message)
 
 
 def find(view: ClusterView, namespace: str, image: str) -> tuple[StoredImage, ImageBlob]:

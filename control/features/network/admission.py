@@ -25,7 +25,6 @@ from holdfast.control.features.network.nodes import exposure_of, is_behind_nat
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
 from holdfast.control.registry.strategies.generic import Strategy
-from holdfast.control.store import formats
 
 if TYPE_CHECKING:
     from holdfast.api.clusternetworks.v1.clusternetworks_pb2 import ClusterNetwork
@@ -48,9 +47,6 @@ class ClusterNetworkStrategy(Strategy):
     def admit(
         self, new: ClusterNetwork, old: ClusterNetwork | None, context: RequestContext
     ) -> None:
-        if formats.in_view(context.view) < formats.ANY_NETWORK:
-            message = f"the ClusterNetwork is unavailable {formats.until(formats.ANY_NETWORK)}"
-            raise ApiError(Reason.FORBIDDEN, message, RESOURCE)
         is_changed = old is not None and old.spec.encryption != new.spec.encryption
         if is_changed and not new.spec.force and (harm := self.content_warnings(new, context)):
             errors = FieldErrors()

@@ -45,10 +45,10 @@ def _services(manager: ControlManager, rpc: RpcGuards) -> Iterator[grpc.GenericR
 
 
 async def create_network(registry: Registry, cache: Cache) -> None:
-    """Create the ClusterNetwork once the data format allows it. Raises ApiError."""
-    if cache.get(*KEY) or formats.in_view(cache) < formats.ANY_NETWORK:
+    """Create the ClusterNetwork if there is none. Raises ApiError."""
+    if cache.get(*KEY):
         return
-    # Only a cluster that this release created got its format before its first namespace.
+    # A cluster from before the ClusterNetwork got its present format after its first namespace.
     written, namespace = cache.get(*formats.KEY), cache.get("namespaces", "", "kube-system")
     is_new = written and namespace and written.revision < namespace.created
     network = ClusterNetwork()

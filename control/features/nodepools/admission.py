@@ -18,7 +18,6 @@ from holdfast.control.features.nodepools import user_data
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
 from holdfast.control.registry.strategies.generic import Strategy
-from holdfast.control.store import formats
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Node, Secret
@@ -50,9 +49,6 @@ class NodePoolStrategy(_MachineRecordStrategy):
         _add_finalizer(new)
 
     def admit(self, new: NodePool, old: NodePool | None, context: RequestContext) -> None:
-        if formats.in_view(context.view) < formats.NODE_POOLS:
-            until = formats.until(formats.NODE_POOLS)
-            raise ApiError(Reason.FORBIDDEN, f"node pools are unavailable {until}")
         if ADMINS not in context.caller.groups and (old is None or _powers(old) != _powers(new)):
             message = f"a pool uses Secrets and admits nodes, so this needs the group {ADMINS}"
             raise ApiError(Reason.FORBIDDEN, message, pools.POOLS, new.metadata.name)

@@ -17,7 +17,6 @@ from holdfast.control.access.authorization import decide
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
 from holdfast.control.registry.strategies.generic import Strategy
-from holdfast.control.store import formats
 
 if TYPE_CHECKING:
     from holdfast.api.apps.v1.apps_pb2 import Deployment, StatefulSet
@@ -25,14 +24,11 @@ if TYPE_CHECKING:
 
 
 class ObjectiveStrategy(Strategy):
-    """Checks the data format and the caller's permissions, and warns about likely mistakes."""
+    """Checks the caller's permissions, and warns about likely mistakes."""
 
     def admit(
         self, new: ServiceLevelObjective, old: ServiceLevelObjective | None, context: RequestContext
     ) -> None:
-        if old is None and formats.in_view(context.view) < formats.APPLICATIONS:
-            message = f"{slo.KIND} is unavailable {formats.until(formats.APPLICATIONS)}"
-            raise ApiError(Reason.FORBIDDEN, message, slo.RESOURCE)
         if not slo.is_acting(new) or (old is not None and old.spec == new.spec):
             return
         namespace = new.metadata.namespace

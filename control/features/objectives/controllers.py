@@ -45,7 +45,6 @@ from holdfast.control.features.objectives.policy import Recommendation, ScalingP
 from holdfast.control.features.objectives.scaling import ScalingConditions, SelectedWorkload
 from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.sessions.request_metrics import WINDOW_S, HangingRequests
-from holdfast.control.store import formats
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry, CacheUpdate
@@ -133,7 +132,7 @@ class ObjectiveController:
     def reconcile(self, view: ClusterView, key: ReconcileKey, now: float) -> Decision:
         """Scale the objective's workloads if necessary, and write its status if that is due."""
         entry = view.get(slo.RESOURCE, key.namespace, key.name)
-        if entry is None or formats.in_view(view) < formats.APPLICATIONS:
+        if entry is None:
             self.states.pop(key, None)
             return NOTHING
         state = self._state(view, entry)

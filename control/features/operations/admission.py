@@ -20,7 +20,6 @@ from holdfast.control.access.authorization import AuthorizationDecision, decide
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.plugins import AdmissionRegistry
 from holdfast.control.registry.strategies.generic import Strategy
-from holdfast.control.store import formats
 
 if TYPE_CHECKING:
     from holdfast.api.operations.v1.operations_pb2 import Operation
@@ -51,9 +50,6 @@ class OperationStrategy(Strategy):
     def admit(self, new: Operation, old: Operation | None, context: RequestContext) -> None:
         if old is not None:
             return
-        if formats.in_view(context.view) < formats.APPLICATIONS:
-            message = f"Operations are unavailable {formats.until(formats.APPLICATIONS)}"
-            raise ApiError(Reason.FORBIDDEN, message, operations.RESOURCE)
 
         def may_exec(name: str) -> AuthorizationDecision:
             return decide(

@@ -8,10 +8,9 @@ from __future__ import annotations
 from itertools import islice
 from typing import TYPE_CHECKING
 
-from holdfast.api.errors import ApiError, Reason, invalid
+from holdfast.api.errors import invalid
 from holdfast.api.objects import rollouts
 from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
-from holdfast.control.store import formats
 
 if TYPE_CHECKING:
     from holdfast.api.messages import RollingWorkload
@@ -21,17 +20,13 @@ KINDS = ("DaemonSet", "Deployment", "StatefulSet")
 WARNINGS_MAX = 10
 
 
-def admit(new: RollingWorkload, old: RollingWorkload | None, context: RequestContext) -> None:
-    """Raise ApiError if a write sets an annotation that is invalid or not available yet."""
+def admit(new: RollingWorkload, old: RollingWorkload | None, _context: RequestContext) -> None:
+    """Raise ApiError if a write sets an annotation that is invalid."""
     kind = new.DESCRIPTOR.name
     if kind not in KINDS:
         return
     if errors := rollouts.validate(new, old):
         raise invalid(kind, new.metadata.name, errors)
-    keys = rollouts.changed_keys(new, old)
-    if keys and formats.in_view(context.view) < formats.APPLICATIONS:
-        message = f"the annotation {keys[0]} is unavailable {formats.until(formats.APPLICATIONS)}"
-        raise ApiError(Reason.FORBIDDEN, message, kind, new.metadata.name)
 
 
 def warnings(new: RollingWorkload) -> tuple[str, ...]:

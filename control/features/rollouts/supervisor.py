@@ -38,7 +38,6 @@ from holdfast.control.features.rollouts import phases, pod_checks, reports
 from holdfast.control.features.rollouts.observation import WorkloadObservation
 from holdfast.control.features.rollouts.phases import RolloutFacts
 from holdfast.control.registry.intents import Intent
-from holdfast.control.store import formats
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -69,7 +68,7 @@ class RolloutSupervisor:
         key = ReconcileKey(*workload.entry.key[1:])
         observation = self.forget(key)
         policy = rollouts.policy_of(workload.entry.message)
-        if policy is None or formats.in_view(view) < formats.APPLICATIONS:
+        if policy is None:
             return _release(view, workload)
         observation = self._observations[key] = observation or WorkloadObservation()
         supervision = _Review(view, workload, policy, observation, self._source, now).run()

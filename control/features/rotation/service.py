@@ -22,7 +22,6 @@ from holdfast.control.features.rotation import phases
 from holdfast.control.features.rotation.inventory import CredentialInventory, encryption_rotation
 from holdfast.control.rpc.access import CERTIFICATES
 from holdfast.control.rpc.interceptors import leader_only, unary
-from holdfast.control.store import formats
 from holdfast.control.store.commands import ABSENT, Commit, StoreWrite
 
 if TYPE_CHECKING:
@@ -69,10 +68,6 @@ class RotationService:
         if request.key == RotatedKey.ENCRYPTION:
             await manager.encryption.rotate()
             return encryption_rotation()
-        if formats.in_view(manager.cache) < formats.LIFECYCLE:
-            title = rotations.TITLES[request.key]
-            message = f"{title} cannot be rotated {formats.until(formats.LIFECYCLE)}"
-            raise ApiError(Reason.CONFLICT, message)
         key = phases.row_key(request.key)
         row, current = manager.engine.row(key), phases.in_progress(manager.cache).get(request.key)
         rotation = phases.requested(current, request, manager.clock())

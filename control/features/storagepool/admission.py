@@ -21,7 +21,6 @@ from holdfast.control.features.storagepool import snapshot_limits
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
 from holdfast.control.registry.strategies.generic import Strategy
-from holdfast.control.store import formats
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Node, Secret
@@ -32,9 +31,6 @@ class StoragePoolStrategy(Strategy):
     """Admits only disks that can work, and keeps the pool while it holds data."""
 
     def admit(self, new: StoragePool, old: StoragePool | None, context: RequestContext) -> None:
-        if formats.in_view(context.view) < formats.REPLICATED_VOLUMES:
-            until = formats.until(formats.REPLICATED_VOLUMES)
-            raise ApiError(Reason.FORBIDDEN, f"replicated volumes are unavailable {until}")
         taken = None if old else context.view.get(claims.CLASSES, "", replicated.CLASS)
         if taken and taken.message.provisioner != replicated.DRIVER:
             message = f'another provisioner has the storage class "{replicated.CLASS}": delete it'

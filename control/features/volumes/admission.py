@@ -21,7 +21,6 @@ from holdfast.control.features.volumes import rebinding
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
 from holdfast.control.registry.strategies.generic import Strategy
-from holdfast.control.store import formats
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Node
@@ -51,15 +50,8 @@ class VolumeMoveStrategy(Strategy):
     def admit(self, new: VolumeMove, old: VolumeMove | None, context: RequestContext) -> None:
         if old is not None:
             return
-        if formats.in_view(context.view) < formats.DATA_PROTECTION:
-            message = f"VolumeMoves are unavailable {formats.until(formats.DATA_PROTECTION)}"
-            raise ApiError(Reason.FORBIDDEN, message, moves.RESOURCE)
         permissions, needs = [*_PERMISSIONS], "update"
         if new.spec.targetStorageClassName:
-            if formats.in_view(context.view) < formats.REPLICATED_VOLUMES:
-                until = formats.until(formats.REPLICATED_VOLUMES)
-                message = f"spec.targetStorageClassName is unavailable {until}"
-                raise ApiError(Reason.FORBIDDEN, message, moves.RESOURCE)
             permissions.append(("create", claims.CLAIMS, ""))  # It gets a new volume.
             needs = "create and update"
         for verb, resource, subresource in permissions:

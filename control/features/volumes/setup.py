@@ -14,9 +14,8 @@ from holdfast.control.features.volumes.deleted_service import DeletedVolumeServi
 from holdfast.control.features.volumes.local_driver import LocalCsiDriver
 from holdfast.control.features.volumes.moves.component import MoveDependencies, run_moves
 from holdfast.control.registry.shipped_crds import CrdBundle
-from holdfast.control.store import formats
 
-VOLUME_SNAPSHOTS = CrdBundle(snapshots.GROUP, "volume_snapshots", formats.DATA_PROTECTION)
+VOLUME_SNAPSHOTS = CrdBundle(snapshots.GROUP, "volume_snapshots")
 
 
 def register(manager: ControlManager) -> None:

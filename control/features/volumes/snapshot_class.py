@@ -20,7 +20,6 @@ from holdfast.control.cache import served_kinds
 from holdfast.control.informer import wait_until
 from holdfast.control.registry.bootstrap import IDENTITY, STORAGE_CLASS
 from holdfast.control.registry.intents import Intent, IntentVerb
-from holdfast.control.store import formats
 from holdfast.control.store.engine import StoreError
 
 if TYPE_CHECKING:
@@ -34,9 +33,8 @@ log = structlog.get_logger()
 
 async def create_default_class(registry: Registry, cache: Cache) -> None:
     """Wait until the class can be created, and create it unless that was done before."""
-    resources = (definitions.CRD_RESOURCE, formats.KEY.resource)
     while True:
-        await wait_until(cache, lambda: _is_possible(cache), *resources)
+        await wait_until(cache, lambda: _is_possible(cache), definitions.CRD_RESOURCE)
         try:
             return await registry.create_once(creation(cache), IDENTITY)
         except (ApiError, StoreError) as error:
@@ -52,8 +50,7 @@ async def run(registry: Registry, cache: Cache, _term: int) -> None:
 
 def _is_possible(cache: Cache) -> bool:
     entry = cache.get(definitions.CRD_RESOURCE, "", snapshots.CLASSES)
-    is_served = entry is not None and definitions.read(entry.data).established
-    return is_served and formats.in_view(cache) >= formats.DATA_PROTECTION
+    return entry is not None and definitions.read(entry.data).established
 
 
 def creation(cache: Cache) -> Intent:

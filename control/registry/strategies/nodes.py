@@ -10,14 +10,13 @@ from typing import TYPE_CHECKING, Any
 
 import holdfast.control.registry.deleted_nodes as deleted_nodes
 from holdfast.api import quantity
-from holdfast.api.errors import ApiError, Cause, CauseReason, Reason, invalid
+from holdfast.api.errors import Cause, CauseReason, invalid
 from holdfast.api.objects import cost, readiness, taints
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.pods.resources import is_extended
 from holdfast.control.registry.addresses import nodes
 from holdfast.control.registry.drafts import Draft, RequestContext
 from holdfast.control.registry.strategies.generic import Strategy
-from holdfast.control.store import formats
 from holdfast.control.store.commands import StoreWrite
 
 if TYPE_CHECKING:
@@ -35,8 +34,8 @@ _COMPARED_MAX = 20
 _LABEL_RULE = "must be an amount, a currency code and a period, such as 0.12USD-per-h"
 
 
-def admit_price(new: core.Node, old: core.Node | None, view: formats.RowLookup) -> None:
-    """Raise ApiError if a new or changed price is invalid, or the cluster is being upgraded."""
+def admit_price(new: core.Node, old: core.Node | None) -> None:
+    """Raise ApiError if a new or changed price is invalid."""
     errors = FieldErrors()
     for field in ("annotations", "labels"):
         text = getattr(new.metadata, field).get(cost.PRICE)
@@ -44,9 +43,6 @@ def admit_price(new: core.Node, old: core.Node | None, view: formats.RowLookup) 
             old is not None and getattr(old.metadata, field).get(cost.PRICE) == text
         ):
             continue
-        if formats.in_view(view) < formats.APPLICATIONS:
-            message = f"{cost.PRICE} is unavailable {formats.until(formats.APPLICATIONS)}"
-            raise ApiError(Reason.FORBIDDEN, message, "nodes")
         try:
             cost.parse_rate(text)
         except ValueError as error:
@@ -75,8 +71,8 @@ class NodeStrategy(Strategy):
     def before_create(self, new: Any, _context: RequestContext) -> None:
         """Keep the status: a node may report its capacity and readiness when it registers."""
 
-    def admit(self, new: Any, old: Any, context: RequestContext) -> None:
-        admit_price(new, old, context.view)
+    def admit(self, new: Any, old: Any, _context: RequestContext) -> None:
+        admit_price(new, old)
 
     def content_warnings(self, new: Any, _context: RequestContext) -> tuple[str, ...]:
         return price_warnings(new)

@@ -8,14 +8,12 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from holdfast.api import release
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.pods import mirrors
 from holdfast.api.objects.pods.defaults import SERVICE_ACCOUNT
 from holdfast.api.objects.storage import tokens
 from holdfast.control.cache.indexes import MISSING_FEATURE
 from holdfast.control.registry.drafts import RegistryView, RequestContext
-from holdfast.control.store import formats
 
 
 def apply_account(pod: core.Pod, namespace: str, view: RegistryView) -> core.Pod:
@@ -59,9 +57,6 @@ def needs_token_volume(context: RequestContext) -> bool:
     if context.caller.is_controller and not context.for_mutation:
         return False
     view = context.view
-    # In the first storage format, a node may still be downgraded to the first release.
-    if formats.in_view(view) == release.FIRST:
-        return False
     return bool(view.count("nodes")) and not view.by_index("nodes", MISSING_FEATURE, tokens.FEATURE)
 
 

@@ -16,7 +16,6 @@ from holdfast.api.objects.storage import claims, matching
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.strategies import limit_ranges
 from holdfast.control.registry.strategies.generic import Strategy
-from holdfast.control.store import formats
 from holdfast.control.store.commands import StoreWrite
 
 
@@ -36,7 +35,6 @@ class CoreClaimStrategy(Strategy):
     def allocate(self, new: Any, old: Any, context: RequestContext) -> list[StoreWrite]:
         """Set a new claim's finalizer and class, or check a resize. This hook allocates nothing."""
         if old is None:
-            _check_source_format(new, context)
             _add_finalizer(new, claims.CLAIM_PROTECTION)
             if not claims.specifies_class(new):
                 name = claims.default_class(context.view.list(claims.CLASSES))
@@ -50,14 +48,6 @@ class CoreClaimStrategy(Strategy):
         limit_ranges.check_claim(
             new, limit_ranges.in_namespace(new.metadata.namespace, context.view)
         )
-
-
-def _check_source_format(claim: Any, context: RequestContext) -> None:
-    """Refuse a data source that an older control node would mistake for a claim of that name."""
-    is_known = claims.source_kind(claim) in (None, claims.FROM_CLAIM)
-    if not is_known and formats.in_view(context.view) < formats.DATA_PROTECTION:
-        message = f"spec.dataSource can only name a claim {formats.until(formats.DATA_PROTECTION)}"
-        raise ApiError(Reason.FORBIDDEN, message, "PersistentVolumeClaim", claim.metadata.name)
 
 
 def _check_expansion(claim: Any, context: RequestContext) -> None:

@@ -15,15 +15,12 @@ from typing import NamedTuple
 
 import structlog
 
-from holdfast.control.store import formats
 from holdfast.control.store.backup.export import read_chunks
 from holdfast.control.store.commands import ABSENT, Commit, Key, StoreRow, StoreWrite
 from holdfast.control.store.encryption.cipher import KEY_BYTES, KEYS, SECRET, key_number
 from holdfast.control.store.encryption.engine import EncryptingEngine
 from holdfast.control.store.engine import Engine, StoreError
 
-FORMAT_MIN = 3
-"""The first storage format that supports encryption."""
 POLL_S = 10.0
 """The pause between two rounds of `run`. A rotation ends it early."""
 PASSES = 2
@@ -72,9 +69,8 @@ class DataKeyManager:
             await self.rotate(term)
 
     async def begin(self) -> None:
-        """Create the first key, if the cluster's format supports encryption. Raises StoreError."""
-        engine = self._engine
-        if not engine.cipher.newest and formats.current(engine.row) >= FORMAT_MIN:
+        """Create the first key, if there is none. Raises StoreError."""
+        if not self._engine.cipher.newest:
             await self.rotate()
 
     async def rotate(self, term: int = 0) -> int:
@@ -83,10 +79,6 @@ class DataKeyManager:
         A `term` other than 0 fences the commit: it fails unless that leader's term still lasts.
         """
         engine = self._engine
-        if formats.current(engine.row) < FORMAT_MIN:
-            raise StoreError(
-                "encryption starts once all control nodes have run this release for ten minutes"
-            )
         number = engine.cipher.newest + 1
         value = engine.cipher.wrap_key(number, self._random_bytes(KEY_BYTES))
         write = StoreWrite(Key(KEYS, "", str(number)), value, ABSENT)
@@ -105,9 +97,8 @@ class DataKeyManager:
             self._rotated.clear()
             try:
                 await self.begin()
-                if self._engine.cipher.newest:
-                    await self._reencrypt(term)
-                    await self._delete_old_keys(term)
+                await self._reencrypt(term)
+                await self._delete_old_keys(term)
             except StoreError as error:
                 log.info("encryption postponed", why=str(error))  # retried in the next round
             try:

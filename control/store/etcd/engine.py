@@ -17,6 +17,7 @@ from typing import NamedTuple
 import structlog
 
 from holdfast.api.concurrency import cancel_and_wait
+from holdfast.control.migrations import old_stores
 from holdfast.control.store import formats
 from holdfast.control.store.commands import (
     Change,
@@ -131,6 +132,7 @@ class EtcdEngine:
         connection = self._connection = EtcdClient(self._target)
         try:
             self._replica = await bootstrap.load(connection, self._target, self._layout, *self._ids)
+            self._check_format()
             self._history_cache = EtcdHistoryCache(connection, self._layout, self._replica)
             self._history_reader = EtcdHistoryReader(
                 connection, self._target, self._layout, self._replica, self._history_cache
@@ -153,6 +155,12 @@ class EtcdEngine:
             await self._close()
             raise
         log.info("store opened", target=str(self._target), revision=self.revision)
+
+    def _check_format(self) -> None:
+        """Raise FatalStoreError if the store is too old for a cluster of several control nodes."""
+        controls = (*self._replica.controls.known, self._own_record)
+        if len({control.id for control in controls if control}) > 1:
+            old_stores.check_shared_store(str(self._target), self._replica.state.row)
 
     async def _notify_loaded(self) -> None:
         """Pass every loaded object to the listeners as a change, oldest first."""

@@ -14,8 +14,9 @@ import sqlite3
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from holdfast.control.migrations import schema
 from holdfast.control.raft.messages import ConfState, EntryType, HardState, RaftEntry
-from holdfast.control.store import image, migrations, records
+from holdfast.control.store import image, records
 from holdfast.control.store.commands import Key
 from holdfast.control.store.disk import DatabaseConnection, Disk
 from holdfast.control.store.engine import CorruptStoreError, FatalStoreError, StoreError
@@ -99,7 +100,7 @@ async def open_store(disk: Disk, initial: InitialState | None, cluster_id: str) 
         reader = await disk.connect(READER_CACHE_BYTES, reads=True)
         try:
             opened = await _load(disk, writer, reader, cluster_id)
-            await migrations.migrate(writer, disk.name)
+            await schema.migrate(writer, disk.name)
         except BaseException:
             await reader.close()
             raise

@@ -16,7 +16,8 @@ from collections.abc import Awaitable, Callable
 
 import structlog
 
-from holdfast.control.store import epochs, formats, image, migrations
+from holdfast.control.migrations import schema
+from holdfast.control.store import epochs, formats, image
 from holdfast.control.store.engine import FatalStoreError, StoreError
 from holdfast.control.store.history import SAMPLE_S, RevisionSamples
 from holdfast.control.store.replicated import snapshot_tables
@@ -108,9 +109,7 @@ class DatabaseMaintenance:
                     sampled_at = clock()
                     await self._sample(sampled_at)
                 if self._is_format_raised:
-                    self._format = await migrations.migrate(
-                        self._store.writer, self._store.disk.name
-                    )
+                    self._format = await schema.migrate(self._store.writer, self._store.disk.name)
                 if self._written_bytes >= CHECKPOINT_BYTES:
                     await self._checkpoint()
                 await self._sweep()

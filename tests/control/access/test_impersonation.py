@@ -14,7 +14,6 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity
 from holdfast.api.objects.rbac_subjects import CLUSTER_BINDINGS, CLUSTER_ROLES
 from holdfast.api.rbac.v1 import rbac_pb2 as rbac
-from holdfast.control.access import RequestCredentials
 from holdfast.control.access.impersonation import HEADERS_MAX, impersonate
 from tests.control.access.server import AccessServer, Clock, access_server, channel
 from tests.control.access.world import World
@@ -89,15 +88,6 @@ async def auth(tmp_path: Path) -> AsyncIterator[AccessServer]:
     """Yield a control node's running authentication stack, with TLS listeners."""
     async with access_server(tmp_path, Clock(time.time())) as opened:
         yield opened
-
-
-async def test_impersonation_needs_all_control_nodes_upgraded(auth: AccessServer) -> None:
-    """A control node of an older release would run the request as the original caller."""
-    credentials = RequestCredentials(
-        auth.admin().certificate_pem, impersonation=(("impersonate-user", "joe"),)
-    )
-    with pytest.raises(ApiError, match="until all control nodes run this release"):
-        await auth.authenticator.authenticate(credentials)
 
 
 async def test_certificate_cannot_be_renewed_through_impersonation(auth: AccessServer) -> None:

@@ -1,8 +1,7 @@
 """Tests for raising the data format once all control nodes have supported it for a while.
 
 The data format is one version number for everything that a cluster stores. `release.KNOWN` is the
-newest format that this release supports. `UNREPORTED` stands for a control node that does not
-report its release, and is therefore assumed to support only the first format.
+newest format that this release supports.
 
 `env` is the test cluster: a registry (the API server's write path) on a real store and cache.
 """
@@ -11,30 +10,33 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from holdfast.api import build_info, release
-from holdfast.api.release import UNREPORTED, Release
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.release import Release
 from holdfast.control.cluster import format_upgrade
 from holdfast.control.cluster.format_upgrade import FormatUpgrader
+from holdfast.control.migrations.objects import ObjectMigration, ObjectMigrator
 from holdfast.control.store import formats
 from tests.control.registry.world import World, world
 from tests.control.store.replicated.group import within
 
 NEXT = Release("next", release.KNOWN + 1)
+LAST = Release("last", release.KNOWN + 2)
 THIS = build_info.current()
 
 
 @pytest.fixture
 async def env(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[World]:
-    """Yield a cluster that writes the first data format, but supports the made-up format `NEXT`."""
+    """Yield a cluster that writes the newest real format, but supports two made-up ones."""
     monkeypatch.setattr(format_upgrade, "SETTLED_S", 0.05)
     monkeypatch.setattr(format_upgrade, "POLL_S", 0.005)
-    monkeypatch.setattr(release, "KNOWN", release.FIRST)
     async with world(tmp_path / "data") as cluster:
-        monkeypatch.setattr(release, "KNOWN", NEXT.format)
+        monkeypatch.setattr(release, "KNOWN", LAST.format)
         yield cluster
 
 
@@ -43,32 +45,62 @@ def current_format(env: World) -> int:
     return formats.current(env.engine.row)
 
 
+def migrator(env: World, migrations: dict[int, ObjectMigration] | None = None) -> ObjectMigrator:
+    return ObjectMigrator(env.engine, env.registry, migrations or {})
+
+
 async def test_format_rises_to_the_lowest_supported_one_after_a_delay(env: World) -> None:
-    members = [NEXT, UNREPORTED, THIS]
-    leading = asyncio.create_task(FormatUpgrader(env.registry, lambda: members).run(0))
+    members = [LAST, THIS, NEXT]
+    leading = asyncio.create_task(FormatUpgrader(migrator(env), lambda: members).run(0))
     await asyncio.sleep(0.1)
-    assert current_format(env) == release.FIRST
-    members[1] = NEXT
+    assert current_format(env) == THIS.format
+    members[1] = LAST
     await asyncio.sleep(0.02)
-    assert current_format(env) == release.FIRST, "the upgrade waits, as a node may be rolled back"
-    await within(lambda: current_format(env) == THIS.format)
-    members[2] = NEXT
+    assert current_format(env) == THIS.format, "the upgrade waits, as a node may be rolled back"
     await within(lambda: current_format(env) == NEXT.format)
-    members[2] = UNREPORTED
+    members[2] = LAST
+    await within(lambda: current_format(env) == LAST.format)
+    members[2] = THIS
     await asyncio.sleep(0.1)
-    assert current_format(env) == NEXT.format, "the format must never be lowered"
+    assert current_format(env) == LAST.format, "the format must never be lowered"
     leading.cancel()
     await asyncio.gather(leading, return_exceptions=True)
 
 
 async def test_a_held_format_rises_only_on_request(env: World) -> None:
     polls = []
-    upgrader = FormatUpgrader(env.registry, lambda: [NEXT], holds=[lambda: not polls.append(1)])
+    upgrader = FormatUpgrader(migrator(env), lambda: [NEXT], holds=[lambda: not polls.append(1)])
     leading = asyncio.create_task(upgrader.run(0))
     await within(lambda: len(polls) > 2 * format_upgrade.SETTLED_S / format_upgrade.POLL_S)
-    assert current_format(env) == release.FIRST
+    assert current_format(env) == THIS.format
     await upgrader.raise_now()
     assert current_format(env) == NEXT.format
+    leading.cancel()
+    await asyncio.gather(leading, return_exceptions=True)
+
+
+async def test_the_next_leader_repeats_a_failed_migration_and_then_runs_the_later_ones(
+    env: World,
+) -> None:
+    calls: list[int] = []
+
+    async def migrate(number: int, _term: int) -> None:
+        calls.append(number)
+        assert not formats.is_migrated(env.cache, number)
+        if len(calls) < 3:
+            raise ApiError(Reason.FORBIDDEN, "a webhook denies it")
+
+    migrations = {each.format: partial(migrate, each.format) for each in (LAST, NEXT, THIS)}
+    with pytest.raises(ApiError, match="a webhook denies it"):
+        await FormatUpgrader(migrator(env, migrations), lambda: [LAST]).raise_now()
+    assert current_format(env) == LAST.format
+    assert formats.is_migrated(env.cache, THIS.format)
+
+    successor = FormatUpgrader(migrator(env, migrations), lambda: [LAST])
+    leading = asyncio.create_task(successor.run(0))
+    await within(lambda: formats.is_migrated(env.cache, LAST.format))
+    await successor.raise_now()
+    assert calls == [NEXT.format] * 3 + [LAST.format]
     leading.cancel()
     await asyncio.gather(leading, return_exceptions=True)
 

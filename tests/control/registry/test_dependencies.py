@@ -11,9 +11,7 @@ from holdfast.api.errors import ApiError
 from holdfast.api.objects import dependencies
 from holdfast.api.objects.dependencies import DEPENDS_ON, DEPLOYMENTS, STATUS
 from holdfast.control.registry import Intent, IntentVerb, WriteResult
-from holdfast.control.store import formats
-from holdfast.control.store.commands import ANY, Commit, StoreWrite
-from tests.control.controllers.world import ADMIN, World
+from tests.control.controllers.world import ADMIN
 from tests.features.dependencies.manifests import running_world, service, workload
 
 
@@ -115,10 +113,3 @@ async def test_a_misspelled_key_gets_a_warning() -> None:
     (result,) = await world.registry.commit([creation(DEPLOYMENTS, manifest)], ADMIN)
     assert isinstance(result, WriteResult)
     assert f'did you mean "{DEPENDS_ON}"?' in " ".join(result.warnings)
-
-
-async def test_rejected_during_an_upgrade() -> None:
-    world = await World().boot()
-    await world.engine.commit(Commit(b"", [StoreWrite(formats.KEY, b"4", ANY)]))
-    with pytest.raises(ApiError, match="until the cluster writes data format 5"):
-        await world.create(DEPLOYMENTS, workload("web", "service/db"))

@@ -9,16 +9,15 @@ host port implied by `hostNetwork`.
 from __future__ import annotations
 
 import json
-from pathlib import Path
 from typing import Any
 
 import pytest
 
-from holdfast.api import codec, release
+from holdfast.api import codec
 from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.errors import ApiError
 from holdfast.api.objects.labels import LAST_APPLIED
-from tests.control.registry.world import World, world
+from tests.control.registry.world import World
 
 Tree = dict[str, Any]
 
@@ -100,21 +99,3 @@ async def test_direct_edit_keeps_the_implied_request(env: World) -> None:
     sent.spec.template.spec.containers[0].resources.limits["cpu"].string = "2"
     after = (await env.update("deployments.apps", sent)).message
     assert after.spec.template.spec.containers[0].resources.requests["cpu"].string == "1"
-
-
-async def test_templates_carry_implied_defaults_in_the_first_data_format(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """The first data format is that of Holdfast 0.1.0, whose control nodes may still be running.
-
-    If the defaults were missing, 0.1.0 would add them and then treat every template as a new one.
-    """
-    monkeypatch.setattr(release, "KNOWN", release.FIRST)
-    async with world(tmp_path / "data") as cluster:
-        created = await cluster.create("deployments.apps", as_applied(manifest("1", host=True)))
-        container = created.message.spec.template.spec.containers[0]
-        assert container.resources.requests["cpu"].string == "1"
-        assert container.ports[0].hostPort == 80
-        lower = await cluster.update("deployments.apps", as_applied(manifest("500m", host=True)))
-        container = lower.message.spec.template.spec.containers[0]
-        assert container.resources.requests["cpu"].string == "500m"

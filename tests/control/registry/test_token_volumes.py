@@ -9,12 +9,9 @@ from typing import Any
 
 import pytest
 
-from holdfast.api import release
 from holdfast.api.identity import for_controller
 from holdfast.api.objects.pods import features
 from holdfast.api.objects.storage import tokens
-from holdfast.control.store import formats
-from holdfast.control.store.commands import ANY, Commit, StoreWrite
 from tests.control.registry.test_webhooks import MAPS, attempt, configure
 from tests.control.registry.webhooks import patched, serving
 from tests.control.registry.world import World, node, pod
@@ -79,11 +76,6 @@ async def test_no_pod_gets_the_volume_while_an_agent_might_not_support_it(env: W
         return bool((await env.create("pods", pod(generate="p-"))).message.spec.volumes)
 
     await _join(env, "new", *features.DECLARED)
-    # Deleting the record of the storage format resets the store to the first format. The cluster
-    # could then still be downgraded to an older Holdfast, whose agents may lack token volumes.
-    await env.engine.commit(Commit(b"", [StoreWrite(formats.KEY, None, ANY)]))
-    assert not await new_pod_gets_volume(), "the first format still allows a downgrade"
-    await env.registry.raise_format(release.KNOWN)
     assert await new_pod_gets_volume()
     await _join(env, "old")
     assert not await new_pod_gets_volume()

@@ -14,7 +14,8 @@ from secrets import randbelow
 import pytest
 
 from holdfast.api import release
-from holdfast.control.store import directory, formats, migrations
+from holdfast.control.migrations import schema
+from holdfast.control.store import directory, formats
 from holdfast.control.store.commands import ANY, Commit, StoreWrite
 from holdfast.control.store.engine import FatalStoreError, UnknownOutcomeError
 from holdfast.control.store.raft_engine import RaftEngine
@@ -62,7 +63,7 @@ async def set_format(path: Path, number: int) -> None:
         return 0
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(migrations, "migrate", skip_migration)
+        patch.setattr(schema, "migrate", skip_migration)
         engine = RaftEngine(path, randbelow)
         await engine.start()
         await engine.commit(Commit(b"", (StoreWrite(formats.KEY, b"%d" % number, ANY),)))
@@ -93,7 +94,7 @@ async def test_interrupted_migration_resumes(
     await set_format(path, LAST)
     crash_points = CrashPoints(path)
     plan = {NEXT: crash_points.next_step, LAST: crash_points.last_step}
-    monkeypatch.setattr(migrations, "MIGRATIONS", plan)
+    monkeypatch.setattr(schema, "MIGRATIONS", plan)
     assert await open_and_count_pods(path) == 3
     migrated = format_and_rows(path)
     assert migrated[0] == LAST
@@ -112,7 +113,7 @@ async def test_a_step_is_run_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
     monkeypatch.setattr(release, "KNOWN", NEXT)
     await set_format(path, NEXT)
     applied: list[int] = []
-    monkeypatch.setattr(migrations, "MIGRATIONS", {NEXT: lambda _: applied.append(NEXT)})
+    monkeypatch.setattr(schema, "MIGRATIONS", {NEXT: lambda _: applied.append(NEXT)})
     await open_and_count_pods(path)
     await open_and_count_pods(path)
     assert applied == [NEXT]

@@ -51,12 +51,6 @@ async def test_a_bad_value_gets_one_error(resource: str, spec: dict[str, Any], f
     assert "hunter2" not in raised.value.message
 
 
-@pytest.mark.parametrize("resource", VALID)
-async def test_the_kinds_wait_for_the_data_format(resource: str) -> None:
-    with pytest.raises(ApiError, match="unavailable until the cluster writes data format"):
-        await write(World(), resource, VALID[resource])
-
-
 @pytest.mark.parametrize("resource", [BACKUPS, SCHEDULES])
 async def test_the_creator_must_read_secrets_and_exec(resource: str) -> None:
     world = await World().boot()

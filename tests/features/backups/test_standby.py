@@ -199,8 +199,6 @@ async def test_a_bad_value_gets_one_error(spec: dict[str, Any], field: str) -> N
     assert [cause.field for cause in raised.value.causes] == [field]
 
 
-async def test_only_an_administrator_creates_one_and_only_in_the_new_data_format() -> None:
-    with pytest.raises(ApiError, match="unavailable until the cluster writes data format"):
-        await write(World(), standbys.RESOURCE, {"repository": "main"})
+async def test_only_an_administrator_creates_one() -> None:
     with pytest.raises(ApiError, match="only a cluster administrator"):
         await write(await World().boot(), standbys.RESOURCE, {"repository": "main"}, JANE)

@@ -18,7 +18,6 @@ from holdfast.api.rollout.status import deployment_status
 from holdfast.control.controllers import create_controllers
 from holdfast.control.features.configuration.controllers import RETRY_S, UNUSED_S
 from holdfast.control.registry import Intent, IntentVerb
-from holdfast.control.store import formats
 from holdfast.control.store.commands import ANY, Commit, StoreWrite
 from tests.control.controllers.world import World, pod
 from tests.features.configuration.scenario import (
@@ -35,10 +34,6 @@ AUTO = {reloader.AUTO: "true"}
 
 def annotate(annotations: dict[str, str]) -> Any:
     return lambda message: message.metadata.annotations.update(annotations)
-
-
-async def set_format(world: World, number: int) -> None:
-    await world.engine.commit(Commit(b"", [StoreWrite(formats.KEY, b"%d" % number, ANY)]))
 
 
 @every_kind
@@ -187,14 +182,14 @@ async def test_opting_in_restarts_nothing_until_a_change(world: World, resource:
 
 
 async def test_an_upgrade_restarts_nothing(world: World) -> None:
-    await set_format(world, formats.APPLICATIONS - 1)
-    web = await Scenario(world).start(AUTO)
+    web = await Scenario(world).start({})
     pods = web.pod_uids()
     assert pods
     assert not web.copies()
-    with pytest.raises(ApiError, match="until the cluster writes data format"):
-        await world.change(DEPLOYMENTS, "web", annotate(OPT_IN))
-    await set_format(world, formats.APPLICATIONS)
+    entry = world.cache.get(DEPLOYMENTS, "default", "web")
+    stored = type(entry.message).FromString(entry.data)
+    annotate(AUTO)(stored)  # as an old release stored it, without the record of its configuration
+    await world.engine.commit(Commit(b"", [StoreWrite(entry.key, stored.SerializeToString(), ANY)]))
     world.start(*create_controllers())
     await web.settle()
     assert web.copies()

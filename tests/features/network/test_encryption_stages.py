@@ -19,13 +19,11 @@ from holdfast.control.store.commands import ANY, Commit, Key, StoreWrite
 from tests.features.network.world import PUBLIC, NetworkWorld, two_nodes
 
 
-async def test_an_upgraded_cluster_gets_none_when_its_format_rises(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(release, "KNOWN", formats.LIFECYCLE)
+async def test_an_upgraded_cluster_gets_none_when_its_format_rises() -> None:
     world = await two_nodes()
-    assert world.cache.get(*KEY) is None
-    await world.registry.raise_format(formats.ANY_NETWORK)
+    for key in (Key(*KEY), formats.KEY):  # as in a store of the first format
+        await world.engine.commit(Commit(b"", [StoreWrite(key, None, ANY)]))
+    await world.registry.raise_format(release.OLDEST_FORMAT)
     await create_network(world.registry, world.cache)
     await world.join("c", PUBLIC)
     await world.configure(encryption="")

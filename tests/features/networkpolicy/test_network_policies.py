@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from holdfast.api import codec
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.errors import ApiError
 from holdfast.api.identity import Identity
 from holdfast.api.networking.v1 import networking_pb2 as networking
 from holdfast.api.objects.field_errors import FieldErrors
@@ -21,10 +21,7 @@ from holdfast.api.objects.network_policy import (
     domain_rules,
 )
 from holdfast.api.objects.rules import network_policies
-from holdfast.control.features.networkpolicy.admission import FORMAT_MIN
 from holdfast.control.registry.intents import Intent, IntentVerb
-from holdfast.control.store import formats
-from holdfast.control.store.commands import ANY, Commit, StoreWrite
 from tests.control.registry.world import World
 
 ADMIN = Identity("admin", ("system:masters",))
@@ -145,12 +142,3 @@ async def test_update_of_the_spec_raises_the_generation_and_warns(env: World) ->
     assert not isinstance(result, ApiError)
     assert result.warnings == ('spec.egress: ignored, because spec.policyTypes lacks "Egress"',)
     assert env.cache.list(RESOURCE)[0].message.metadata.generation == 2
-
-
-async def test_policy_is_rejected_while_an_older_control_node_could_lead(env: World) -> None:
-    await env.engine.commit(Commit(b"", [StoreWrite(formats.KEY, b"%d" % (FORMAT_MIN - 1), ANY)]))
-    with pytest.raises(ApiError, match="after the last control node is upgraded") as caught:
-        await env.create(RESOURCE, policy())
-    assert caught.value.reason is Reason.FORBIDDEN
-    await env.registry.raise_format(FORMAT_MIN)
-    assert (await env.create(RESOURCE, policy())).message.spec.policyTypes == ["Ingress"]

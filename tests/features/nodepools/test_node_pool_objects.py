@@ -76,11 +76,6 @@ async def test_memory_without_a_unit_gets_a_warning(memory: str) -> None:
     assert any("add a unit" in warning for warning in result.warnings) == (memory == "6")
 
 
-async def test_pools_wait_for_the_data_format() -> None:
-    with pytest.raises(ApiError, match="until the cluster writes data format 10"):
-        await World().create(POOLS, pool_manifest())
-
-
 async def test_users_change_only_what_is_theirs() -> None:
     world = await World().boot()
     await world.create(POOLS, pool_manifest())

@@ -12,7 +12,6 @@ from holdfast.api.features.operations import operations
 from holdfast.api.features.operations.operations import RESOURCE
 from holdfast.control.access.authorization import decide
 from holdfast.control.registry import IntentVerb
-from tests.control.controllers.world import World
 from tests.features.operations.scenario import JANE, allow_exec, cluster_with_pods, manifest, write
 
 
@@ -35,13 +34,6 @@ async def test_a_bad_value_gets_one_error(spec: dict[str, Any], field: str) -> N
     with pytest.raises(ApiError) as raised:
         await write(await cluster_with_pods(0), manifest(**spec))
     assert [cause.field for cause in raised.value.causes] == [field]
-
-
-async def test_operations_wait_for_the_data_format() -> None:
-    world = World()
-    await world.create("namespaces", {"metadata": {"name": "default"}})
-    with pytest.raises(ApiError, match="unavailable until the cluster writes data format"):
-        await write(world, manifest())
 
 
 async def test_the_creator_needs_exec_on_every_pod() -> None:

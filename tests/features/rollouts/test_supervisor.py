@@ -10,8 +10,6 @@ from holdfast.api.errors import ApiError
 from holdfast.api.features.objectives import slo
 from holdfast.api.objects import readiness, rollouts
 from holdfast.api.rollout import history, status
-from holdfast.control.store import formats
-from holdfast.control.store.commands import ANY, Commit, StoreWrite
 from tests.control.controllers.world import World, template
 from tests.control.planning.test_diagnosis import report
 from tests.features.rollouts.releases import (
@@ -409,13 +407,3 @@ async def test_a_misspelled_annotation_gets_a_warning(world: World) -> None:
     )
     (warning,) = rollouts.warnings(stored)
     assert warning.endswith("did you mean holdfast.dev/auto-rollback?")
-
-
-async def test_the_annotations_need_the_data_format() -> None:
-    release = await Release.create(DEPLOYMENTS, CANARY)
-    older = StoreWrite(formats.KEY, b"%d" % (formats.APPLICATIONS - 1), ANY)
-    await release.world.engine.commit(Commit(b"", [older]))
-    await release.update("web:2")
-    assert (release.images, release.status.done) == (NEW, True)
-    with pytest.raises(ApiError, match="unavailable until the cluster writes data format 5"):
-        await release.update(annotations=AUTO)

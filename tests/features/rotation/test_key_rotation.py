@@ -26,7 +26,6 @@ from holdfast.api.tls.assertion import Asserter
 from holdfast.control.access.ca import open_ca
 from holdfast.control.config import ControlConfig
 from holdfast.control.restore import restore
-from holdfast.control.store import formats
 from holdfast.control.store.commands import ANY, Commit, Key, StoreWrite
 from holdfast.control.store.encryption.cipher import KEYS, Cipher, derive_root_key, key_number
 from holdfast.control.store.engine import FatalStoreError
@@ -175,7 +174,7 @@ async def test_old_tokens_work_until_their_key_is_retired(tmp_path: Path) -> Non
 
 async def test_bad_requests_change_nothing(tmp_path: Path) -> None:
     async with (
-        running(config := new_config(tmp_path)) as node,
+        running(config := new_config(tmp_path)),
         Client.connect(admin(config)) as client,
     ):
         for key, skip, overlap_s, message in (
@@ -188,9 +187,6 @@ async def test_bad_requests_change_nothing(tmp_path: Path) -> None:
                 await rotate(admin(config), key, *skip, overlap_s=overlap_s)
         with pytest.raises(ApiError, match="not a control node"):
             await client.unary(rotations.SYNC, wire.SyncAuthorityRequest(), bytes)
-        await node.engine.commit(Commit(b"", [StoreWrite(formats.KEY, b"6", ANY)]))
-        with pytest.raises(ApiError, match="data format 7"):
-            await rotate(admin(config), "ca")
         assert not (await inventory(admin(config))).rotations
 
 

@@ -7,11 +7,11 @@ import pytest
 from holdfast.api.core.v1.core_pb2 import Node, Secret
 from holdfast.api.errors import ApiError
 from holdfast.api.features.storagepool import pools
-from holdfast.api.features.storagepool.pools import KEY, NAME, RESOURCE
+from holdfast.api.features.storagepool.pools import NAME, RESOURCE
 from holdfast.api.identity import Identity, for_node
 from holdfast.api.objects.node_network import NAT_ADDRESS
 from holdfast.control.registry import Intent, IntentVerb
-from tests.control.controllers.world import ADMIN, World
+from tests.control.controllers.world import ADMIN
 from tests.features.storagepool.samples import (
     LEADER,
     NODES,
@@ -21,11 +21,6 @@ from tests.features.storagepool.samples import (
     send,
     world_with,
 )
-
-
-async def test_the_pool_waits_for_the_data_format() -> None:
-    with pytest.raises(ApiError, match="until the cluster writes data format 9"):
-        await send(World(), Intent(IntentVerb.CREATE, *KEY, healthy()))
 
 
 @pytest.mark.parametrize(

@@ -22,7 +22,6 @@ from holdfast.control.features.federation.members import FederationView, MemberC
 from holdfast.control.features.federation.placement.controllers import PlacementControllers
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.registry.intents import ApplyConfiguration
-from holdfast.control.store import formats
 from tests.control.controllers.world import ADMIN, START, World, template
 
 TEMPLATES, TARGET = "shop-templates", "shop"
@@ -153,7 +152,6 @@ class SimulatedFederation:
 
     async def boot(self) -> SimulatedFederation:
         for member in self.members.values():
-            await member.registry.raise_format(formats.DATA_PROTECTION)
             self.restart(member.name)
         await next(iter(self.members.values())).create_template_namespace()
         return self

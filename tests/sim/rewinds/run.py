@@ -22,6 +22,7 @@ from dataclasses import replace
 
 import structlog
 
+from holdfast.api import release
 from holdfast.api.errors import ApiError
 from holdfast.control.store import epochs, formats
 from holdfast.control.store.commands import ANY, Commit, Key, StoreWrite
@@ -143,7 +144,7 @@ class RewindSimulation:
 
     async def _write(self) -> None:
         service = Service(self._stage, self._members, self._host)
-        write = StoreWrite(formats.KEY, b"%d" % formats.EPOCHS, ANY)
+        write = StoreWrite(formats.KEY, b"%d" % release.KNOWN, ANY)
         while not self._stage.terminating:
             await asyncio.sleep(self._rng.random() * 0.2)
             leaders = [member.id for member in self._members.values() if member.leads]

@@ -18,7 +18,6 @@ from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.control.access.authorization import decide
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.strategies.generic import Strategy
-from holdfast.control.store import formats
 
 _LABEL_PATH = f"metadata.labels[{template_namespaces.TEMPLATES_FOR}]"
 
@@ -98,9 +97,6 @@ def label_changes(new: Namespace, old: Namespace) -> list[Cause]:
 
 
 def _check_delegation(name: str, context: RequestContext) -> None:
-    if formats.in_view(context.view) < formats.DATA_PROTECTION:
-        message = f"template namespaces are unavailable {formats.until(formats.DATA_PROTECTION)}"
-        raise ApiError(Reason.FORBIDDEN, message, "namespaces", name)
     decision = decide(context.caller, "update", federation.RESOURCE, view=context.view)
     if not decision.allowed:
         message = (

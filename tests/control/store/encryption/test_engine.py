@@ -11,14 +11,12 @@ from typing import Any
 
 import pytest
 
-from holdfast.control.store import formats
-from holdfast.control.store.commands import Commit, Key, StoreWrite
+from holdfast.control.store.commands import Key
 from holdfast.control.store.encryption import engine as module
 from holdfast.control.store.encryption import rotation
 from holdfast.control.store.encryption.cipher import KEYS, Cipher, key_number
 from holdfast.control.store.encryption.engine import EncryptingEngine
-from holdfast.control.store.encryption.rotation import FORMAT_MIN, DataKeyManager
-from holdfast.control.store.engine import StoreError
+from holdfast.control.store.encryption.rotation import DataKeyManager
 from holdfast.control.store.raft_engine import RaftEngine
 from tests.control.store.conformance import PODS, Conformance, RecordingListener, batch, put
 
@@ -30,9 +28,9 @@ SECRETS = "secrets"
 
 @asynccontextmanager
 async def open_engine(
-    path: Path, listener: RecordingListener | None = None, number: int = FORMAT_MIN
+    path: Path, listener: RecordingListener | None = None, *, has_key: bool = True
 ) -> AsyncIterator[EncryptingEngine]:
-    """Yield a started engine, after raising the cluster's data format to `number` if needed."""
+    """Yield a started engine, with or without a data key."""
     engine = EncryptingEngine(
         RaftEngine(path, randbelow, cluster_id="test"), Cipher(ROOT_KEY, token_bytes(16))
     )
@@ -40,9 +38,7 @@ async def open_engine(
         engine.listen(listener)
     await engine.start()
     try:
-        if formats.current(engine.row) < number:
-            await engine.commit(batch(StoreWrite(formats.KEY, b"%d" % number, -1)))
-        if number >= FORMAT_MIN:
+        if has_key:
             await DataKeyManager(engine, token_bytes).begin()
         yield engine
     finally:
@@ -111,20 +107,16 @@ async def test_secrets_are_not_on_disk_in_plain_text(tmp_path: Path) -> None:
     assert sum(change.value == PASSWORD for change in listener.changes) == 20
 
 
-async def test_existing_secrets_are_encrypted_after_the_format_upgrade(
+async def test_the_plain_secrets_of_an_old_store_are_encrypted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(rotation, "POLL_S", 0.01)
-    async with open_engine(tmp_path / "data", number=FORMAT_MIN - 1) as engine:
-        key_manager = DataKeyManager(engine, token_bytes)
-        manager_task = asyncio.create_task(key_manager.run(0))
+    async with open_engine(tmp_path / "data", has_key=False) as engine:
         await engine.commit(batch(*(put(str(n), PASSWORD, resource=SECRETS) for n in range(50))))
-        with pytest.raises(StoreError, match="once all control nodes have run this"):
-            await key_manager.rotate()
         assert key_numbers_in_use(engine) == {0}
         listener = RecordingListener()
         engine.listen(listener)
-        await engine.commit(Commit(b"", [StoreWrite(formats.KEY, b"%d" % FORMAT_MIN, -1)]))
+        manager_task = asyncio.create_task(DataKeyManager(engine, token_bytes).run(0))
         await until(engine, lambda: key_numbers_in_use(engine) == {1})
         secret_changes = [change for change in listener.changes if change.key.resource == SECRETS]
         assert {change.value for change in secret_changes} == {PASSWORD}

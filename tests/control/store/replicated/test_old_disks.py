@@ -10,6 +10,7 @@ from secrets import randbelow
 
 import pytest
 
+from holdfast.api import release
 from holdfast.api.errors import ApiError
 from holdfast.control.cache import Cache, WatchHub
 from holdfast.control.store import directory, epochs, formats
@@ -24,10 +25,10 @@ class RestorableGroup(Group):
         super().__init__(path)
         self.clock = count(1_800_000_000, 100).__next__
 
-    async def begin(self, *members: int, data_format: int = formats.EPOCHS) -> RaftEngine:
+    async def begin(self, *members: int) -> RaftEngine:
         await self.found(*members)
         leader = await self.leader()
-        await leader.commit(Commit(b"", (StoreWrite(formats.KEY, b"%d" % data_format, ANY),)))
+        await leader.commit(Commit(b"", (StoreWrite(formats.KEY, b"%d" % release.KNOWN, ANY),)))
         await put(leader, "kept")
         await self.wait_until_synced()
         return leader
@@ -81,14 +82,6 @@ async def test_history_is_swept_across_a_gap(group: RestorableGroup) -> None:
     await within(lambda: engine._store.swept == latest)
 
 
-async def test_an_older_format_has_no_epochs(group: RestorableGroup) -> None:
-    revision = (await group.begin(1, data_format=formats.EPOCHS - 1)).revision
-    await group.engines[1].stop()
-    engine = await group.start(1)
-    await engine.skip_past(1000)
-    assert (await put(engine, "a")).revision == revision + 1
-
-
 async def test_a_revision_ahead_of_the_clock_is_skipped_on_request(group: RestorableGroup) -> None:
     engine, seen = await group.begin(1), 1_900_000_000 * epochs.PER_SECOND
     await engine.skip_past(seen)
@@ -107,11 +100,10 @@ async def test_a_follower_gets_back_the_entries_that_it_forgot(group: Restorable
     await within(lambda: names(engine) == ["kept", "later"])
 
 
-@pytest.mark.parametrize("data_format", [formats.EPOCHS - 1, formats.EPOCHS])
 async def test_a_member_ahead_of_a_rewound_majority_keeps_a_copy_and_refills(
-    group: RestorableGroup, tmp_path: Path, data_format: int
+    group: RestorableGroup, tmp_path: Path
 ) -> None:
-    ahead = await group.begin(1, 2, 3, data_format=data_format)
+    ahead = await group.begin(1, 2, 3)
     others = [member for member in (1, 2, 3) if member != ahead.member]
     for member in others:
         group.take_snapshot(member)

@@ -6,7 +6,6 @@ from typing import Any
 
 import pytest
 
-from holdfast.api.errors import ApiError
 from holdfast.api.features.volumes import snapshots
 from holdfast.api.objects.storage import claims, csi, sidecars
 from holdfast.control.features.volumes.metrics import VOLUME_SNAPSHOTS
@@ -16,7 +15,6 @@ from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.diagnosis.table import examination_for
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.sessions.drivers import CsiDriverError
-from holdfast.control.store import formats
 from holdfast.control.store.commands import ANY, Commit, StoreWrite
 from tests.control.controllers.csi.fake_driver import FAILED, NAME, FakeCsiDriver, register
 from tests.control.controllers.persistentvolume.storage import claim, storage_class
@@ -194,13 +192,6 @@ async def test_an_unknown_data_source_never_gets_an_empty_volume(class_name: str
     await world.converge()
     assert len(world.all(claims.VOLUMES, "")) == 1
     assert any("populator for Image.example.com" in text for _, text in world.events)
-
-
-async def test_claims_from_snapshots_wait_for_the_data_format() -> None:
-    world, _ = await prepared()
-    await world.engine.commit(Commit(b"", [StoreWrite(formats.KEY, b"5", ANY)]))
-    with pytest.raises(ApiError, match="data format 6"):
-        await world.restore()
 
 
 async def test_a_deleted_default_class_stays_deleted() -> None:

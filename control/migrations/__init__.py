@@ -1,0 +1,12 @@
+"""Everything that carries stored data from one format to the next, or reads an earlier layout.
+
+A running control node writes `release.OLDEST_FORMAT` or a later format, so the rest of the program
+needs no branch for earlier ones. `store.formats` has the row that holds the cluster's format.
+
+- `old_stores` decides whether a store below `release.OLDEST_FORMAT` may be opened.
+- `objects` raises the format, and runs the migrations of objects on the leader.
+- `schema` migrates each member's SQLite tables.
+- `pod_templates` removes the defaults that format 1 stored in workloads.
+
+The store and the registry import some of these modules, so this file must import none of them.
+"""
