@@ -5,11 +5,11 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Container, Iterator
 from enum import StrEnum
 from typing import TYPE_CHECKING
 
-from holdfast.api import phrases, times
+from holdfast.api import times
 from holdfast.api.features.backups import host_paths
 from holdfast.api.identity import Identity
 from holdfast.api.objects import conditions
@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from holdfast.api.authentication.v1.authentication_pb2 import UserInfo
     from holdfast.api.backups.v1.backups_pb2 import (
         Backup,
-        BackupDirectAccess,
         BackupHook,
         BackupOmission,
         BackupRepository,
@@ -65,7 +64,7 @@ On a namespace, it declares that its data needs no backups, and on kube-system t
 FIRST_S = 86400.0
 """The age by which a cluster or a claim should have its first backup."""
 RELAY_FEATURE = "BackupRelay"
-"""The `status.declaredFeatures` entry of nodes that reach repositories through the leader."""
+"""The `status.declaredFeatures` entry without which a leader of 0.4 takes an agent for too old."""
 
 READY, HEALTHY, VERIFIED = "Ready", "Healthy", "Verified"
 """The condition types of a repository, a schedule and a backup."""
@@ -245,18 +244,6 @@ def failed_condition(message: Backup | BackupSchedule | BackupRepository) -> Con
     """Return the condition that says why a repository or a schedule does not work, or None."""
     watched = (item for item in message.status.conditions if item.type in (READY, HEALTHY))
     return next((item for item in watched if item.status == "False"), None)
-
-
-def direct_access(repository: BackupRepository) -> BackupDirectAccess:
-    """Return which nodes with an old agent may get a repository's credentials."""
-    spec = repository.spec
-    return spec.directAccess if spec.HasField("directAccess") else repository.status.directAccess
-
-
-def direct_access_warning(nodes: Sequence[str]) -> str:
-    """Return the warning about nodes that get a repository's credentials."""
-    text = "nodes with an old agent get the credentials of the repository, so upgrade them"
-    return f"{text}: {phrases.join_first(nodes, 3)}"
 
 
 def cluster_uid(view: ObjectView) -> str:

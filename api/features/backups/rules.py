@@ -52,10 +52,6 @@ def validate_repository(repository: BackupRepository, errors: FieldErrors) -> No
     errors.name("spec.secretRef.name", secret.name, names.subdomain(secret.name))
     errors.name("spec.secretRef.namespace", secret.namespace, names.label(secret.namespace))
     errors.between("spec.syncPeriodSeconds", spec.syncPeriodSeconds, 1, _DAY_S)
-    for index, node in enumerate(spec.directAccess.nodes):
-        errors.name(f"spec.directAccess.nodes[{index}]", node, names.subdomain(node))
-    if spec.directAccess.nodes and not spec.directAccess.HasField("until"):
-        errors.required("spec.directAccess.until")
 
 
 def validate_repository_update(

@@ -146,8 +146,6 @@ def add_repository(
         click.echo(
             f"backuprepository.holdfast.dev/{name} added, with {format_count(count, 'backup')}"
         )
-        if nodes := backups.direct_access(await client.get(backups.REPOSITORIES, name)).nodes:
-            session.warn(backups.direct_access_warning(nodes))
 
     session.run(target, work)
 

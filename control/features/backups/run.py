@@ -51,7 +51,6 @@ from holdfast.control.features.backups import (
 from holdfast.control.features.backups.hook_runner import BackupHookRunner
 from holdfast.control.features.backups.lifecycle import event
 from holdfast.control.features.backups.progress import BackupFailedError, BackupProgress
-from holdfast.control.features.backups.relay import direct_access
 from holdfast.control.features.backups.repository import prepared_commit
 from holdfast.control.store.engine import StoreError
 from holdfast.control.timeslice import Slices
@@ -182,7 +181,6 @@ class BackupRun:
                 raise
             await saving_objects
             await progress.retrying(self._verify_after_damage)
-            self._warn_of_old_agents()
             progress.describe("committing the backup")
             final = progress.finished()
             await progress.retrying(lambda: commit(final))
@@ -204,13 +202,6 @@ class BackupRun:
                 raise
             damage = error
         verification.record(backup.status, damage, self._term.clock())
-
-    def _warn_of_old_agents(self) -> None:
-        status = self._backup.status
-        nodes = sorted({volume.node for volume in status.volumes})
-        old = [node for node in nodes if direct_access.is_old(self._term.cache, node)]
-        if old and (warning := backups.direct_access_warning(old)) not in status.warnings:
-            status.warnings.append(warning)
 
     def _repository(self) -> OpenedRepository:
         return self._term.repository(self._backup.spec.repository)

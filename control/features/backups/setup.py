@@ -26,8 +26,7 @@ from holdfast.control.sessions.volume_tasks import VolumeAgents
 
 def register(manager: ControlManager) -> None:
     """Add the components and the services. Nodes reach repositories through the leader's relay."""
-    cache, work_dir, clock = manager.cache, manager.config.restic_dir, manager.clock
-    agents = RelayingAgents(manager.volume_agents, cache, work_dir, clock, manager.random_bytes)
+    agents = RelayingAgents(manager.volume_agents, manager.config.restic_dir, manager.random_bytes)
     images = add_components(manager, agents).images = manager.shared(ImageComponent)
     images.recoveries.append(partial(_recover_images, images))
     manager.hooks.services.append(partial(services, manager))

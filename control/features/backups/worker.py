@@ -21,7 +21,6 @@ from holdfast.api.features.backups.restic.failures import ResticCause, ResticErr
 from holdfast.api.objects import conditions
 from holdfast.control.features.backups import catalog
 from holdfast.control.features.backups.lifecycle import IN_USE_RECHECK_S, deletion, event
-from holdfast.control.features.backups.relay import direct_access
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
@@ -108,7 +107,6 @@ class RepositoryWorker:
             self._term.recorder.record(event(self._repository, *ready[1:], warning=True))
 
         def set_status(copy: BackupRepository) -> None:
-            direct_access.record(self._term.cache, copy, now)
             copy.status.observedGeneration = self._repository.metadata.generation
             conditions.set_condition(
                 copy.status.conditions, backups.READY, ready[0], now, *ready[1:]

@@ -83,9 +83,7 @@ class BackupSite:
         self.breaks: list[int] = []
         """After how many frames the next streams break."""
         self.ahead_s = 0.0
-        self.agents = RelayingAgents(
-            VolumeTaskCaller(self), world.cache, self.work_dir, self.now, world.rng.randbytes
-        )
+        self.agents = RelayingAgents(VolumeTaskCaller(self), self.work_dir, world.rng.randbytes)
 
     def now(self) -> float:
         return time.time() + self.ahead_s
@@ -139,12 +137,10 @@ eventually = partial(async_waiting.until, most_s=WAIT_S)
 
 
 @contextlib.asynccontextmanager
-async def backup_site(
-    directory: Path, storage: Storage, *, old_agent: bool = False
-) -> AsyncIterator[BackupSite]:
+async def backup_site(directory: Path, storage: Storage) -> AsyncIterator[BackupSite]:
     world = await World().boot()
     site = BackupSite(world, directory, storage)
-    features = [moves.FEATURE] if old_agent else [moves.FEATURE, backups.RELAY_FEATURE]
+    features = [moves.FEATURE, backups.RELAY_FEATURE]
     await world.node()
     await world.change(
         "nodes", "n1", lambda n: n.status.declaredFeatures.extend(features), "status"

@@ -72,22 +72,6 @@ async def test_a_node_saves_and_restores_without_credentials(storage, tmp_path):
         assert not list(site.context.work_dir.iterdir())
 
 
-async def test_an_old_agent_works_with_a_warning(tmp_path):
-    async with backup_site(tmp_path, directory_storage(tmp_path), old_agent=True) as site:
-        files = {"file": site.write_file("file", 1 << 20)}
-        first = await site.back_up("first")
-        assert await site.restore(first) == files
-        assert "upgrade them: n1" in backups.summary(first)
-
-        damage(site.packs()[-1])  # Its restic shares damaged data without reading it.
-        with pytest.raises(ApiError, match="damaged"):
-            await site.verify("first")
-        assert backups.shown_phase(await site.back_up("second")) == "Damaged"
-
-        site.ahead_s += 31 * 86400
-        assert "too old" in (await site.back_up("late")).status.message
-
-
 async def test_transfers_survive_a_broken_stream(site):
     files = {"file": site.write_file("file", 8 << 20)}
     site.breaks.append(80)
