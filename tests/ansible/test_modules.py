@@ -114,14 +114,12 @@ def test_only_missing_cni_plugins_are_linked(tmp_path):
     assert cni_plugins.missing([first, second]) == [first / "host-local", first / "portmap"]
 
 
-def test_a_release_is_self_installed_unless_it_is_a_bundle_or_ansible_linked_it(tmp_path):
+def test_a_release_is_self_installed_unless_ansible_linked_it(tmp_path):
     current = tmp_path / "current"
     assert not machine_info.is_self_installed(current)
     (tmp_path / "b").mkdir()
     current.symlink_to("b")
     (current / "manifest.json").write_text("{}")
-    assert not machine_info.is_self_installed(current)
-    (current / "manifest.json").write_text('{"size_bytes": 1}')
     assert machine_info.is_self_installed(current)
     for linked in "ab":
         (tmp_path / machine.LINKED.name).write_text(linked)

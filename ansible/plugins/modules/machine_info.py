@@ -3,7 +3,6 @@
 
 from __future__ import annotations
 
-import json
 from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule
@@ -62,10 +61,9 @@ UNFINISHED = Path("/etc/holdfast/unfinished")
 
 
 def is_self_installed(current: Path) -> bool:
-    """Return whether the current release is a package's, and Ansible did not link it."""
-    manifest, linked = current / "manifest.json", current.with_name(".linked_by_ansible")
-    # The manifest of a virtual environment, which earlier playbooks installed, has no size.
-    if not manifest.exists() or "size_bytes" not in json.loads(manifest.read_bytes()):
+    """Return whether the current release exists, and Ansible did not link it."""
+    linked = current.with_name(".linked_by_ansible")
+    if not (current / "manifest.json").exists():
         return False
     return not linked.exists() or linked.read_text("utf-8") != current.resolve().name
 

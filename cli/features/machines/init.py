@@ -70,9 +70,9 @@ TOKEN_LIFETIME_S = 3600
 def command(**flags: Any) -> None:
     """Make this machine a cluster that starts at boot, and print the command that adds nodes.
 
-    If the machine runs a cluster of `holdfast up` or of Ansible, that is adopted with its data. On
-    an installed machine, the command applies --set, and pods keep running. You can repeat it after
-    an interruption.
+    If the machine runs a cluster of `holdfast up`, that is adopted with its data. On an installed
+    machine, the command applies --set, and pods keep running. You can repeat it after an
+    interruption.
     """
     if flags["write_units"]:
         machine = settings.load()

@@ -232,8 +232,8 @@ def _check_agreement(given: Mapping[str, object], cluster: Mapping[str, object])
 def _refuse_other_cluster(target: JoinTarget, stored: MachineSettings | None) -> None:
     if up_adoption.default_directory():
         problem = "has a cluster of `holdfast up`: remove it with `holdfast down --purge` first"
-    elif purge.installed_units() and not (stored and installation.is_self_managing()):
-        problem = "belongs to a cluster that Ansible installed: adopt it with `holdfast init`"
+    elif purge.installed_units() and not stored:
+        problem = "has Holdfast's units, but no settings: run `holdfast repair`"
     elif (trusted := _trusted_ca()) and target.token.ca_pem.strip() not in trusted:
         problem = "belongs to another cluster: remove it with `holdfast leave` first"
     else:

@@ -1,4 +1,4 @@
-"""`holdfast init` on an installed machine: apply changed settings, or adopt it from an old release.
+"""`holdfast init` on an installed machine: apply changed settings.
 
 The playbooks also upgrade and roll back through it. It restarts Holdfast's programs but no pod, and
 goes back if the programs do not come up. Control nodes take turns through a Lease, so the command
@@ -21,8 +21,6 @@ from holdfast.api.coordination.v1.coordination_pb2 import Lease
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.cli import members, quorum, session
-from holdfast.cli.checks.evaluators.versions import parse_version
-from holdfast.cli.features.backups import download
 from holdfast.cli.features.machines import (
     cluster_calls,
     drift,
@@ -44,7 +42,6 @@ from holdfast.cli.features.machines.preflight import PreflightOptions
 from holdfast.cli.features.machines.settings import MachineSettings
 from holdfast.cli.features.machines.switch import ReleaseSwitcher, SwitchError
 
-BACKUP = layout.DATA / "before-adoption.backup"
 TURN_S = 900
 """How long the turn of a command that was killed keeps the other control nodes waiting."""
 _LEASES, _LEASE, _NAMESPACE = "leases.coordination.k8s.io", "holdfast-init", "kube-system"
@@ -62,14 +59,12 @@ def run(given: Mapping[str, object], options: PreflightOptions, staged: str = ""
     """Make the machine run a staged release, by default this one, with its settings and `given`."""
     if not options.only_check:
         ReleaseSwitcher().recover()
-    is_adoption, before = not installation.is_self_managing(), _checked_settings()
+    before = _checked_settings()
     machine = before.changed(given)
     if machine.is_control and (lost := host.lost_addresses(machine)):
         problem = f"this machine no longer has the address {machine.values[lost[0]]}"
         raise ApiError(Reason.CONFLICT, f"{problem}: run `holdfast repair`")
-    if is_adoption and not staged:  # The playbooks keep the order themselves.
-        _check_order(machine)
-    if is_adoption or options.only_check:
+    if options.only_check:
         preflight.conclude(preflight.check_machine(machine, ()), options)
     host_files.use_proxy(machine)
     staged = staged or releases.stage_running()
@@ -83,17 +78,17 @@ def run(given: Mapping[str, object], options: PreflightOptions, staged: str = ""
     if machine.is_node and machine.values["gateway"] != before.values["gateway"]:
         label = GATEWAY_NODE_LABEL + ("=true" if machine.values["gateway"] else "-")
         report(f"As an administrator, also run `holdfast label node {machine.name} {label}`.")
-    if machine.is_control and not (given or is_adoption):
+    if machine.is_control and not given:
         report("To add a machine, run `holdfast token create --print-join-command`.")
 
 
 def _checked_settings() -> MachineSettings:
     """Return the current settings. Raises ApiError if they lack something that the units have."""
+    if problem := release.why_too_old("this machine", releases.current()):
+        raise ApiError(Reason.CONFLICT, problem)
     machine = current_settings()
-    if not (installation.is_self_managing() and layout.SETTINGS.exists()):
-        # Earlier playbooks could install the unit of a program that the release lacks.
-        rendered = units.render(machine) | units.render(machine, releases.current())
-        unit_settings.check_nothing_lost(_unit_texts(), rendered)
+    if not layout.SETTINGS.exists():
+        unit_settings.check_nothing_lost(_unit_texts(), units.render(machine))
     elif machine.unknown:
         session.warn(f"{layout.SETTINGS} has unknown settings: {', '.join(machine.unknown)}")
     return machine
@@ -109,9 +104,6 @@ def _apply(
     # A control node that is down needs no turn, so a bad setting can be repaired.
     is_serving = machine.is_control and systemd.state(layout.CONTROL_UNIT) == "active"
     with _turn(machine.name) if is_serving and needs_restart else contextlib.nullcontext():
-        if is_serving and staged != releases.current() and not installation.is_self_managing():
-            cluster_calls.call(as_admin(), lambda client: download.save(client, BACKUP))
-            report(f"the cluster is saved in {BACKUP}")
         installation.prepare_system(machine)
         purge.remove_programs(obsolete)  # Only the current release can clean up after them.
         if needs_restart:
@@ -157,9 +149,8 @@ def _runnable_units(machine: MachineSettings) -> list[str]:
 
 
 def current_settings() -> MachineSettings:
-    """Return the stored settings or, on a machine that is not adopted yet, those of its units."""
-    stored = host.stored_settings() if installation.is_self_managing() else None
-    return stored or settings.parse(unit_settings.recover(_unit_texts()))
+    """Return the stored settings or, if their file is lost, those of the units."""
+    return host.stored_settings() or settings.parse(unit_settings.recover(_unit_texts()))
 
 
 def _unit_texts() -> dict[str, str]:
@@ -180,18 +171,6 @@ def _health_problem(machine: MachineSettings) -> str:
     except ApiError as error:
         return error.message
     return ""
-
-
-def _check_order(machine: MachineSettings) -> None:
-    """Raise ApiError unless the cluster can work with this release on this machine."""
-    own, endpoint = build_info.version(), as_admin() if machine.is_control else as_node()
-    for member in cluster_calls.call(endpoint, members.list_members):
-        problem = f"the control node {member.name} runs holdfast {member.version}"
-        if release.exceeds_skew(own, member.version):
-            raise ApiError(Reason.CONFLICT, f"{problem}: upgrade one minor release at a time")
-        is_older = () < parse_version(member.version)[:2] < parse_version(own)[:2]
-        if is_older and not machine.is_control:
-            raise ApiError(Reason.CONFLICT, f"{problem}: adopt the control nodes first")
 
 
 @contextlib.contextmanager

@@ -1,4 +1,4 @@
-"""Recover the settings of a machine that an earlier release's playbooks installed, from its units.
+"""Recover a machine's settings from its units, if their file and its copy are both lost.
 
 Pure module: no I/O, clock or randomness.
 """

@@ -26,28 +26,27 @@ from tests.integration.ansible.playbooks import (
     run_playbook,
 )
 from tests.machines import sets
+from tests.released.commits import RELEASES
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 
-SANDBOX = "registry.k8s.io/pause:3.6"
-"""The sandbox image of Debian's containerd. Without a registry, release 0.1.0 needs it locally."""
 CLIENTS = Path(__file__).with_name("clients.py")
 
 log = logging.getLogger(__name__)
 
 
 def test_upgrade_rotate_remove_and_restore(tmp_path: Path) -> None:
-    released.bundle(released.FIRST)
+    released.bundle(RELEASES[-1])
     new = bundle()
     # With `same=True`, each control machine is also a worker node.
     with sets.booted(control=3, same=True) as machines:
-        released.install(machines, released.FIRST)
+        released.install(machines, RELEASES[-1])
         address = _deploy_service(machines)
         with _client_traffic(machines, address) as report:
             upgraded = run_playbook(machines, "upgrade", "-e", f"holdfast_bundle={new}")
         assert not upgraded.broken, upgraded.output
         _assert_no_client_failed(machines, report)
-        assert holdfast(machines, "get", "nodes").count(" v0.1.0") == 0
+        assert holdfast(machines, "get", "nodes").count(" v0.4.0") == 0
 
         _check_rotation(machines)
         _check_lost_store(machines)
@@ -56,10 +55,6 @@ def test_upgrade_rotate_remove_and_restore(tmp_path: Path) -> None:
 
 def _deploy_service(machines: sets.Machines) -> str:
     """Deploy a Service with a pod on each machine, and return its address."""
-    for member in machines.members:
-        # The agent imports the image asynchronously.
-        tag = f"ctr -n k8s.io images tag localhost/holdfast-pause:1 {SANDBOX}"
-        machines.run(member.name, "sh", "-c", f"until {tag}; do sleep 0.2; done")
     apply_web(machines)
     holdfast(machines, "rollout", "status", "deployment/web", "--timeout=100s")
     return holdfast(machines, "get", "service", "web", "-o", "jsonpath={.spec.clusterIP}")

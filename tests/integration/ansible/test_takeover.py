@@ -1,22 +1,22 @@
-"""Today's playbooks take over what each released playbook installed, and can roll back to it."""
+"""Today's playbooks upgrade a cluster of the last release's playbooks, and can roll back to it."""
 
 from __future__ import annotations
 
 import pytest
 
 from tests.integration.ansible import released
-from tests.integration.ansible.playbooks import apply_web, play, run_playbook
+from tests.integration.ansible.playbooks import apply_web, play
 from tests.integration.lifecycle.clusters import FIRST, InstalledCluster
 from tests.machines import sets
+from tests.released.commits import RELEASES
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
 
 VARIABLES = ("-e", "{holdfast_labels: {zone: a}, holdfast_max_pods: 77}")
 
 
-@pytest.mark.parametrize("commit", released.WITH_PLAYBOOKS)
-def test_no_pod_restarts(commit: str) -> None:
-    old_bundle = released.bundle(commit)
+def test_no_pod_restarts() -> None:
+    released.bundle(RELEASES[-1])
     with sets.booted(1, 1, prepared=True) as machines:
         cluster = InstalledCluster(machines)
 
@@ -24,12 +24,10 @@ def test_no_pod_restarts(commit: str) -> None:
             link = ("readlink", "/opt/holdfast/current")
             return {cluster.run(name, *link).strip() for name in cluster.names}
 
-        released.install(machines, commit, *VARIABLES)
+        released.install(machines, RELEASES[-1], *VARIABLES)
         apply_web(machines)
         cluster.holdfast("rollout", "status", "deployment/web", "--timeout=3m")
         (old,), containers = releases(), cluster.containers()
-        refused = run_playbook(machines, "site", *VARIABLES, f"-eholdfast_bundle={old_bundle}")
-        assert "older than these playbooks" in refused.output, refused.output
 
         play(machines, "site", *VARIABLES)
         assert old not in releases()

@@ -1,8 +1,7 @@
-"""`holdfast init` adopts the clusters of `holdfast up` and of Ansible, with their data."""
+"""`holdfast init` adopts a cluster of `holdfast up`, and `holdfast upgrade` one of Ansible."""
 
 from __future__ import annotations
 
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -13,10 +12,11 @@ from tests.integration.ansible.playbooks import run_playbook
 from tests.integration.lifecycle import applications
 from tests.integration.lifecycle.clusters import FIRST, InstalledCluster
 from tests.machines import packages, sets
+from tests.released.commits import RELEASES
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 
-RELEASED = "5b574466"
+RELEASED = RELEASES[-1]
 VARIABLES = (
     "-e",
     "{holdfast_gateway_host_ports: [80, 443], holdfast_labels: {zone: a}, holdfast_max_pods: 77}",
@@ -52,27 +52,25 @@ def adopt_from_up(pair: InstalledCluster) -> None:
     pair.wait_until_ready()
 
 
-def test_a_released_ansible_cluster_is_adopted_under_load(package: Path) -> None:
+def test_a_released_ansible_cluster_upgrades_itself_under_load(package: Path) -> None:
     bundle = released.bundle(RELEASED)
     with sets.booted(3, same=True, prepared=True) as machines:
         cluster = InstalledCluster(machines)
         released.install(machines, RELEASED, *VARIABLES)
         applications.deploy_database(cluster)
         applications.deploy_web(cluster)
-        adopt_from_ansible(cluster, package)
+        upgrade_without_ansible(cluster, package)
         ansible_goes_on(cluster, bundle, package)
 
 
-def adopt_from_ansible(cluster: InstalledCluster, package: Path) -> None:
-    packages.install(cluster.machines, cluster.names, package)
-    containers = cluster.containers()
-    with applications.under_load(cluster) as users, ThreadPoolExecutor() as pool:
-        list(pool.map(lambda name: cluster.run(name, "/usr/bin/holdfast", "init"), cluster.names))
+def upgrade_without_ansible(cluster: InstalledCluster, package: Path) -> None:
+    containers, upgrade = cluster.containers(), cluster.upgrade_to(package)
+    with applications.under_load(cluster) as users:
+        cluster.holdfast(*upgrade)
     assert not users.failed_writes
     assert cluster.containers() == containers
     assert cluster.holdfast("member", "list").count(package_files.read(package).release) == 3
     assert {node["status"]["capacity"]["pods"] for node in cluster.items("nodes")} == {"77"}
-    cluster.holdfast("backup", "inspect", "/var/lib/holdfast/before-adoption.backup")
 
 
 def ansible_goes_on(cluster: InstalledCluster, bundle: Path, package: Path) -> None:
