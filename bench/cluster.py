@@ -26,7 +26,7 @@ METRIC = re.compile(r"^(\w+)(?:\{le=\"([^\"]+)\"\})? ([-+.\deInf]+)$")
 
 
 @dataclass(frozen=True)
-class Cluster:
+class BenchmarkCluster:
     """A running cluster. `data_dir` contains its kubeconfig."""
 
     data_dir: Path
@@ -94,7 +94,7 @@ def lag_p99_s(before: dict[str, dict[str, float]], after: dict[str, dict[str, fl
 
 
 @contextlib.contextmanager
-def hollow(nodes: int, control: int = 1, api_workers: int = 0) -> Iterator[Cluster]:
+def hollow(nodes: int, control: int = 1, api_workers: int = 0) -> Iterator[BenchmarkCluster]:
     """Run a cluster with `nodes` Ready hollow nodes and `control` control nodes.
 
     SIGTERM stops the cluster, as Ctrl-C does. Call this in the main thread.
@@ -118,7 +118,7 @@ def hollow(nodes: int, control: int = 1, api_workers: int = 0) -> Iterator[Clust
     previous_handler = signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         subprocess.run([*up_command, "--port", str(PORT)], check=True, stdout=sys.stderr)
-        yield Cluster(data_dir)
+        yield BenchmarkCluster(data_dir)
     finally:
         subprocess.run([*argv, "down", "--purge", *data_dir_args], check=False, stdout=sys.stderr)
         shutil.rmtree(data_dir, ignore_errors=True)

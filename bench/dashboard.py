@@ -91,7 +91,7 @@ async def heap_mb(page: Page, client: Client, pods: int) -> list[float]:
     return sizes
 
 
-async def sign_in(context: BrowserContext, local_cluster: cluster.Cluster) -> None:
+async def sign_in(context: BrowserContext, local_cluster: cluster.BenchmarkCluster) -> None:
     command = await asyncio.create_subprocess_exec(
         *(sys.executable, "-m", "holdfast.cli.main", "dashboard"),
         env={**os.environ, "KUBECONFIG": str(local_cluster.kubeconfig)},
@@ -116,7 +116,7 @@ async def measure(context: BrowserContext, client: Client, pods: int) -> None:
         emit("dashboard.heap_mb", await heap_mb(page, client, pods), "MB")
 
 
-async def run(local_cluster: cluster.Cluster, pods: int) -> None:
+async def run(local_cluster: cluster.BenchmarkCluster, pods: int) -> None:
     await density.deploy(local_cluster, pods)
     endpoint = kubeconfig.load((local_cluster.kubeconfig,))
     async with (

@@ -81,7 +81,7 @@ async def await_running(client: Client, replicas: int, namespace: str = "default
             return
 
 
-async def deploy(local_cluster: cluster.Cluster, replicas: int) -> Run:
+async def deploy(local_cluster: cluster.BenchmarkCluster, replicas: int) -> Run:
     """Create the Deployment, wait for its pods and return the measurements."""
     async with Client.connect(kubeconfig.load((local_cluster.kubeconfig,))) as client:
         control = local_cluster.process("control")

@@ -107,7 +107,7 @@ def peak_memory_mb(process: psutil.Process) -> float:
     return int(status.partition("VmHWM:")[2].split()[0]) * 1024 / 1e6
 
 
-async def start_pods(name: str, local_cluster: cluster.Cluster, client: Client) -> None:
+async def start_pods(name: str, local_cluster: cluster.BenchmarkCluster, client: Client) -> None:
     """Start all pods, and print how long that took and what it cost the leader."""
     leader, nodes = local_cluster.leader(), local_cluster.process("node")
     emit(f"{name}.reference.python_sums_per_s", python_speed(), "/s")
@@ -127,7 +127,7 @@ async def start_pods(name: str, local_cluster: cluster.Cluster, client: Client) 
     emit(f"{name}.loop_lag_p99_ms", lag_s * 1e3, "ms")
 
 
-async def await_sessions(local_cluster: cluster.Cluster) -> None:
+async def await_sessions(local_cluster: cluster.BenchmarkCluster) -> None:
     """Wait until every node has a session with the leader."""
 
     def count() -> float:
@@ -160,7 +160,7 @@ async def disturbed_pods(client: Client, after: int) -> tuple[set[str], set[str]
     raise RuntimeError("the watch ended early")
 
 
-async def recover(name: str, local_cluster: cluster.Cluster, client: Client) -> bool:
+async def recover(name: str, local_cluster: cluster.BenchmarkCluster, client: Client) -> bool:
     """Kill the leader and print the times of the recovery. Return whether all pods survived."""
     probe = core_pb2.Namespace()
     probe.metadata.name = "probe"
@@ -189,7 +189,7 @@ async def recover(name: str, local_cluster: cluster.Cluster, client: Client) -> 
     return not replaced
 
 
-async def measure(part: str, local_cluster: cluster.Cluster) -> bool:
+async def measure(part: str, local_cluster: cluster.BenchmarkCluster) -> bool:
     """Run one part, and return whether the cluster recovered with all its pods."""
     name = f"envelope.{part}"
     async with Client.connect(kubeconfig.load((local_cluster.kubeconfig,))) as client:

@@ -60,7 +60,7 @@ async def await_complete(client: Client) -> None:
                 return
 
 
-async def run(local_cluster: cluster.Cluster, pods: int) -> Run:
+async def run(local_cluster: cluster.BenchmarkCluster, pods: int) -> Run:
     """Create the Job, wait for it and return the measurements."""
     async with Client.connect(kubeconfig.load((local_cluster.kubeconfig,))) as client:
         control, speed = local_cluster.process("control"), python_speed()

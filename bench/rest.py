@@ -80,7 +80,7 @@ def gated_pod(name: str) -> Any:
     return pod
 
 
-def lag_max_ms(local_cluster: cluster.Cluster) -> float:
+def lag_max_ms(local_cluster: cluster.BenchmarkCluster) -> float:
     """Return the control node's largest event loop lag since the previous scrape."""
     return local_cluster.metrics()["holdfast_loop_lag_max_seconds"][""] * 1e3
 
@@ -183,7 +183,7 @@ async def watches(server: Server) -> Results:
     return {"p99_ms": percentile(delays, 0.99) * 1e3, "cpu_us": cpu_us}
 
 
-async def burst(local_cluster: cluster.Cluster, server: Server) -> Results:
+async def burst(local_cluster: cluster.BenchmarkCluster, server: Server) -> Results:
     """Measure a burst of new connections until each has a response, and the loop lag it causes."""
 
     async def connect_and_get() -> None:
@@ -202,7 +202,7 @@ async def burst(local_cluster: cluster.Cluster, server: Server) -> Results:
         }
 
 
-async def requests(local_cluster: cluster.Cluster, server: Server) -> None:
+async def requests(local_cluster: cluster.BenchmarkCluster, server: Server) -> None:
     """Run the `requests` part: lists, reads, creates, watches and the connection burst."""
 
     async def list_pods() -> Results:
@@ -265,12 +265,12 @@ async def density(server: Server, creates: list[bytes]) -> Results:
     }
 
 
-async def by_deployment(_local_cluster: cluster.Cluster, server: Server) -> None:
+async def by_deployment(_local_cluster: cluster.BenchmarkCluster, server: Server) -> None:
     create = request("POST", DEPLOYMENTS, codec.to_json_bytes(deployment(PODS)))
     await run_alternately("density.deployment", partial(density, server, [create]), runs=1)
 
 
-async def by_pods(_local_cluster: cluster.Cluster, server: Server) -> None:
+async def by_pods(_local_cluster: cluster.BenchmarkCluster, server: Server) -> None:
     template = deployment(PODS).spec.template
     template.metadata.generateName = "density-"
     create = request("POST", PODS_PATH, codec.to_json_bytes(template))

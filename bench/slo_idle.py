@@ -44,7 +44,7 @@ async def create_workload(client: Client, index: int) -> None:
         await client.create(declaration.resource, message, "default")
 
 
-async def deploy(local: cluster.Cluster, count: int) -> None:
+async def deploy(local: cluster.BenchmarkCluster, count: int) -> None:
     """Create the workloads, and wait until all are ready and all objectives have found them."""
     async with Client.connect(kubeconfig.load((local.kubeconfig,))) as client:
         for index in range(count):

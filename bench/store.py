@@ -102,7 +102,7 @@ def disk_rows_per_s() -> float:
         return float(rows)
 
 
-async def measure(local_cluster: cluster.Cluster) -> dict[str, list[float]]:
+async def measure(local_cluster: cluster.BenchmarkCluster) -> dict[str, list[float]]:
     """Take every measurement and its references RUNS times."""
     endpoint = kubeconfig.load((local_cluster.kubeconfig,))
     clients = [Client.connect(endpoint) for _ in range(CONNECTIONS)]

@@ -120,7 +120,7 @@ async def create_all(client: Client, resource: str, messages: list[Any]) -> None
             raise errors[0]
 
 
-async def measure(local_cluster: cluster.Cluster) -> None:
+async def measure(local_cluster: cluster.BenchmarkCluster) -> None:
     endpoint = kubeconfig.load((local_cluster.kubeconfig,))
     clients = [Client.connect(endpoint) for _ in range(CONNECTIONS)]
     writer = Client.connect(endpoint)

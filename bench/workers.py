@@ -76,7 +76,7 @@ async def rate(server: Server, requests: list[bytes], count: int) -> dict[str, f
     }
 
 
-async def measure(local_cluster: cluster.Cluster) -> Samples:
+async def measure(local_cluster: cluster.BenchmarkCluster) -> Samples:
     _, tls = admin(local_cluster.kubeconfig)
     # The first control node leads, because it created the cluster.
     as_admin = Server(cluster.PORT - 1, tls, local_cluster.process("control"))

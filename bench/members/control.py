@@ -7,7 +7,7 @@ from typing import Any
 
 import psutil
 
-from bench.cluster import Cluster
+from bench.cluster import BenchmarkCluster
 from holdfast.api import kubeconfig
 from holdfast.api.client import Client
 from holdfast.api.core.v1 import core_pb2
@@ -22,7 +22,7 @@ RETRYABLE_REASONS = {Reason.UNAVAILABLE, Reason.NOT_LEADER, Reason.UNKNOWN_OUTCO
 class ControlNodes:
     """The control nodes and a client for them. Their supervisor restarts them."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: BenchmarkCluster) -> None:
         self._cluster = cluster
         self._endpoint = kubeconfig.load((cluster.kubeconfig,))
         self._client = Client.connect(self._endpoint)

@@ -61,7 +61,7 @@ def _watch(cluster: HollowCluster, *protocols: str) -> tuple[int, str | None]:
 
 def _token_in_secret(cluster: HollowCluster, name: str) -> str:
     """Create a token Secret and return its token. In base64, a JWT starts with "ZXlK"."""
-    cluster.run("apply", "-f", "-", stdin=SECRET % (name, "ci"))
+    cluster.apply(SECRET % (name, "ci"))
     encoded = cluster.eventually("ZXlK", "get", "secret", name, "-o", "jsonpath={.data.token}")
     return base64.b64decode(encoded).decode()
 

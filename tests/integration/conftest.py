@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.cluster import Cluster, cluster
+from tests.support.cluster import Cluster, started_cluster
 
 pytest.register_assert_rewrite("tests.integration.node.cri_suite")
 
@@ -15,8 +15,7 @@ _KINDS = "hpa,deployments,pods,services,configmaps,secrets,roles,rolebindings"
 
 @pytest.fixture(scope="session")
 def _started_cluster() -> Iterator[Cluster]:
-    with cluster() as lab:
-        lab.holdfast("up", "--detach")
+    with started_cluster() as lab:
         yield lab
 
 

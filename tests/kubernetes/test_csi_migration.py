@@ -13,6 +13,7 @@ import pytest
 
 from holdfast.api import codec, kinds
 from holdfast.api.objects.storage import csi_migration
+from tests.support.objects import decoded
 
 HERE = Path(__file__).parent
 MANIFESTS = [document.tree for document in codec.load_yaml((HERE / "clouds.yaml").read_bytes())]
@@ -27,8 +28,7 @@ RESOURCE_NAMES = {
 
 def read(tree: Any) -> Any:
     """Decode a manifest into its protobuf message."""
-    message, causes = codec.from_json(kinds.by_word(RESOURCE_NAMES[tree["kind"]]).message, tree)
-    assert not causes, causes
+    message = decoded(kinds.by_word(RESOURCE_NAMES[tree["kind"]]).message, tree)
     codec.normalize(message)
     return message
 

@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.api import codec
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.podsecurity.checks import evaluate, format_violations
 from holdfast.api.podsecurity.levels import LATEST, PodSecurityLevel
 from holdfast.api.podsecurity.violations import PodUnderCheck
 from tests.kubernetes.securities import pod
+from tests.support.objects import decoded
 
 ANSWERS = [
     json.loads(line)
@@ -26,8 +26,7 @@ VERSIONS = {"latest": LATEST, "v1.30": 30}
 def test_levels_forbid_what_kubernetes_forbids(part: int) -> None:
     """The seeds are split into four parts to keep each test short."""
     for seed in range(part, len(ANSWERS), 4):
-        message, causes = codec.from_json(core.Pod, pod(seed))
-        assert not causes
+        message = decoded(core.Pod, pod(seed))
         subject = PodUnderCheck(message.metadata, message.spec)
         messages = {
             f"{level}:{version}": format_violations(violations)

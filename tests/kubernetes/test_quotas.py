@@ -16,6 +16,7 @@ import pytest
 from holdfast.api import codec, kinds
 from holdfast.api.errors import ApiError, Reason
 from tests.kubernetes.cases import Tree, cases
+from tests.support.objects import decoded
 from tests.support.registry import RegistryLab, registry_lab
 
 ANSWERS = [
@@ -33,8 +34,7 @@ def _words(message: str) -> list[str]:
 
 async def _create(env: RegistryLab, tree: Tree) -> Any:
     kind = kinds.by_kind(tree["apiVersion"], tree["kind"])
-    message, causes = codec.from_json(kind.message, tree)
-    assert not causes
+    message = decoded(kind.message, tree)
     return (await env.create(kind.resource, message)).message
 
 

@@ -18,6 +18,7 @@ from holdfast.control.access.rbac.escalation import missing_permissions
 from holdfast.control.access.rbac.rules import parse_rule
 from tests.kubernetes.grants import Tree, cases
 from tests.support.fake_cache import FakeCache
+from tests.support.objects import decoded
 
 HERE = Path(__file__).parent
 ANSWERS = [json.loads(line) for line in (HERE / "grants.jsonl").read_text().splitlines()]
@@ -34,9 +35,7 @@ _KINDS = {
 
 def _message(kind: str, tree: Tree) -> Any:
     object_kind = kinds.by_kind("rbac.authorization.k8s.io/v1", kind)
-    message, causes = codec.from_json(object_kind.message, tree)
-    assert not causes
-    return message
+    return decoded(object_kind.message, tree)
 
 
 def _is_allowed(world: FakeCache, request: Tree) -> bool:

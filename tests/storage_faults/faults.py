@@ -165,7 +165,7 @@ def fill(lab: StorageLab, _: random.Random, *, add_disks: bool) -> str:
 
     with lab.undisturbed():
         lab.holdfast("storage", "reserve", str(reserve))
-        lab.holdfast("apply", "-f", "-", stdin=filler)
+        lab.apply(filler)
         lab.wait(is_blocked, "a full pool")
         began_at = time.monotonic()
         if add_disks:

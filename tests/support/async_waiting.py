@@ -10,6 +10,7 @@ from typing import Any
 UNTIL_S = 50.0
 """It is below pytest's timeout, so that a failure names what was awaited."""
 _PAUSE_S_MIN, _PAUSE_S_MAX = 0.001, 0.05
+_STEPS_MAX = 400
 
 
 async def until(
@@ -18,10 +19,23 @@ async def until(
     """Poll a function or coroutine function until it returns a true value, and return that."""
     clock = asyncio.get_running_loop().time
     began_at = clock()
-    while True:
-        result = condition()
-        if value := await result if inspect.isawaitable(result) else result:
-            return value
+    while not (value := await _result_of(condition)):
         waited_s = clock() - began_at
         assert waited_s < most_s, f"not within {most_s:g} s: {description}"
         await asyncio.sleep(min(max(_PAUSE_S_MIN, waited_s / 10), _PAUSE_S_MAX))
+    return value
+
+
+async def advance_until(world: Any, condition: Callable[[], Any]) -> Any:
+    """Poll while tasks run in the background, and advance `world.now` by 10 ms each time."""
+    for _ in range(_STEPS_MAX):
+        if value := await _result_of(condition):
+            return value
+        world.now += 0.01
+        await asyncio.sleep(_PAUSE_S_MIN)
+    raise AssertionError(f"the condition was still false after {_STEPS_MAX} polls")
+
+
+async def _result_of(condition: Callable[[], Any]) -> Any:
+    result = condition()
+    return await result if inspect.isawaitable(result) else result

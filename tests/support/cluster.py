@@ -17,6 +17,7 @@ import psutil
 
 from tests.machines.claims import claim
 from tests.machines.namespaces import COMMAND_S, ROOT, Namespace
+from tests.support.command_line import CommandLine
 
 HOLDFAST = str(ROOT / ".venv/bin/holdfast")
 NODE_ADDRESS = "198.51.100.2"
@@ -27,7 +28,7 @@ LOG_TAIL = 3_000
 """How many characters from the end of the supervisor's log to quote when a command fails."""
 
 
-class Cluster:
+class Cluster(CommandLine):
     """A runner for commands in the network namespace `home`.
 
     The commands have HOLDFAST_DATA_DIR and KUBECONFIG set for the cluster in `data_dir`.
@@ -114,6 +115,14 @@ def cluster() -> Iterator[Cluster]:
         assert not lab.data_dir.exists(), list(lab.data_dir.iterdir())
         assert not haproxy_pids(lab.data_dir), "`down` left HAProxy running"
         assert_no_network(lab)
+
+
+@contextlib.contextmanager
+def started_cluster(*flags: str) -> Iterator[Cluster]:
+    """Yield the cluster of `holdfast up` with these flags, and purge it afterwards."""
+    with cluster() as lab:
+        lab.holdfast("up", "--detach", *flags)
+        yield lab
 
 
 @contextlib.contextmanager

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import os
 import signal
 from pathlib import Path
@@ -14,20 +13,11 @@ from holdfast.api.client import Client
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
 from tests.support.cluster import Cluster
+from tests.support.objects import deployment_manifest
 from tests.support.waiting import UNTIL_S, until
 
 WRITERS = 4
-WEB = """
-apiVersion: apps/v1
-kind: Deployment
-metadata: {name: web}
-spec:
-  replicas: 6
-  selector: {matchLabels: {app: web}}
-  template:
-    metadata: {labels: {app: web}}
-    spec: {containers: [{name: c, image: web}]}
-"""
+WEB = deployment_manifest("web", {"containers": [{"name": "c", "image": "web"}]}, replicas=6)
 HOLLOW = ("--runtime", "hollow", "--nodes", "3")
 
 
@@ -76,9 +66,7 @@ def pid_of(local_cluster: Cluster, name: str) -> int:
 
 def pods(local_cluster: Cluster) -> dict[str, Any]:
     """Return the status of each `web` pod by UID."""
-    items = json.loads(local_cluster.holdfast("get", "pods", "-l", "app=web", "-o", "json"))[
-        "items"
-    ]
+    items = local_cluster.items("pods", "-l", "app=web")
     return {pod["metadata"]["uid"]: pod["status"] for pod in items}
 
 

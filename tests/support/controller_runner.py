@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from typing import Any
 
@@ -38,16 +38,6 @@ async def running(
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
         world.cache.verify()
-
-
-async def until(world: World, predicate: Callable[[], Any]) -> None:
-    """Poll `predicate` up to 400 times, advancing the test clock by 10 ms each time."""
-    for _ in range(400):
-        if predicate():
-            return
-        world.now += 0.01
-        await asyncio.sleep(0.001)
-    raise AssertionError("the condition did not become true in time")
 
 
 async def create_config_map(world: World, name: str) -> None:

@@ -5,12 +5,12 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import Any
 
-from holdfast.api import codec, kinds
+from holdfast.api import kinds
 from holdfast.api.rpc.v1 import planning_pb2 as wire
 from holdfast.cli.commands.why import format_diagnosis
 from holdfast.control.planning.planner import Planner
 from holdfast.control.scheduler.placement import PlacementView
-from tests.support.objects import pod
+from tests.support.objects import decoded, pod
 from tests.support.plans import dependencies
 from tests.support.world import START, World
 
@@ -49,8 +49,7 @@ async def why(world: World, resource: str, name: str) -> str:
 
 
 async def set_status(world: World, resource: str, name: str, status: dict[str, Any]) -> None:
-    message, causes = codec.from_json(kinds.by_resource(resource).message, {"status": status})
-    assert not causes
+    message = decoded(kinds.by_resource(resource).message, {"status": status})
     await world.change(resource, name, lambda obj: obj.status.CopyFrom(message.status), "status")
 
 

@@ -21,6 +21,7 @@ import yaml
 from click.testing import CliRunner
 
 from holdfast.cli.main import cli
+from tests.support.command_line import CommandLine
 from tests.support.ports import free_port
 from tests.support.waiting import eventually, until
 
@@ -44,7 +45,7 @@ class Result:
 
 
 @dataclass(frozen=True)
-class HollowCluster:
+class HollowCluster(CommandLine):
     """A running test cluster, and the means to run `holdfast` commands against it."""
 
     kubeconfig: Path
@@ -79,6 +80,8 @@ class HollowCluster:
         result = self.attempt(*arguments, stdin=stdin)
         assert result.code == 0, f"holdfast {' '.join(arguments)}: {result.err}{result.out}"
         return result.out
+
+    holdfast = run
 
     def refused(self, *arguments: str, stdin: str | bytes | None = None, code: int = 1) -> str:
         """Run a command that must fail with exit code `code`, and return its error message."""

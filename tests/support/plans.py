@@ -8,7 +8,7 @@ from typing import Any
 
 import numpy as np
 
-from holdfast.api import codec, kinds
+from holdfast.api import kinds
 from holdfast.api.rpc.v1 import planning_pb2
 from holdfast.api.rpc.v1.resources_pb2 import WaitState, WaitTarget
 from holdfast.control.controllers import create_plan_controllers
@@ -23,6 +23,7 @@ from holdfast.control.recorder import EventRecorder
 from holdfast.control.registry import IdGenerator
 from holdfast.control.registry.addresses.ranges import AddressRanges
 from holdfast.control.scheduler.loop import SchedulerLoop
+from tests.support.objects import decoded, named, workload_spec
 from tests.support.world import ADMIN, World
 
 
@@ -35,8 +36,7 @@ def dependencies(world: World) -> SimulationDependencies:
 
 def creation(resource: str, tree: dict[str, Any]) -> planning_pb2.PlannedWrite:
     """Return a write for a plan request that creates the object `tree`."""
-    message, causes = codec.from_json(kinds.by_resource(resource).message, tree)
-    assert not causes
+    message = decoded(kinds.by_resource(resource).message, tree)
     write = planning_pb2.PlannedWrite()
     write.create.resource, write.create.namespace = resource, "default"
     write.create.object = message.SerializeToString()
@@ -56,15 +56,9 @@ async def plan(world: World, *writes: planning_pb2.PlannedWrite) -> planning_pb2
 
 def workload(name: str, cpu: str, replicas: int | None) -> dict[str, Any]:
     """Return a workload manifest whose pods request `cpu`. None omits `spec.replicas`."""
-    labels = {"app": name}
     container = {"name": "main", "image": "x", "resources": {"requests": {"cpu": cpu}}}
-    spec: dict[str, Any] = {
-        "selector": {"matchLabels": labels},
-        "template": {"metadata": {"labels": labels}, "spec": {"containers": [container]}},
-    }
-    if replicas is not None:
-        spec["replicas"] = replicas
-    return {"metadata": {"name": name, "namespace": "default"}, "spec": spec}
+    count = {} if replicas is None else {"replicas": replicas}
+    return named(name, **workload_spec(name, {"containers": [container]}, **count))
 
 
 async def settle(world: World) -> None:

@@ -16,7 +16,7 @@ from dataclasses import replace
 from ipaddress import ip_network
 from typing import Any
 
-from holdfast.api import codec, kinds
+from holdfast.api import kinds
 from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
@@ -39,6 +39,7 @@ from holdfast.control.sessions.request_metrics import FinishedRequests
 from holdfast.control.store.commands import Commit, CommitResult
 from holdfast.control.store.engine import Listener
 from holdfast.control.store.state import StoreState
+from tests.support.objects import decoded
 
 ADMIN = Identity("admin", (ADMINS,))
 START = 1_800_000_000.0
@@ -275,8 +276,7 @@ class World:
 
     async def create(self, resource: str, tree: dict[str, Any]) -> Any:
         """Create an object from its JSON form, and return the stored object."""
-        message, causes = codec.from_json(kinds.by_resource(resource).message, tree)
-        assert not causes, causes
+        message = decoded(kinds.by_resource(resource).message, tree)
         result = (
             await self.registry.commit(
                 [Intent(IntentVerb.CREATE, resource, "", "", message)], ADMIN

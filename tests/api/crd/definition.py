@@ -5,10 +5,10 @@ from __future__ import annotations
 import copy
 from typing import Any
 
-from holdfast.api import codec
 from holdfast.api.apiextensions.v1 import apiextensions_pb2 as wire
 from holdfast.api.crd import defaulting, definitions
 from holdfast.api.crd.kind import CustomKind
+from tests.support.objects import decoded
 
 Tree = dict[str, Any]
 """A decoded JSON object."""
@@ -34,8 +34,7 @@ def tree_of(schema: Tree, **version: Any) -> Tree:
 
 def read(tree: Tree) -> wire.CustomResourceDefinition:
     """Decode a CRD manifest and apply its defaults, as the server does before storing it."""
-    message, causes = codec.from_json(wire.CustomResourceDefinition, tree)
-    assert not causes
+    message = decoded(wire.CustomResourceDefinition, tree)
     defaulting.default_definition(message)
     return message
 

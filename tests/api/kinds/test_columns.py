@@ -6,8 +6,9 @@ from typing import Any
 
 import pytest
 
-from holdfast.api import codec, kinds
+from holdfast.api import kinds
 from holdfast.api.kinds import cells
+from tests.support.objects import decoded
 
 NOW = 1_000_000.0
 
@@ -15,8 +16,7 @@ NOW = 1_000_000.0
 def _row(kind_name: str, tree: dict[str, Any], *, wide: bool = False) -> dict[str, str]:
     """Return an object's cells by column name. The kind is named as in `kubectl get po`."""
     kind = kinds.by_word(kind_name)
-    message, causes = codec.from_json(kind.message, tree)
-    assert not causes, causes
+    message = decoded(kind.message, tree)
     visible = [column for column in kind.columns if wide or column.priority == 0]
     return {column.name: column.getter(message, NOW) for column in visible}
 

@@ -11,6 +11,7 @@ from holdfast.api import codec, kinds
 from holdfast.api.errors import Cause
 from holdfast.api.kinds import Kind
 from holdfast.control.validation import objects
+from tests.support.objects import decoded, workload_spec
 
 Tree = dict[str, Any]
 
@@ -21,8 +22,7 @@ class Validator:
     def read(self, resource: str, tree: Tree) -> tuple[Kind, Any]:
         """Return the manifest's kind and its message, decoded and defaulted but not validated."""
         kind = kinds.by_resource(resource)
-        message, causes = codec.from_json(kind.message, tree)
-        assert not causes, causes
+        message = decoded(kind.message, tree)
         codec.normalize(message)
         objects.default(kind, message)
         return kind, message
@@ -94,12 +94,8 @@ def deployment() -> Callable[..., Tree]:
     """Return a builder of one-container Deployments. Its arguments replace fields of the spec."""
 
     def build(**spec: Any) -> Tree:
-        template = {
-            "metadata": {"labels": {"app": "web"}},
-            "spec": {"containers": [{"name": "c", "image": "i"}]},
-        }
-        selector = {"matchLabels": {"app": "web"}}
-        return {"metadata": _meta(), "spec": {"selector": selector, "template": template, **spec}}
+        pod = {"containers": [{"name": "c", "image": "i"}]}
+        return {"metadata": _meta(), "spec": workload_spec("web", pod, **spec)}
 
     return build
 

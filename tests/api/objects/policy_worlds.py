@@ -11,7 +11,6 @@ from collections.abc import Sequence
 from ipaddress import ip_address, ip_network
 from typing import Any, NamedTuple
 
-from holdfast.api import codec
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.features.networkpolicy import connectivity
 from holdfast.api.features.networkpolicy.connectivity import ConnectionEnd, PolicyConnection
@@ -19,6 +18,7 @@ from holdfast.api.network_defaults import CLUSTER_DNS_IP
 from holdfast.api.networking.v1 import networking_pb2 as networking
 from holdfast.api.objects.network_policy import DOMAINS_ANNOTATION
 from holdfast.api.objects.rules import network_policies
+from tests.support.objects import decoded
 
 NAMESPACES = ("shop", "data", "kube-system")
 PORTS = (53, 80, 81, 82, 443)
@@ -196,8 +196,7 @@ def _policy(rng: random.Random, index: int, anchors: Sequence[str]) -> networkin
             for _ in range(rng.randint(0, 2))
         ]
     metadata = {"name": f"policy-{index}", "namespace": rng.choice(NAMESPACES)}
-    policy, causes = codec.from_json(networking.NetworkPolicy, {"metadata": metadata, "spec": spec})
-    assert not causes
+    policy = decoded(networking.NetworkPolicy, {"metadata": metadata, "spec": spec})
     network_policies.default(policy)
     if "Egress" in policy.spec.policyTypes and rng.random() < 0.4:
         policy.metadata.annotations[DOMAINS_ANNOTATION] = ", ".join(rng.sample(_DOMAIN_ENTRIES, 2))

@@ -14,6 +14,7 @@ import pytest
 from holdfast.api import codec
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.storage import fencing, inline_volumes
+from tests.support.objects import decoded
 
 CLAIM = {"name": "data", "persistentVolumeClaim": {"claimName": "data"}}
 EMPTY_DIR = {"name": "empty", "emptyDir": {}}
@@ -24,8 +25,7 @@ COMMON_FIELDS = {"fsType": "ext4", "readOnly": True}
 def csi_source(volume: dict[str, Any]) -> dict[str, Any]:
     """Return the CSI source that an inline volume translates to, without the driver's name."""
     tree = {"metadata": {"namespace": "web", "uid": "u"}, "spec": {"volumes": [volume]}}
-    pod, causes = codec.from_json(core.Pod, tree)
-    assert not causes, causes
+    pod = decoded(core.Pod, tree)
     pv = inline_volumes.as_persistent_volume(pod, pod.spec.volumes[0])
     source: dict[str, Any] = codec.to_json(pv)["spec"]["csi"]
     assert source.pop("driver") == inline_volumes.driver_of(pod.spec.volumes[0])
@@ -166,6 +166,5 @@ def test_pod_with_a_writable_single_node_disk_needs_fencing(
         "metadata": {"ownerReferences": [owner]},
         "spec": {"volumes": [{"name": "v", **source}]},
     }
-    pod, causes = codec.from_json(core.Pod, tree)
-    assert not causes, causes
+    pod = decoded(core.Pod, tree)
     assert fencing.must_not_run_twice(pod, ()) is needs_fencing

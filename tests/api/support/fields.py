@@ -19,6 +19,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import CauseReason
 from holdfast.api.objects import field_support
 from holdfast.control.validation import objects
+from tests.support.objects import decoded
 
 PODS = kinds.by_resource("pods")
 SAMPLES: dict[JsonForm, Any] = {
@@ -91,8 +92,7 @@ def _rejection_message(steps: tuple[FieldRules, ...]) -> str:
     """
     if _values(steps[-1]):
         return ""
-    message, causes = codec.from_json(PODS.message, {"spec": _tree(steps)})
-    assert not causes, causes
+    message = decoded(PODS.message, {"spec": _tree(steps)})
     codec.normalize(message)
     objects.default(PODS, message)
     path = ".".join(_parts(steps))

@@ -17,6 +17,7 @@ import uvloop
 from bench.transport import certify
 from holdfast.api.transport.handshakes import HANDSHAKE_S, OVERLOADED_S, HandshakeQueue
 from tests.api.transport.event_loops import run
+from tests.support.async_waiting import until
 
 pytestmark = pytest.mark.parametrize("loop", [asyncio.new_event_loop, uvloop.new_event_loop])
 
@@ -128,9 +129,7 @@ def test_overloaded_queue_serves_the_newest_and_skips_clients_that_left(
             handshakes[name] = handshake
         for name, handshake in handshakes.items():
             handshake.data_received(client_hello(name))
-        async with asyncio.timeout(10):
-            while "b" not in served:  # noqa: ASYNC110 - no event to wait for
-                await asyncio.sleep(0.01)
+        await until(lambda: "b" in served, most_s=10)
         queue.close()
         await asyncio.sleep(0)
 

@@ -8,7 +8,7 @@ import json
 import pytest
 
 from tests.cli import objects
-from tests.cli.commands.waited_objects import CLAIM, FAILING_JOB, NAMESPACE, apply, exists, get, web
+from tests.cli.commands.waited_objects import CLAIM, FAILING_JOB, NAMESPACE, apply, exists, web
 from tests.support.hollow_cluster import HollowCluster
 
 pytestmark = pytest.mark.timeout(180)
@@ -79,7 +79,7 @@ def test_prune_keeps_the_namespace_and_the_owner_of_data(lab: HollowCluster) -> 
     assert apply(lab, PRUNE, KEPT, NAMESPACE.format(other), objects.config("owner")).code == 0
     for namespace in (lab.namespace, other):
         assert apply(lab, f"-n {namespace}", BOUND_CLAIM).code == 0
-    uid = get(lab, "cm/owner")["metadata"]["uid"]
+    uid = lab.get("cm/owner")["metadata"]["uid"]
     owner = {"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": uid}
     lab.run("patch", "pvc/data", "-p", json.dumps({"metadata": {"ownerReferences": [owner]}}))
     result = apply(lab, PRUNE, KEPT)

@@ -16,7 +16,6 @@ from tests.cli.commands.waited_objects import (
     NAMESPACE,
     apply,
     exists,
-    get,
     web,
 )
 from tests.support.hollow_cluster import HollowCluster
@@ -75,14 +74,14 @@ def test_a_service_needs_an_endpoint_unless_no_pod_is_wanted(lab: HollowCluster)
 def test_atomic_takes_everything_back_and_prunes_nothing(lab: HollowCluster, mode: str) -> None:
     flags = f"--atomic --prune --applyset=app {mode}"
     assert apply(lab, flags, objects.config("a"), objects.config("old"), web()).code == 0
-    before = get(lab, "deployment/web")["spec"]
+    before = lab.get("deployment/web")["spec"]
     new = (objects.config("a", "blue"), objects.config("new"), web("other"))
     result = apply(lab, flags, *new, FAILING_JOB)
     assert result.code == 1
     assert "job.batch/migrate failed: Job has reached the specified backoff limit" in result.err
     assert "error: the change was taken back\n" in result.err
-    assert get(lab, "cm/a")["data"] == {"color": "red"}
-    assert get(lab, "deployment/web")["spec"] == before
+    assert lab.get("cm/a")["data"] == {"color": "red"}
+    assert lab.get("deployment/web")["spec"] == before
     assert exists(lab, "cm/old") and not exists(lab, "cm/new") and not exists(lab, "job/migrate")
     result = apply(lab, flags, *new)
     assert result.code == 0, result.err
@@ -124,7 +123,7 @@ def test_ctrl_c_keeps_data_and_the_changes_of_others(lab: HollowCluster, files: 
     assert "configmap/new was not deleted: someone else has changed it since" in errors
     assert "persistentvolumeclaim/data was not deleted: it has a volume" in errors
     assert "taken back, except for 3 objects" in errors
-    assert get(lab, "cm/other")["data"] == {"color": "red", "size": "theirs"}
+    assert lab.get("cm/other")["data"] == {"color": "red", "size": "theirs"}
     assert not exists(lab, "service/web") and not exists(lab, "pod/user")
 
 
@@ -146,7 +145,7 @@ def test_an_applyset_prunes_other_kinds_scopes_and_namespaces(lab: HollowCluster
         f"namespace/{other} pruned",
         "service/web pruned",
     ]
-    annotations = get(lab, "secret/app")["metadata"]["annotations"]
+    annotations = lab.get("secret/app")["metadata"]["annotations"]
     assert annotations["applyset.kubernetes.io/contains-group-kinds"] == "ConfigMap"
     assert exists(lab, "cm/stranger")
     assert "belongs to another ApplySet" in apply(lab, "--applyset=second", kept).err

@@ -18,7 +18,7 @@ def test_the_service_is_reused_and_the_ingress_created(web: HollowCluster) -> No
     lines = web.run(*EXPOSE, *flags).splitlines()
     assert lines[:2] == ["service/web unchanged", "ingress.networking.k8s.io/web created"]
     assert "https://shop.example/cart" in lines[2]
-    stored = json.loads(web.run("get", "ingress/web", "-o", "json"))
+    stored = web.get("ingress/web")
     assert stored["metadata"]["annotations"] == {
         "holdfast.dev/certificate-issuer": "cluster-ca",
         "holdfast.dev/compression": "true",

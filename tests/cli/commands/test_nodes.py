@@ -140,7 +140,7 @@ def test_taint_keeps_a_concurrently_added_taint_and_its_time(local_cluster: Holl
             await taint.update_taints(client, stale, ["mine:PreferNoSchedule"], overwrite=False)
 
     asyncio.run(taint_a_stale_node())
-    taints = json.loads(local_cluster.run("get", "node/node-1", "-o", "json"))["spec"]["taints"]
+    taints = local_cluster.get("node/node-1")["spec"]["taints"]
     local_cluster.run("taint", "node", "node-1", "mine-", "other-")
     assert other in taints
     assert {"key": "mine", "effect": "PreferNoSchedule"} in taints

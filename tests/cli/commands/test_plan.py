@@ -9,7 +9,6 @@ message. Hollow nodes simulate their containers, as in Kubemark.
 
 from __future__ import annotations
 
-import json
 from collections import Counter
 
 from tests.cli import objects
@@ -22,7 +21,7 @@ ALL = "---\n".join((objects.SECRET, WEB, objects.STATEFUL_SET, objects.DAEMON_SE
 
 def pods(cluster: HollowCluster) -> Counter[tuple[str, bool]]:
     """Count the pods by their `app` label and by whether they are scheduled."""
-    items = json.loads(cluster.run("get", "pods", "-o", "json"))["items"]
+    items = cluster.items("pods")
     return Counter((pod["metadata"]["labels"]["app"], "nodeName" in pod["spec"]) for pod in items)
 
 

@@ -61,9 +61,9 @@ def test_global_flags_may_precede_the_command(configs: HollowCluster) -> None:
 
 def test_get_formats(configs: HollowCluster) -> None:
     assert configs.run("get", "cm", "a", "-o", "name") == "configmap/a\n"
-    tree = json.loads(configs.run("get", "cm", "a", "-o", "json"))
+    tree = configs.get("cm", "a")
     assert (tree["kind"], tree["apiVersion"], tree["data"]) == ("ConfigMap", "v1", {"color": "red"})
-    assert json.loads(configs.run("get", "cm", "-o", "json"))["kind"] == "List"
+    assert configs.get("cm")["kind"] == "List"
     assert "color: red" in configs.run("get", "cm/a", "-o", "yaml")
     assert configs.run("get", "cm/a", "-o", "jsonpath={.data.color}") == "red"
     assert configs.run("get", "cm/a", "-o", "custom-columns=N:.metadata.name,X:.data.none") == (

@@ -7,7 +7,6 @@ Hollow nodes simulate their containers, as in Kubemark.
 
 from __future__ import annotations
 
-import json
 from collections import Counter
 from collections.abc import Iterator
 
@@ -37,7 +36,7 @@ def local_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[HollowCl
 
 def pods_per_node(local_cluster: HollowCluster) -> Counter[str]:
     """Count the pods with the label app=full on each node."""
-    pods = json.loads(local_cluster.run("get", "pods", "-l", "app=full", "-o", "json"))["items"]
+    pods = local_cluster.items("pods", "-l", "app=full")
     return Counter(pod["spec"].get("nodeName", "") for pod in pods)
 
 

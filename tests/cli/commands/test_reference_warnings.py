@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from tests.support.hollow_cluster import HollowCluster
+from tests.support.objects import deployment_manifest
 
 
 def manifest(kind: str, name: str, api_version: str = "v1", **fields: Any) -> dict[str, Any]:
@@ -16,10 +17,7 @@ def manifest(kind: str, name: str, api_version: str = "v1", **fields: Any) -> di
 
 def deployment(name: str, container: dict[str, Any], **pod_spec: Any) -> dict[str, Any]:
     containers = [{"name": "c", "image": "web:1", **container}]
-    labels = {"app": name}
-    template = {"metadata": {"labels": labels}, "spec": {"containers": containers, **pod_spec}}
-    spec = {"replicas": 0, "selector": {"matchLabels": labels}, "template": template}
-    return manifest("Deployment", name, "apps/v1", spec=spec)
+    return deployment_manifest(name, {"containers": containers, **pod_spec}, replicas=0)
 
 
 def service(name: str, app: str, target: str | int = 80) -> dict[str, Any]:

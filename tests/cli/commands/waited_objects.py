@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import json
-from typing import Any
-
 from tests.support.hollow_cluster import HollowCluster, Result
 
 WORKLOAD = """apiVersion: apps/v1
@@ -44,10 +41,6 @@ def web(command: str = "serve", kind: str = "Deployment", probe: str = PROBE) ->
 
 def apply(lab: HollowCluster, flags: str, *manifests: str) -> Result:
     return lab.attempt("apply", "-f", "-", *flags.split(), stdin="---\n".join(manifests))
-
-
-def get(lab: HollowCluster, name: str) -> Any:
-    return json.loads(lab.run("get", name, "-o", "json"))
 
 
 def exists(lab: HollowCluster, *words: str) -> bool:

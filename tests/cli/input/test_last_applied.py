@@ -25,6 +25,7 @@ from holdfast.cli.input.manifests import ObjectManifest
 from tests.api.objects.allocation_kinds import ALLOCATION_OBJECTS
 from tests.control.rpc.server import Site, site
 from tests.support.certificates import certificate_request
+from tests.support.objects import decoded
 
 Tree = dict[str, Any]
 
@@ -309,8 +310,7 @@ def _empty_value_choices(tree: Tree, descriptor: Any) -> Iterator[tuple[Tree, st
 
 
 def _manifest(kind: kinds.Kind, tree: Tree) -> ObjectManifest:
-    message, causes = codec.from_json(kind.message, tree)
-    assert not causes, causes
+    message = decoded(kind.message, tree)
     return ObjectManifest(kind, message, tree, "test.yaml:1")
 
 

@@ -63,7 +63,7 @@ def main() -> int:
 @contextlib.contextmanager
 def _new_cluster(logs: Path) -> Iterator[ClusterUnderTest]:
     with cluster_with_pool(logs, disk_size="3Gi") as lab:
-        lab.holdfast("apply", "-f", "-", stdin=SHARED_CLASS)
+        lab.apply(SHARED_CLASS)
         entering, kubeconfig = lab.home.entering, lab.data_dir / "admin.kubeconfig"
         yield ClusterUnderTest(entering, entering, kubeconfig, node_namespaces(lab))
 

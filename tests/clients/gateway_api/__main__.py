@@ -18,7 +18,7 @@ from holdfast.api.objects import load_balancer_pool
 from holdfast.cli.cluster.network import LAN
 from tests.clients.conformance.results import compare
 from tests.clients.gateway_api import programs
-from tests.support.cluster import Cluster, cluster
+from tests.support.cluster import Cluster, started_cluster
 
 PASSING = Path(__file__).with_name("passing.txt")
 PROFILES = ("GATEWAY-HTTP", "GATEWAY-GRPC", "GATEWAY-TLS", "GATEWAY-TCP", "GATEWAY-UDP")
@@ -30,8 +30,7 @@ def main(names: Sequence[str]) -> int:
     suite, images = programs.suite(), programs.images()
     output = Path(tempfile.mkdtemp(prefix="gateway-conformance-"))
     sys.stderr.write(f"test and cluster logs are in {output}\n")
-    with cluster() as lab:
-        lab.holdfast("up", "--detach", "--nodes", "2")
+    with started_cluster("--nodes", "2") as lab:
         pool = f"{load_balancer_pool.ANNOTATION}={LAN}.200-{LAN}.250"
         lab.holdfast("annotate", "namespace", "kube-system", pool)
         for image in images:

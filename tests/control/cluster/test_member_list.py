@@ -18,6 +18,7 @@ from holdfast.control.cluster import member_list as module
 from holdfast.control.cluster.member_list import MemberList
 from holdfast.control.raft.shell.interfaces import MemberState
 from holdfast.control.store.replicated.members import MemberRole, MemberStatus, RaftMember
+from tests.support.async_waiting import until
 from tests.support.registry import RegistryLab, registry_lab
 
 Notifications = list[tuple[str, ...]]
@@ -64,18 +65,13 @@ async def running_member_list(path: Path) -> AsyncIterator[tuple[Group, MemberLi
 
 
 async def wait_for_notifications(notified: Notifications, count: int) -> None:
-    async with asyncio.timeout(5):
-        while len(notified) < count:  # noqa: ASYNC110  # no event to wait on
-            await asyncio.sleep(0.005)
+    await until(lambda: len(notified) >= count, most_s=5)
 
 
 async def test_leader_writes_its_own_row(tmp_path: Path) -> None:
     async with running_member_list(tmp_path) as (group, _, notified):
         await wait_for_notifications(notified, 1)
-        async with asyncio.timeout(5):
-            # no event to wait on
-            while not group.engine.members()[0].member.peer:  # noqa: ASYNC110
-                await asyncio.sleep(0.005)
+        await until(lambda: group.engine.members()[0].member.peer, most_s=5)
         assert group.engine.members()[0].member.endpoints == ("h:1", "h2:1")
         assert notified == [("h:1", "h2:1")], "the local addresses are sent before any row exists"
 

@@ -19,7 +19,8 @@ from holdfast.control.informer import Informer
 from holdfast.control.recorder import EventRecorder
 from holdfast.control.registry import IdGenerator
 from holdfast.control.scheduler.loop import SchedulerLoop
-from tests.support.controller_runner import create_config_map, until
+from tests.support.async_waiting import advance_until
+from tests.support.controller_runner import create_config_map
 from tests.support.objects import deployment, replica_set
 from tests.support.world import World
 
@@ -49,8 +50,10 @@ class Follower:
         return self.built[-1]
 
     async def catch_up(self) -> None:
-        await until(self._world, lambda: self.built and self.built[-1].runner.informer.has_synced)
-        await until(self._world, lambda: not self.built[-1].runner.informer.backlog)
+        await advance_until(
+            self._world, lambda: self.built and self.built[-1].runner.informer.has_synced
+        )
+        await advance_until(self._world, lambda: not self.built[-1].runner.informer.backlog)
         await asyncio.sleep(0.001)
 
 
@@ -81,8 +84,8 @@ async def test_standby_writes_nothing_and_then_finishes_what_the_leader_began() 
     loops = follower.standby.take()
     assert follower.built == [loops]
     async with in_background(loops.runner.run()), in_background(loops.scheduler.run()):
-        await until(world, lambda: loops.scheduler.core.pending["unschedulable"] == 2)
-        await until(world, lambda: loops.scheduler.counters.bound == 3)
+        await advance_until(world, lambda: loops.scheduler.core.pending["unschedulable"] == 2)
+        await advance_until(world, lambda: loops.scheduler.counters.bound == 3)
     pods = world.all("pods")
     assert sorted(pod.spec.nodeName for pod in pods) == [""] * 2 + ["n1"] * 5
     assert survivors < {pod.metadata.uid for pod in pods}
@@ -102,7 +105,7 @@ async def test_standby_starts_afresh_at_a_limit(
         for number in range(50):
             await world.create("replicasets.apps", replica_set(f"web-{number}"))
             await world.delete("replicasets.apps", f"web-{number}")
-        await until(world, lambda: len(follower.built) == 2)
+        await advance_until(world, lambda: len(follower.built) == 2)
         await follower.catch_up()
     assert follower.standby.take().runner.queue_depths["replicaset-controller"] == 0
 
@@ -139,5 +142,5 @@ async def test_interrupted_warmup_loses_and_repeats_no_update(
     assert not informer.has_synced
     await create_config_map(world, names[-1])
     async with in_background(informer.run()):
-        await until(world, lambda: not informer.backlog)
+        await advance_until(world, lambda: not informer.backlog)
     assert [u.entry.key.name for u in seen if u.entry.key.namespace == "default"] == names

@@ -4,18 +4,15 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.support.objects import template
+from tests.support.objects import claim_spec, named, workload_spec
 from tests.support.world import World
 
 SETS, CLAIMS = "statefulsets.apps", "persistentvolumeclaims"
 
 
 def stateful_set(replicas: int = 3, **spec: Any) -> dict[str, Any]:
-    base_spec = {"selector": {"matchLabels": {"app": "web"}}, "template": template()}
-    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-    base_spec["volumeClaimTemplates"] = [{"metadata": {"name": "data"}, "spec": claim}]
-    metadata = {"name": "db", "namespace": "default"}
-    return {"metadata": metadata, "spec": {**base_spec, "replicas": replicas, **spec}}
+    claims = [{"metadata": {"name": "data"}, "spec": claim_spec()}]
+    return named("db", **workload_spec(replicas=replicas, volumeClaimTemplates=claims) | spec)
 
 
 async def put(world: World, image: str = "", **fields: Any) -> None:

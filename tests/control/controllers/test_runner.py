@@ -26,7 +26,8 @@ from holdfast.control.controllers.reconcile import (
 )
 from holdfast.control.controllers.replicaset import ReplicaSetController
 from holdfast.control.registry import Intent, IntentVerb
-from tests.support.controller_runner import create_config_map, running, until
+from tests.support.async_waiting import advance_until
+from tests.support.controller_runner import create_config_map, running
 from tests.support.objects import deployment, replica_set
 from tests.support.world import World
 
@@ -63,9 +64,9 @@ async def test_reconciles_existing_and_new_objects() -> None:
     world = await World().boot()
     await create_config_map(world, "a")
     async with running(world, [Copier()]) as (runner, _):
-        await until(world, lambda: world.get("secrets", "a"))
+        await advance_until(world, lambda: world.get("secrets", "a"))
         await create_config_map(world, "b")
-        await until(world, lambda: world.get("secrets", "b"))
+        await advance_until(world, lambda: world.get("secrets", "b"))
         assert runner.counters["copier"].writes == 2
         assert runner.queue_depths == {"copier": 0}
 
@@ -76,12 +77,14 @@ async def test_failed_or_rejected_reconcile_is_retried_and_blocks_no_other_key()
     async with running(world, [copier]) as (runner, _):
         for name in ("poison", "refused", "a"):
             await create_config_map(world, name)
-        await until(world, lambda: world.get("secrets", "a"))
-        await until(world, lambda: min(map(copier.reconciled.count, ("poison", "refused"))) >= 3)
+        await advance_until(world, lambda: world.get("secrets", "a"))
+        await advance_until(
+            world, lambda: min(map(copier.reconciled.count, ("poison", "refused"))) >= 3
+        )
         assert runner.counters["copier"].exceptions >= 3
         assert runner.counters["copier"].rejected >= 3
         copier.broken = False
-        await until(world, lambda: world.get("secrets", "poison"))
+        await advance_until(world, lambda: world.get("secrets", "poison"))
 
 
 async def test_survives_a_store_that_fails(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -97,7 +100,7 @@ async def test_survives_a_store_that_fails(monkeypatch: pytest.MonkeyPatch) -> N
     monkeypatch.setattr(world.engine, "commit", failing)
     async with running(world, [Copier()]):
         await create_config_map(world, "a")
-        await until(world, lambda: world.get("secrets", "a"))
+        await advance_until(world, lambda: world.get("secrets", "a"))
     assert len(failures) == 1
 
 
@@ -163,7 +166,7 @@ async def test_keys_waiting_for_a_webhook_block_no_other_key(
     async with running(world, [Splitter()]):
         for name in ("a", "b", "c", "d", "plain"):
             await create_config_map(world, name)
-        await until(world, lambda: world.get("serviceaccounts", "plain"))
+        await advance_until(world, lambda: world.get("serviceaccounts", "plain"))
         assert world.get("secrets", "a") is None
 
 
@@ -240,9 +243,9 @@ async def test_a_key_that_spins_is_slowed_down_and_reported() -> None:
     world, spinner = await World().boot(), Spinner()
     await world.create("configmaps", {"metadata": {"name": "a", "namespace": "default"}})
     async with running(world, [spinner]) as (runner, _):
-        await until(world, lambda: runner.failures.by_controller.get("spinner"))
+        await advance_until(world, lambda: runner.failures.by_controller.get("spinner"))
         count, end = spinner.count, world.now + 1
-        await until(world, lambda: world.now >= end)
+        await advance_until(world, lambda: world.now >= end)
         assert 0 < spinner.count - count <= 1 + 1 / runner_module.SPIN_PAUSE_S
         spinner.spins = False
-        await until(world, lambda: not runner.failures.by_controller["spinner"])
+        await advance_until(world, lambda: not runner.failures.by_controller["spinner"])

@@ -7,13 +7,13 @@ from typing import Any
 from holdfast.api import codec, kinds
 from holdfast.api.errors import ApiError
 from holdfast.control.registry import Intent, IntentVerb
+from tests.support.objects import decoded
 from tests.support.world import ADMIN, World
 
 
 def create_intent(resource: str, tree: dict[str, Any]) -> Intent:
     """Return a request to create the object whose JSON manifest is `tree`."""
-    message, causes = codec.from_json(kinds.by_resource(resource).message, tree)
-    assert not causes, causes
+    message = decoded(kinds.by_resource(resource).message, tree)
     return Intent(IntentVerb.CREATE, resource, "", "", message)
 
 

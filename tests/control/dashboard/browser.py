@@ -16,6 +16,7 @@ from urllib.parse import parse_qs
 import aiohttp
 
 from holdfast.api import kubeconfig
+from tests.support.async_waiting import until
 from tests.support.hollow_cluster import HollowCluster
 
 REPLY_S = 40
@@ -126,6 +127,4 @@ async def browser_at(port: int, config: Path) -> AsyncIterator[Browser]:
     async with aiohttp.ClientSession(origin, connector=connector) as http:
         yield Browser(http)
     # aiohttp does not wait for the TLS shutdown of a connection that it closed earlier.
-    async with asyncio.timeout(REPLY_S):
-        while any(item.fileno() >= 0 for item in sockets):  # noqa: ASYNC110
-            await asyncio.sleep(0.005)
+    await until(lambda: not any(item.fileno() >= 0 for item in sockets), most_s=REPLY_S)

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 
 import pytest
 import yaml
 
 from holdfast.control.dashboard.sockets import REQUEST_BYTES_MAX, REQUESTS_MAX
+from tests.support.async_waiting import until
 
 DEPLOYMENT = """
 apiVersion: apps/v1
@@ -105,9 +105,7 @@ async def test_a_viewer_sees_one_namespace_until_the_binding_is_deleted(browser,
             if event["requestURI"] == "/dashboard/api/socket" and "objectRef" in event
         )
 
-    async with asyncio.timeout(30):
-        while not is_audited():  # noqa: ASYNC110
-            await asyncio.sleep(0.05)
+    await until(is_audited, most_s=30)
 
 
 @pytest.mark.parametrize("sort_column", [-1, 0])

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from holdfast.api import codec
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.quotas.names import QUOTAS
 from holdfast.control.registry import Intent, IntentVerb
+from tests.support.objects import decoded
 from tests.support.registry import RegistryLab, pod
 
 
@@ -31,8 +31,7 @@ def quota(
     name: str = "team", hard: dict[str, str] | None = None, **spec: Any
 ) -> core.ResourceQuota:
     tree = {"metadata": {"name": name, "namespace": "default"}, "spec": {"hard": hard, **spec}}
-    message, causes = codec.from_json(core.ResourceQuota, tree)
-    assert not causes
+    message = decoded(core.ResourceQuota, tree)
     assert isinstance(message, core.ResourceQuota)
     return message
 

@@ -17,11 +17,12 @@ from typing import Any
 
 import pytest
 
-from holdfast.api import codec, kinds
+from holdfast.api import kinds
 from holdfast.api.errors import ApiError
 from holdfast.api.objects.quotas.names import DEVICE_CLAIMS
 from holdfast.control.registry import Intent, IntentVerb
 from tests.api.objects.allocation_kinds import ALLOCATION_OBJECTS
+from tests.support.objects import decoded
 from tests.support.world import ADMIN, World
 
 PRIORITY_LEVEL, RULE = "prioritylevelconfiguration", "spec.rules[0]"
@@ -89,8 +90,7 @@ def _write(verb: IntentVerb, word: str, path: str = "metadata.labels", value: An
     for step in steps:
         parent = parent[step] if isinstance(step, int) else parent.setdefault(step, {})
     parent[last] = value
-    message, causes = codec.from_json(kind.message, tree)
-    assert not causes
+    message = decoded(kind.message, tree)
     return Intent(verb, kind.resource, "", "", message, path if path == "status" else "")
 
 

@@ -16,6 +16,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.control.admission.limit_ranger import ANNOTATION
 from holdfast.control.registry import Intent, IntentVerb
 from tests.control.registry.quotas import claim, pod_requesting
+from tests.support.objects import decoded
 from tests.support.registry import RegistryLab, namespace, pod
 
 
@@ -23,8 +24,7 @@ async def create_limit_range(
     cluster: RegistryLab, *limits: dict[str, Any], name: str = "usual"
 ) -> None:
     tree = {"metadata": {"name": name, "namespace": "default"}, "spec": {"limits": [*limits]}}
-    message, causes = codec.from_json(core.LimitRange, tree)
-    assert not causes
+    message = decoded(core.LimitRange, tree)
     await cluster.create("limitranges", message)
 
 

@@ -16,6 +16,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.managedfields import derived, fieldsets
 from holdfast.control.registry import ApplyConfiguration, Intent, IntentVerb
 from holdfast.control.registry.ownership.managed_fields import TRACKED_BYTES_MAX
+from tests.support.objects import decoded
 from tests.support.registry import RegistryLab, config_map, deployment
 
 LABELS = ("f:metadata", "f:labels")
@@ -30,8 +31,7 @@ def apply_intent(resource, name, config, part="", *, force=False):
         "metadata": {"name": name},
         **config,
     }
-    message, causes = codec.from_json(kinds.subresource_message(kind, part), config)
-    assert not causes
+    message = decoded(kinds.subresource_message(kind, part), config)
     applied = ApplyConfiguration(config, force)
     return Intent(IntentVerb.APPLY, resource, "default", name, message, part, applied=applied)
 

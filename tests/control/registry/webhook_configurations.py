@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from holdfast.api import codec, kinds
+from holdfast.api import kinds
 from holdfast.api.identity import Identity
 from holdfast.control.registry import Intent, IntentVerb
 from tests.control.registry.webhooks import Answer, Server, patched
+from tests.support.objects import decoded
 from tests.support.registry import RegistryLab
 
 JANE = Identity("jane", ("team-a",))
@@ -50,8 +51,7 @@ async def configure(
     ]
     declaration = kinds.by_kind("admissionregistration.k8s.io/v1", f"{kind}WebhookConfiguration")
     tree = {"metadata": {"name": name}, "webhooks": webhooks}
-    message, causes = codec.from_json(declaration.message, tree)
-    assert not causes
+    message = decoded(declaration.message, tree)
     await cluster.create(declaration.resource, message)
 
 

@@ -13,13 +13,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from holdfast.api import codec
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.control.scheduler.affinity_terms import traits_of
 from holdfast.control.scheduler.interpod import REASONS
 from holdfast.control.scheduler.placement import PlacementView, place
 from tests.control.scheduler.clusters import node, pending, rng, tainted
 from tests.control.scheduler.reference_filters import ReferenceFilters
+from tests.support.objects import decoded
 
 ZONE, HOST = "topology.kubernetes.io/zone", "kubernetes.io/hostname"
 NAMESPACE_LABELS = {"default": {"team": "a"}, "other": {"team": "b"}}
@@ -33,9 +33,7 @@ def make_pod(
         "metadata": {"name": name, "uid": name, "namespace": namespace, "labels": labels},
         "spec": {"containers": [{"name": "main", "image": "x"}], **spec},
     }
-    message, causes = codec.from_json(core.Pod, tree)
-    assert not causes, causes
-    return message
+    return decoded(core.Pod, tree)
 
 
 def affinity_term(app: str, key: str = ZONE, **fields: Any) -> dict[str, Any]:

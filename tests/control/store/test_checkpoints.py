@@ -5,7 +5,6 @@ SQLite before 3.51.3 can lose pages if any other connection runs a checkpoint.
 
 from __future__ import annotations
 
-import asyncio
 import sqlite3
 from collections.abc import Callable
 from pathlib import Path
@@ -20,6 +19,7 @@ from holdfast.control.store.disk import FileDisk
 from holdfast.control.store.engine import FatalStoreError
 from holdfast.control.store.raft_engine import RaftEngine
 from holdfast.control.store.replicated import maintenance
+from tests.support.async_waiting import until
 
 
 def commit(number: int) -> Commit:
@@ -72,10 +72,7 @@ async def test_database_file_shrinks_after_compaction(tmp_path: Path) -> None:
     await engine.commit(Commit(b"", [StoreWrite(key, None, ANY) for key in keys]))
     size_before = (tmp_path / "store.db").stat().st_size
     await engine.compact(engine.revision)
-    async with asyncio.timeout(30):
-        # Poll, because there is no event to wait on.
-        while (tmp_path / "store.db").stat().st_size > size_before // 2:  # noqa: ASYNC110
-            await asyncio.sleep(0.02)
+    await until(lambda: (tmp_path / "store.db").stat().st_size <= size_before // 2, most_s=30)
     await engine.stop()
 
 

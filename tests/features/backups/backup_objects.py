@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from holdfast.api import codec, kinds
+from holdfast.api import kinds
 from holdfast.api.backups.v1.backups_pb2 import Backup
 from holdfast.api.errors import ApiError
 from holdfast.api.features.backups import backups
@@ -17,6 +17,7 @@ from holdfast.control.features.backups.lifecycle import (
     BackupScheduleController,
 )
 from holdfast.control.registry import Intent, IntentVerb
+from tests.support.objects import decoded
 from tests.support.world import ADMIN, World
 
 JANE = Identity("jane", ("system:authenticated",))
@@ -31,8 +32,7 @@ def backup(name: str, taken_at: int = 1, spec: Any = None, **status: Any) -> Bac
     """Return a backup, which is completed unless `status` says otherwise."""
     defaults = {"phase": "Completed", "id": "1" * 32, "cluster": "c", "objectsSnapshot": SNAPSHOT}
     tree = {"metadata": {"name": name}, "spec": spec or {}, "status": defaults | status}
-    message, causes = codec.from_json(Backup, tree)
-    assert not causes, causes
+    message = decoded(Backup, tree)
     message.status.startTime.seconds = taken_at
     return message
 
@@ -47,8 +47,7 @@ async def write(
 ) -> None:
     """Write an object with this spec as `caller`. Raises ApiError."""
     tree = {"metadata": {"name": name}, "spec": spec}
-    message, causes = codec.from_json(kinds.by_resource(resource).message, tree)
-    assert not causes, causes
+    message = decoded(kinds.by_resource(resource).message, tree)
     (result,) = await world.registry.commit([Intent(verb, resource, "", name, message)], caller)
     if isinstance(result, ApiError):
         raise result

@@ -13,6 +13,7 @@ from holdfast.api.identity import ADMINS, Identity
 from holdfast.control.features.changes import reader
 from holdfast.control.features.changes.recorder import ChangeRecorder
 from holdfast.control.registry import Intent, IntentVerb
+from tests.support.objects import deployment_manifest
 from tests.support.world import World
 
 DEV = Identity("dev", (ADMINS,))
@@ -73,14 +74,4 @@ def deployment(image: str = "app:1", replicas: int = 1, **metadata: Any) -> dict
         "containers": [{"name": "main", "image": image, "env": [mode]}],
         "volumes": [{"name": "files", "configMap": {"name": "files"}}],
     }
-    labels = {"app": "web"}
-    return {
-        "apiVersion": "apps/v1",
-        "kind": "Deployment",
-        "metadata": {"name": "web", **metadata},
-        "spec": {
-            "replicas": replicas,
-            "selector": {"matchLabels": labels},
-            "template": {"metadata": {"labels": labels}, "spec": pod},
-        },
-    }
+    return deployment_manifest("web", pod, metadata, replicas=replicas)

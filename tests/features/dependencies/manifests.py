@@ -7,7 +7,7 @@ from typing import Any
 from holdfast.api.objects import dependencies
 from holdfast.control.controllers import create_controllers
 from holdfast.control.features.dependencies.controllers import SETTLE_S
-from tests.support.objects import template
+from tests.support.objects import template, workload_spec
 from tests.support.world import World
 
 
@@ -18,7 +18,7 @@ def metadata(name: str, depends_on: str = "") -> dict[str, Any]:
 
 def workload(name: str, depends_on: str = "", image: str = "web:1", **spec: Any) -> dict[str, Any]:
     """Return a Deployment, StatefulSet, DaemonSet or ReplicaSet."""
-    spec |= {"selector": {"matchLabels": {"app": name}}, "template": template(image, app=name)}
+    spec |= workload_spec(name, template=template(image, app=name))
     return {"metadata": metadata(name, depends_on), "spec": spec}
 
 

@@ -66,7 +66,7 @@ def for_nodes(own: HollowCluster) -> JoinTarget:
 def silent_node(own: HollowCluster, name: str) -> Endpoint:
     """Add a node that has a volume but no agent, and return its credentials."""
     node = f"apiVersion: v1\nkind: Node\nmetadata: {{name: {name}}}\n---"
-    own.run("apply", "-f", "-", stdin=node + VOLUME.replace("NODE", name))
+    own.apply(node + VOLUME.replace("NODE", name))
     return asyncio.run(bootstrap.join(for_nodes(own), name))
 
 
@@ -106,10 +106,10 @@ def test_a_node_removes_itself_but_keeps_its_data_unless_told(own: HollowCluster
 
 
 def test_a_node_does_not_erase_snapshots_or_deleted_volumes_unasked(own: HollowCluster) -> None:
-    own.run("apply", "-f", "-", stdin="apiVersion: v1\nkind: Node\nmetadata: {name: keeper}")
+    own.apply("apiVersion: v1\nkind: Node\nmetadata: {name: keeper}")
     node = asyncio.run(bootstrap.join(for_nodes(own), "keeper"))
     remove = partial(leave.remove_self, request=LeaveRequest(timeout_s=30))
-    own.run("apply", "-f", "-", stdin=SNAPSHOT)
+    own.apply(SNAPSHOT)
     with pytest.raises(ApiError, match="holds the snapshots default/nightly"):
         call(node, remove)
     own.run("delete", "volumesnapshotcontent/nightly")

@@ -26,8 +26,7 @@ from tests.features.nodepools.simulation import (
     simulate,
     volume,
 )
-from tests.features.storagepool.samples import claim
-from tests.support.objects import pod, template
+from tests.support.objects import claim, pod, workload_spec
 from tests.support.state_metrics import render
 from tests.support.survey import SurveyLab
 
@@ -57,7 +56,7 @@ async def start(cluster: PoolCluster, pods: int = 0, **spec: Any) -> list[str]:
 
 
 async def add_daemon_set(cluster: PoolCluster, cpu: str) -> Any:
-    spec: Any = {"selector": {"matchLabels": {"app": "web"}}, "template": template()}
+    spec: Any = workload_spec()
     spec["template"]["spec"]["containers"][0]["resources"] = {"limits": {"cpu": cpu}}
     metadata = {"name": "logs", "namespace": "default"}
     return await cluster.create("daemonsets.apps", {"metadata": metadata, "spec": spec})

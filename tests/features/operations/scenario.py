@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from holdfast.api import codec
 from holdfast.api.errors import ApiError
 from holdfast.api.features.operations.operations import RESOURCE
 from holdfast.api.identity import Identity
 from holdfast.api.operations.v1.operations_pb2 import Operation
 from holdfast.control.registry import Intent, IntentVerb
-from tests.support.objects import pod
+from tests.support.objects import decoded, pod
 from tests.support.world import ADMIN, World
 
 JANE = Identity("jane", ("system:authenticated",), "7", (("scope", ("a",)),))
@@ -49,9 +48,7 @@ def manifest(name: str = "op", **spec: Any) -> Operation:
     action = {} if spec.keys() & {"restart", "signal"} else {"command": ["sync"]}
     spec = {"selector": {"matchLabels": {"app": "web"}}, **action, **spec}
     tree = {"metadata": {"name": name, "namespace": "default"}, "spec": spec}
-    message, causes = codec.from_json(Operation, tree)
-    assert not causes, causes
-    return message
+    return decoded(Operation, tree)
 
 
 async def write(

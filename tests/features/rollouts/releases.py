@@ -18,7 +18,7 @@ from holdfast.control.controllers.deployment import DeploymentController
 from holdfast.control.controllers.replicaset import ReplicaSetController
 from holdfast.control.controllers.statefulset import StatefulSetController
 from holdfast.control.sessions.request_metrics import FinishedRequests, SeriesLabels
-from tests.support.objects import template
+from tests.support.objects import workload_spec
 from tests.support.world import World
 
 DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS = RESOURCES = (
@@ -33,7 +33,7 @@ REQUESTS_PER_S = 100
 
 
 def manifest(resource: str, annotations: Mapping[str, str], **spec: Any) -> dict[str, Any]:
-    base: dict[str, Any] = {"selector": {"matchLabels": {"app": "web"}}, "template": template()}
+    base = workload_spec()
     if resource != DAEMON_SETS:
         base["replicas"] = REPLICAS
     metadata = {"name": "web", "namespace": "default", "annotations": dict(annotations)}

@@ -12,6 +12,7 @@ from holdfast.api.identity import Identity, for_controller
 from holdfast.api.objects.storage import claims, replicated
 from holdfast.api.storagepools.v1.storagepools_pb2 import StoragePool
 from holdfast.control.registry import Intent, IntentVerb
+from tests.support.objects import claim
 from tests.support.world import World
 
 LEADER = for_controller("storage-pool")
@@ -78,11 +79,6 @@ async def store(world: Any, pool: StoragePool) -> None:
 async def world_with(pool: StoragePool) -> World:
     await store(world := await World().boot(), pool)
     return world
-
-
-def claim(name: str, **spec: Any) -> dict[str, Any]:
-    usual = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-    return {"metadata": {"name": name, "namespace": "default"}, "spec": usual | spec}
 
 
 async def add_volume(world: World, name: str) -> None:

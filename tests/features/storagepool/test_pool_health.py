@@ -18,14 +18,13 @@ from tests.features.storagepool.samples import (
     NODES,
     add_nodes,
     add_volume,
-    claim,
     failed,
     healthy,
     store,
     world_with,
 )
 from tests.support.diagnosis import set_status
-from tests.support.objects import pod
+from tests.support.objects import claim, pod
 from tests.support.overview import CRASHING
 from tests.support.plans import creation, plan
 from tests.support.survey import SurveyLab

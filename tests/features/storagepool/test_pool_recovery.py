@@ -26,13 +26,13 @@ from tests.features.storagepool.pools import leader_of
 from tests.features.storagepool.samples import (
     NODES,
     add_volume,
-    claim,
     failed,
     healthy,
     send,
     store,
     world_with,
 )
+from tests.support.objects import claim
 from tests.support.world import ADMIN
 
 DATA = "block-data"

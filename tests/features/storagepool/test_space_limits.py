@@ -16,8 +16,9 @@ from holdfast.control.features.storagepool.snapshot_limits import COUNT_QUOTA, S
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.registry import Intent, IntentVerb
 from tests.features.storagepool.pools import ScriptedPool
-from tests.features.storagepool.samples import GI, add_volume, claim, healthy, store, world_with
+from tests.features.storagepool.samples import GI, add_volume, healthy, store, world_with
 from tests.features.volumes.snapshots.cluster import SnapshotWorld
+from tests.support.objects import claim
 
 OF_CLASS = "replicated.storageclass.storage.k8s.io/requests.storage"
 FULL = healthy(space="Full")

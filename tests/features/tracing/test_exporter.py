@@ -15,6 +15,7 @@ from holdfast.api import traceparent
 from holdfast.api.features.tracing.otlp_spans import ExportedSpan
 from holdfast.control.features.tracing.exporter import QUEUE_SPANS_MAX, SpanExporter, SpanSource
 from holdfast.control.trace_settings import GRPC, CollectorSettings, pop_collector
+from tests.support.async_waiting import until
 from tests.support.collector import FakeCollector, attributes
 
 TRACE_ID, SPAN_ID = "ab" * 16, "cd" * 8
@@ -28,8 +29,7 @@ async def export(settings: CollectorSettings, count: int = 1) -> SpanExporter:
     exporter = SpanExporter(settings, lambda: 0.0)
     exporter.add(SOURCE, [SPAN] * count)
     running = asyncio.create_task(exporter.run())
-    while exporter.exported + exporter.dropped < count and not running.done():  # noqa: ASYNC110
-        await asyncio.sleep(0.01)
+    await until(lambda: exporter.exported + exporter.dropped >= count or running.done())
     running.cancel()
     await asyncio.gather(running, return_exceptions=True)
     return exporter

@@ -23,13 +23,12 @@ from tests.integration.observability.failures import (
     Manifest,
     deployment,
     ingress,
-    manifest,
-    service,
     shell,
     visited,
 )
 from tests.machines.light.federations import ClusterPair
 from tests.support.cluster import HOLDFAST, Cluster
+from tests.support.objects import manifest, service_manifest
 
 DAY_S = 86400
 CAUSES = {failure.path: failure.cause for failure in failures.FAILURES} | {
@@ -105,7 +104,7 @@ def _users_of_the_database() -> list[Manifest]:
     probe = {"httpGet": {"path": "/up", "port": 8080}, "timeoutSeconds": 9}
     objective = {"selector": {"app": "db"}, "latency": "10s", "percent": "99%", "mode": "Report"}
     return [
-        service("db", "db"),
+        service_manifest("db", "db"),
         ingress("db", "db"),
         manifest(_OURS, "ServiceLevelObjective", "db", spec=objective),
         deployment(
@@ -123,7 +122,7 @@ def _residents_of_the_lost_node() -> list[Manifest]:
         resident["kind"] = kind
         resident["spec"]["template"]["spec"]["nodeSelector"] = {"kubernetes.io/hostname": LOST_NODE}
     del residents[-1]["spec"]["replicas"]
-    return [*residents, service("many", "many"), ingress("many", "many")]
+    return [*residents, service_manifest("many", "many"), ingress("many", "many")]
 
 
 def _writer(disk: Path) -> list[Manifest]:
@@ -232,7 +231,7 @@ def repair(lab: Cluster, directory: Path, disk: Path) -> None:
         manifest("v1", "ConfigMap", "settings", data={"MODE": "fast"}),
         manifest("v1", "Secret", "database", stringData={"password": "example"}),
         manifest("v1", "Secret", "mail", stringData={"pasword": "example"}),
-        *(service(name, "web") for name in ("wrong-port", "wrong-selector", "gone")),
+        *(service_manifest(name, "web") for name in ("wrong-port", "wrong-selector", "gone")),
         _tls_secret("blog", "secure.example", 1),
         namespace=failures.NAMESPACE,
     )

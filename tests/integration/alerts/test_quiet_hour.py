@@ -17,17 +17,10 @@ import pytest
 from holdfast.api.objects import rollouts
 from tests.integration.alerts.faults import apply
 from tests.integration.alerts.inboxes import FIRING, WAIT_S, inboxes
-from tests.integration.observability.failures import (
-    IMAGE,
-    Manifest,
-    deployment,
-    ingress,
-    manifest,
-    service,
-    shell,
-)
+from tests.integration.observability.failures import IMAGE, Manifest, deployment, ingress, shell
 from tests.support.cluster import HOLDFAST, Cluster, cluster
 from tests.support.gateway_clients import GatewayClients
+from tests.support.objects import manifest, service_manifest
 from tests.support.waiting import until
 
 LENGTH_S = 60 * float(os.environ.get("HOLDFAST_QUIET_MINUTES", "60"))
@@ -67,7 +60,7 @@ def release(version: int) -> list[Manifest]:
 
 def companions() -> Iterator[Manifest]:
     for name in SITES:
-        yield from (service(name, name), ingress(name, name))
+        yield from (service_manifest(name, name), ingress(name, name))
     budget = {"maxUnavailable": 1, "selector": {"matchLabels": {"app": "web"}}}
     yield manifest("policy/v1", "PodDisruptionBudget", "web", spec=budget)
     target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "canary"}

@@ -12,41 +12,27 @@ import yaml
 
 from tests.support.cluster import HOLDFAST, Cluster, cluster, node_address
 from tests.support.control_nodes import pid_of
+from tests.support.objects import (
+    DEMO_PROBE,
+    demo_pod_spec,
+    deployment_manifest,
+    documents,
+    ingress_manifest,
+    service_manifest,
+)
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
-WEB = """
-apiVersion: v1
-kind: Service
-metadata: {name: web}
-spec: {selector: {app: web}, ports: [{port: 80, targetPort: 8080}]}
----
-apiVersion: apps/v1
-kind: Deployment
-metadata: {name: web}
-spec:
-  selector: {matchLabels: {app: web}}
-  template:
-    metadata: {labels: {app: web}}
-    spec:
-      terminationGracePeriodSeconds: 1
-      containers:
-        - name: c
-          image: localhost/holdfast-demo:1
-          readinessProbe: {tcpSocket: {port: 8080}, periodSeconds: 1}
-"""
-CRASHING = WEB + """          command: [sh, -c, 'echo "fatal: no database" >&2; exit 3']\n"""
-INGRESS = """
-apiVersion: networking.k8s.io/v1
-kind: Ingress
-metadata: {name: web}
-spec:
-  rules:
-    - host: web.example
-      http:
-        paths: [{path: /, pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}]
-"""
+
+def web(**container: object) -> str:
+    pod = demo_pod_spec("c", readinessProbe=DEMO_PROBE, **container)
+    return documents(service_manifest("web"), deployment_manifest("web", pod))
+
+
+WEB = web()
+CRASHING = web(command=["sh", "-c", 'echo "fatal: no database" >&2; exit 3'])
+INGRESS = documents(ingress_manifest("web", "web.example"))
 REST_PORTS = {"control-2": 6453, "control-3": 6463}
 
 

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import json
-
 import pytest
 
-from tests.support.cluster import Cluster, cluster
+from tests.support.cluster import Cluster, started_cluster
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
 
@@ -45,20 +43,19 @@ spec:
 def rolled_out(lab: Cluster) -> str:
     """Wait for the rollout, and return the color and the password that its container reads."""
     lab.holdfast("rollout", "status", "deployment/web")
-    pods = json.loads(lab.holdfast("get", "pods", "-o", "json"))["items"]
+    pods = lab.items("pods")
     (name,) = (p["metadata"]["name"] for p in pods if "deletionTimestamp" not in p["metadata"])
     script = 'echo "$(cat /settings/color) $PASSWORD"'
     return lab.holdfast("exec", name, "--", "sh", "-c", script).strip()
 
 
 def test_a_change_rolls_out_and_is_undone() -> None:
-    with cluster() as lab:
-        lab.holdfast("up", "--detach")
-        lab.holdfast("apply", "-f", "-", stdin=MANIFESTS % ("red", "one"))
+    with started_cluster() as lab:
+        lab.apply(MANIFESTS % ("red", "one"))
         assert rolled_out(lab) == "red one"
-        lab.holdfast("apply", "-f", "-", stdin=MANIFESTS % ("blue", "two"))
+        lab.apply(MANIFESTS % ("blue", "two"))
         assert rolled_out(lab) == "blue two"
         lab.holdfast("rollout", "undo", "deployment/web", "--to-revision=1")
         assert rolled_out(lab) == "red one"
-        lab.holdfast("apply", "-f", "-", stdin=MANIFESTS % ("blue", "two"))
+        lab.apply(MANIFESTS % ("blue", "two"))
         assert rolled_out(lab) == "blue two"

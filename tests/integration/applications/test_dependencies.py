@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.cluster import cluster
+from tests.support.cluster import started_cluster
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
@@ -56,10 +56,9 @@ def test_pods_start_in_order_and_stop_in_reverse(tmp_path: Path) -> None:
         {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "db"}, "spec": service},
         _workload("StatefulSet", "db", tmp_path, "node-1", ""),
     ]
-    with cluster() as lab:
-        lab.holdfast("up", "--detach", "--nodes", "2")
+    with started_cluster("--nodes", "2") as lab:
         manifests = json.dumps({"apiVersion": "v1", "kind": "List", "items": items})
-        lab.holdfast("apply", "-f", "-", stdin=manifests)
+        lab.apply(manifests)
         for workload in ("statefulset/db", "deployment/api", "deployment/web"):
             lab.holdfast("rollout", "status", workload)
         lab.holdfast("down")

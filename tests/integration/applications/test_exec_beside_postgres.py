@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 from tests.machines.light import public_images
-from tests.support.cluster import HOLDFAST, cluster
+from tests.support.cluster import HOLDFAST, started_cluster
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
@@ -15,8 +15,7 @@ pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
 def test_an_interrupted_script_does_not_crash_postgres():
     image = public_images.archive("postgres:18")
-    with cluster() as lab:
-        lab.holdfast("up", "--detach")
+    with started_cluster() as lab:
         lab.holdfast("image", "import", str(image))
         lab.holdfast("run", "db", "--image=postgres:18", "--env=POSTGRES_PASSWORD=test")
         execute = (HOLDFAST, "exec", "db", "--")

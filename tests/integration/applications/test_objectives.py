@@ -61,9 +61,9 @@ def test_a_histogram_is_counted_exactly() -> None:
 
         lab.holdfast("up", "--detach")
         # The first scrape of a pod that is older than the objective would only be a baseline.
-        lab.holdfast("apply", "-f", "-", stdin=OBJECTIVE)
+        lab.apply(OBJECTIVE)
         until(lambda: status("observedGeneration"), "the objective has a status")
-        lab.holdfast("apply", "-f", "-", stdin=WEB)
+        lab.apply(WEB)
         until(lambda: status("attainment"), "the pod's requests are counted")
         assert (status("requests"), status("badRequests")) == ("1000", "5")
         assert {"web", "99.5%", "200ms", "50%"} <= set(lab.holdfast("get", "slo").split())

@@ -55,21 +55,17 @@ def lab() -> Iterator[Cluster]:
     """Yield a cluster with three control nodes, and two pods under a disruption budget."""
     with cluster() as instance, node_address(instance):
         instance.holdfast("up", "--detach", "--control", "3")
-        instance.holdfast("apply", "-f", "-", stdin=WORKERS)
+        instance.apply(WORKERS)
         instance.holdfast("rollout", "status", "deployment/worker", "--timeout=120s")
         yield instance
 
 
-def items(lab: Cluster, *arguments: str) -> list[Any]:
-    return list(json.loads(lab.holdfast("get", *arguments, "-o", "json"))["items"])
-
-
 def status_of(lab: Cluster, name: str) -> Any:
-    return json.loads(lab.holdfast("get", "operation", name, "-o", "json"))["status"]
+    return lab.get("operation", name)["status"]
 
 
 def lines_by_pod(lab: Cluster, path: str) -> dict[str, list[str]]:
-    names = [pod["metadata"]["name"] for pod in items(lab, "pods")]
+    names = [pod["metadata"]["name"] for pod in lab.items("pods")]
     return {name: lab.holdfast("exec", name, "--", "cat", path).split() for name in names}
 
 
@@ -99,7 +95,7 @@ def test_cancelling_hangs_up_the_command(lab: Cluster) -> None:
 
 
 def listings(lab: Cluster) -> list[str]:
-    names = [pod["metadata"]["name"] for pod in items(lab, "pods")]
+    names = [pod["metadata"]["name"] for pod in lab.items("pods")]
     return [lab.holdfast("exec", name, "--", "ls", "/data") for name in names]
 
 
@@ -110,7 +106,7 @@ def test_signals_and_restarts_are_graceful_and_within_the_budget(lab: Cluster) -
     assert first["completionTime"] <= second["startTime"]
     expected = ["start", "hup", "prestop", "term", "start"]
     until(lambda: [*lines_by_pod(lab, "/data/log").values()] == [expected] * 2, "both restarted")
-    for pod in items(lab, "pods"):
+    for pod in lab.items("pods"):
         (container,) = pod["status"]["containerStatuses"]
         assert (container["restartCount"], container["ready"]) == (1, True)
         assert container["lastState"]["terminated"]["reason"] == "RestartedByOperation"
@@ -137,21 +133,19 @@ def test_no_operation_runs_twice_while_agents_and_leaders_are_killed(lab: Cluste
         until(lambda: bool(lab.pids("holdfast.node")), "the agent runs")
         victims = {"leader": pid_of(lab, leader(lab)), "agent": lab.pids("holdfast.node")[0]}
         manifests = map(marking_operation, range(turn, OPERATIONS, ROUNDS))
-        lab.holdfast("apply", "-f", "-", stdin="\n---\n".join(manifests))
+        lab.apply(*manifests)
         time.sleep(0.5 + turn * 0.4)  # Each round hits another stage. Every outcome is allowed.
         for role in (("leader",), ("agent",), ("leader", "agent"))[turn % 3]:
             os.kill(victims[role], signal.SIGKILL)
             kills[role] += 1
         until(lambda: all_finished(lab), "the Operations have finished")
         if not kills["agent"]:  # The agent knows every result, so the next leader learns it.
-            assert not any(item["status"].get("unknown") for item in items(lab, "operations"))
-    lab.holdfast(
-        "apply", "-f", "-", stdin="\n---\n".join(map(marking_operation, range(OPERATIONS)))
-    )
+            assert not any(item["status"].get("unknown") for item in lab.items("operations"))
+    lab.apply("\n---\n".join(map(marking_operation, range(OPERATIONS))))
     marks = {pod: Counter(lines) for pod, lines in lines_by_pod(lab, "/data/marks").items()}
     outcomes = Counter(
         (pod["result"], marks[pod["name"]][operation["metadata"]["name"]])
-        for operation in items(lab, "operations", "-l", "test=kills")
+        for operation in lab.items("operations", "-l", "test=kills")
         for pod in operation["status"]["pods"]
     )
     elapsed_s = time.monotonic() - began
@@ -162,4 +156,4 @@ def test_no_operation_runs_twice_while_agents_and_leaders_are_killed(lab: Cluste
 
 
 def all_finished(lab: Cluster) -> bool:
-    return all("completionTime" in item["status"] for item in items(lab, "operations"))
+    return all("completionTime" in item["status"] for item in lab.items("operations"))

@@ -73,13 +73,13 @@ def application(
 def test_a_release_that_fails_a_tenth_of_its_requests_is_rolled_back(lab: Cluster) -> None:
     # One long step at the default's first share, so that a slow machine gives the same result.
     annotations = {rollouts.CANARY_STEPS: "5%:10m"}
-    lab.holdfast("apply", "-f", "-", stdin=application("shop", annotations))
+    lab.apply(application("shop", annotations))
     clients = GatewayClients(lab)
     until(lambda: clients.get("shop") == 200, "the first release to be served", WAIT_S)
     bad = application("shop", annotations, 1, "500 Internal Server Error")
     assert "its canary steps are 5 % for 10m" in lab.holdfast("plan", "-f", "-", stdin=bad)
     with clients.load([("shop", 37), ("shop", 41), ("shop", 43), ("shop", 47)]):
-        lab.holdfast("apply", "-f", "-", stdin=bad)
+        lab.apply(bad)
         started_at = time.monotonic()
         output = lab.refused("rollout", "status", "deployment/shop", f"--timeout={WAIT_S}s")
         seconds = time.monotonic() - started_at
@@ -91,7 +91,7 @@ def test_a_release_that_fails_a_tenth_of_its_requests_is_rolled_back(lab: Cluste
     assert "canary step 1 of 1" in output
     assert "% errors, against 0 % before" in output.splitlines()[-1]
     assert failed_share < 0.01
-    assert "unchanged" in lab.holdfast("apply", "-f", "-", stdin=bad).splitlines()[0]
+    assert "unchanged" in lab.apply(bad).splitlines()[0]
     for command in (("rollout", "history"), ("get",), ("describe",)):
         assert "rolled back" in lab.holdfast(*command, "deployment/shop")
     assert "rollout retry" in lab.attempt(HOLDFAST, "why", "deployment/shop").stdout
@@ -117,7 +117,7 @@ def test_fifty_good_releases_are_never_rolled_back(lab: Cluster) -> None:
             application(name, annotations, version, "500 Error" if name == names[0] else "200 OK")
             for name in names
         ]
-        lab.holdfast("apply", "-f", "-", stdin="".join(manifests))
+        lab.apply("".join(manifests))
         lab.holdfast("rollout", "status", "deployment", *names, f"--timeout={WAIT_S}s")
 
     release(0)

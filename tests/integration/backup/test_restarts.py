@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.support.cluster import cluster
+from tests.support.cluster import cluster, started_cluster
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
 HOLLOW = ("--runtime", "hollow", "--nodes", "1")
@@ -46,8 +46,7 @@ def test_a_restore_never_runs_beside_the_old_control_nodes(tmp_path: Path) -> No
 
 
 def test_changes_to_the_admin_kubeconfig_survive_a_restart() -> None:
-    with cluster() as lab:
-        lab.holdfast("up", "--detach", *HOLLOW)
+    with started_cluster(*HOLLOW) as lab:
         lab.holdfast("config", "set-context", "--current", "--namespace=shop")
         lab.holdfast("down")
         path = lab.data_dir / "admin.kubeconfig"

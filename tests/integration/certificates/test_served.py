@@ -75,7 +75,7 @@ class FederatedLab:
 
 def apply(member: MemberHost, kind: str, tree: Tree, api_version: str = "v1") -> None:
     document = json.dumps({"apiVersion": api_version, "kind": kind} | tree)
-    member.holdfast("apply", "-f", "-", stdin=document)
+    member.apply(document)
 
 
 def apply_ingress(member: MemberHost, name: str, *hosts: str, shared_with: str = "") -> None:

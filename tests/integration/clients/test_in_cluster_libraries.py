@@ -60,8 +60,8 @@ def _pod() -> str:
 
 @pytest.fixture(scope="module")
 def local_cluster(one_node: Cluster) -> Cluster:
-    one_node.holdfast("apply", "-f", "-", stdin=BINDING)
-    one_node.holdfast("apply", "-f", "-", stdin=_pod())
+    one_node.apply(BINDING)
+    one_node.apply(_pod())
     one_node.holdfast("wait", "pod/inside", "--for=condition=Ready", "--timeout=90s")
     return one_node
 

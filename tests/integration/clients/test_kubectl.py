@@ -17,7 +17,7 @@ from typing import NamedTuple
 import pytest
 
 from tests.clients import kubectl
-from tests.support.cluster import Cluster, cluster
+from tests.support.cluster import Cluster, started_cluster
 from tests.support.waiting import until
 
 HERE = Path(__file__).parent
@@ -55,8 +55,7 @@ SECTIONS = _parse_sections()
 
 @pytest.fixture(scope="module")
 def local_cluster() -> Iterator[Cluster]:
-    with cluster() as lab:
-        lab.holdfast("up", "--detach")
+    with started_cluster() as lab:
         yield lab
 
 

@@ -21,7 +21,7 @@ from tests.machines.bridges import Bridge
 from tests.machines.claims import claim
 from tests.machines.light.programs import Program
 from tests.machines.namespaces import Namespace
-from tests.support.cluster import HOLDFAST, Cluster, cluster
+from tests.support.cluster import HOLDFAST, Cluster, started_cluster
 from tests.support.control_nodes import pid_of
 from tests.support.waiting import until
 
@@ -57,8 +57,7 @@ def endpoints(cluster: Cluster) -> set[str]:
 
 
 def test_kubeconfig_from_up_works_after_losing_the_first_control_node() -> None:
-    with cluster() as lab:
-        lab.holdfast("up", "--detach", "--control", "3", "--runtime", "hollow", "--nodes", "1")
+    with started_cluster("--control", "3", "--runtime", "hollow", "--nodes", "1") as lab:
         until(lambda: is_ready(lab), "the kubeconfig's server answers at first")
         first = pid_of(lab, "control-1")
         os.kill(first, signal.SIGSTOP)

@@ -9,24 +9,13 @@ import pytest
 
 from tests.machines.light.examples import run_example
 from tests.support.cluster import Cluster
+from tests.support.objects import demo_pod_spec, deployment_manifest
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
 
-BUSY = """apiVersion: apps/v1
-kind: Deployment
-metadata: {name: busy}
-spec:
-  selector: {matchLabels: {app: busy}}
-  template:
-    metadata: {labels: {app: busy}}
-    spec:
-      terminationGracePeriodSeconds: 1
-      containers:
-      - name: main
-        image: localhost/holdfast-demo:1
-        resources: {requests: {cpu: 20m}}
----
+BUSY = deployment_manifest("busy", demo_pod_spec(resources={"requests": {"cpu": "20m"}}))
+BUSY_AUTOSCALER = """
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
 metadata: {name: busy}
@@ -52,17 +41,6 @@ spec:
     - |
       mkdir /exposed && echo 'jobs{queue="mails"} 0' > /exposed/metrics
       exec httpd -f -p 9100 -h /exposed
----
-apiVersion: apps/v1
-kind: Deployment
-metadata: {name: worker}
-spec:
-  selector: {matchLabels: {app: worker}}
-  template:
-    metadata: {labels: {app: worker}}
-    spec:
-      terminationGracePeriodSeconds: 1
-      containers: [{name: main, image: "localhost/holdfast-demo:1"}]
 ---
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
@@ -100,7 +78,7 @@ def wait_for_single_pod(lab: Cluster, app: str) -> str:
 
 def check_cpu_scaling(cluster: Cluster) -> None:
     """Check that a busy loop scales a Deployment to its maximum, and back to one pod afterwards."""
-    cluster.holdfast("apply", "-f", "-", stdin=BUSY)
+    cluster.apply(BUSY, BUSY_AUTOSCALER)
     cluster.holdfast("rollout", "status", "deployment/busy")
     until(lambda: "cpu: 0%/60%" in cluster.holdfast("get", "hpa", "busy"), "metrics of an idle pod")
     pod = wait_for_single_pod(cluster, "busy")
@@ -112,7 +90,7 @@ def check_cpu_scaling(cluster: Cluster) -> None:
 
 def check_queue_scaling(cluster: Cluster) -> None:
     """Check that a queue's length scales workers up from zero and back to zero."""
-    cluster.holdfast("apply", "-f", "-", stdin=QUEUE)
+    cluster.apply(deployment_manifest("worker", demo_pod_spec()), QUEUE)
     cluster.holdfast("wait", "pod/queue", "--for=condition=Ready", "--timeout=90s")
     until(lambda: replicas(cluster, "worker", "spec.replicas") == 0, "no workers")
     for jobs, workers in ((35, 4), (0, 0)):

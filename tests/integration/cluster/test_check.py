@@ -22,7 +22,7 @@ import pytest
 
 from holdfast.api import kubeconfig
 from holdfast.control.access.ca import CertificateLifetimes, open_ca
-from tests.support.cluster import HOLDFAST, Cluster, cluster
+from tests.support.cluster import HOLDFAST, Cluster, started_cluster
 from tests.support.waiting import UNTIL_S, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
@@ -32,8 +32,7 @@ DAY_S = 86400.0
 
 @pytest.fixture(scope="module")
 def local_cluster() -> Iterator[Cluster]:
-    with cluster() as lab:
-        lab.holdfast("up", "--detach")
+    with started_cluster() as lab:
         yield lab
 
 

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from tests.machines.light import examples
-from tests.support.cluster import HOLDFAST, Cluster, cluster
+from tests.support.cluster import HOLDFAST, Cluster, started_cluster
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
@@ -23,8 +23,7 @@ WAIT_FOR_ROLLOUT = ("rollout", "status", "deployment/database", "--timeout=60s")
 
 
 def test_database_lifecycle() -> None:
-    with cluster() as lab:
-        lab.holdfast("up", "--detach", "--nodes", "2")
+    with started_cluster("--nodes", "2") as lab:
         examples.import_images(lab, "postgres:18")
         _check_data_survives_pod_deletion(lab)
         _check_data_survives_drain(lab)
@@ -98,7 +97,7 @@ def _check_claim_expansion_and_deletion(cluster: Cluster) -> None:
     cluster.holdfast("delete", "pvc", "database", "--wait=false")
     assert "Terminating" in cluster.holdfast("get", "pvc", "database"), "a pod still uses the claim"
     cluster.holdfast("delete", "deployment", "database")
-    until(lambda: not json.loads(cluster.holdfast("get", "pv", "-o", "json"))["items"], "no volume")
+    until(lambda: not cluster.items("pv"), "no volume")
     assert volume_directories(cluster)
     cluster.holdfast("volume", "discard", "--all", "--yes")
     assert not volume_directories(cluster)

@@ -8,7 +8,6 @@ Hollow nodes simulate their containers, as in Kubemark.
 from __future__ import annotations
 
 import asyncio
-import json
 import os
 import shutil
 import signal
@@ -18,7 +17,7 @@ from pathlib import Path
 import pytest
 
 from tests.control.dashboard.browser import PageSocket, browser_at
-from tests.support.cluster import HOLDFAST, Cluster, cluster
+from tests.support.cluster import HOLDFAST, Cluster, cluster, started_cluster
 from tests.support.control_nodes import (
     HOLLOW,
     WEB,
@@ -42,7 +41,7 @@ def local_cluster() -> Iterator[Cluster]:
     with cluster() as lab:
         output = lab.holdfast("up", "--detach", "--control", "3", *HOLLOW)
         assert all(f"control-{number} votes" in output for number in (1, 2, 3))
-        lab.holdfast("apply", "-f", "-", stdin=WEB)
+        lab.apply(WEB)
         lab.holdfast("rollout", "status", "deployment/web", "--timeout=90s")
         yield lab
 
@@ -64,7 +63,7 @@ def test_killing_the_leader_loses_no_acknowledged_write(local_cluster: Cluster) 
     assert leader(local_cluster)
     until(lambda: len(local_cluster.pids("holdfast.control")) == 3, "the killed leader restarts")
     assert untouched(before, pods(local_cluster))
-    nodes = json.loads(local_cluster.holdfast("get", "nodes", "-o", "json"))["items"]
+    nodes = local_cluster.items("nodes")
     assert not [node for node in nodes if node["spec"].get("taints")], "a node was marked as lost"
 
 
@@ -155,11 +154,10 @@ async def create_and_see(page: PageSocket, table: int, total: int) -> None:
 
 def test_cluster_grows_shrinks_and_is_recovered() -> None:
     """Start one control node, grow to three, remove the leader, and recover from one node."""
-    with cluster() as local_cluster:
-        local_cluster.holdfast("up", "--detach", *HOLLOW)
+    with started_cluster(*HOLLOW) as local_cluster:
         assert list(roles(local_cluster).values()) == ["leader"]
         assert "--join hf1." in local_cluster.holdfast("member", "add")
-        local_cluster.holdfast("apply", "-f", "-", stdin=WEB)
+        local_cluster.apply(WEB)
         local_cluster.holdfast("rollout", "status", "deployment/web", "--timeout=90s")
         before = pods(local_cluster)
         local_cluster.holdfast("down")

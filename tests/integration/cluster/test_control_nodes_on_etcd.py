@@ -59,7 +59,7 @@ def local_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]
     with cluster() as new_cluster, etcd(new_cluster, tmp_path_factory.mktemp("etcd")) as store:
         output = new_cluster.holdfast("up", "--detach", "--control", "3", "--store", store, *HOLLOW)
         assert "control-1 runs" in output
-        new_cluster.holdfast("apply", "-f", "-", stdin=WEB)
+        new_cluster.apply(WEB)
         new_cluster.holdfast("rollout", "status", "deployment/web", "--timeout=60s")
         yield new_cluster
 

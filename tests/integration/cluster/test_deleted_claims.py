@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import re
 import shlex
 from pathlib import Path
@@ -69,7 +68,7 @@ def test_a_deleted_claim_and_a_deleted_namespace_get_their_data_back(
         return lab.attempt(HOLDFAST, "-n", NAMESPACE, *read).stdout == "42\n"
 
     def volumes() -> list[str]:
-        items = json.loads(lab.holdfast("get", "pv", "-o", "json"))["items"]
+        items = lab.items("pv")
         return [each for each in items if each["spec"]["claimRef"]["namespace"] == NAMESPACE]
 
     lab.holdfast("create", "namespace", NAMESPACE)

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.cli.cluster import settings
-from tests.support.cluster import cluster
+from tests.support.cluster import cluster, started_cluster
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
@@ -48,14 +48,13 @@ def test_pods_stop_gracefully_and_one_time_pods_do_not_run_again(tmp_path: Path)
     def status(name: str, path: str = "") -> str:
         return lab.holdfast("get", f"pod/{name}", "-o", f"jsonpath={{.status{path}}}").strip()
 
-    with cluster() as lab:
-        lab.holdfast("up", "--detach")
+    with started_cluster() as lab:
         for name, script, policy in (
             ("server", "sleep 999 & wait", "Always"),
             ("once", "sleep 999 & wait", "Never"),
             ("done", "echo result; exit 3", "Never"),
         ):
-            lab.holdfast("apply", "-f", "-", stdin=_pod(name, tmp_path, script, policy))
+            lab.apply(_pod(name, tmp_path, script, policy))
         until(
             lambda: log("server") and log("once") and status("done", ".phase") == "Failed",
             "all three pods have started",

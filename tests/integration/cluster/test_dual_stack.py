@@ -7,7 +7,7 @@ from functools import partial
 
 import pytest
 
-from tests.support.cluster import HOLDFAST, Cluster, cluster
+from tests.support.cluster import HOLDFAST, Cluster, started_cluster
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
@@ -47,9 +47,8 @@ def server_answers(cluster: Cluster, address: str) -> bool:
 
 
 def test_pod_reaches_a_service_over_both_families_and_down_leaves_nothing() -> None:
-    with cluster() as lab:
-        lab.holdfast("up", "--detach", *RANGES)
-        lab.holdfast("apply", "-f", "-", stdin=MANIFEST)
+    with started_cluster(*RANGES) as lab:
+        lab.apply(MANIFEST)
         lab.holdfast(
             "wait", "pod/server", "pod/client", "--for=condition=Ready", f"--timeout={WAIT_S}s"
         )

@@ -5,7 +5,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import signal
 import subprocess
@@ -34,9 +33,7 @@ def local_cluster() -> Iterator[Cluster]:
 
 
 def pods(local_cluster: Cluster) -> list[dict[str, Any]]:
-    items: list[dict[str, Any]] = json.loads(
-        local_cluster.holdfast("get", "pods", "-l", "app=web", "-o", "json")
-    )["items"]
+    items: list[dict[str, Any]] = local_cluster.items("pods", "-l", "app=web")
     return items
 
 
@@ -126,7 +123,7 @@ def test_an_ingress_survives_a_killed_gateway_agent_and_a_paused_control_node(
     """The fixture checks afterwards that `down` has stopped HAProxy."""
     assert not local_cluster.pids("holdfast.gateway")
     assert not haproxy_pids(local_cluster.data_dir)
-    local_cluster.holdfast("apply", "-f", "-", stdin=_INGRESS)
+    local_cluster.apply(_INGRESS)
     service = ("--namespace=kube-system", "service/holdfast-ingress")
     local_cluster.holdfast("wait", "--for=create", "--timeout=60s", *service)
     cluster_ip = local_cluster.holdfast("get", *service, "-o", "jsonpath={.spec.clusterIP}")

@@ -68,7 +68,7 @@ def _archive(path: Path, name: str) -> str:
 def _create(local_cluster: Cluster, name: str, image: str, node: str = "node-1") -> None:
     spec = {"nodeName": node, "containers": [{"name": "c", "image": image}]}
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
-    local_cluster.holdfast("apply", "-f", "-", stdin=json.dumps(pod))
+    local_cluster.apply(pod)
 
 
 def _image_id(local_cluster: Cluster, name: str) -> str:
@@ -112,7 +112,7 @@ def test_pruning_keeps_the_imports_that_are_needed(local_cluster: Cluster, tmp_p
     local_cluster.holdfast("create", "deployment", "shop", f"--image={previous}", "--replicas=0")
     local_cluster.holdfast("rollout", "status", "deployment/shop")
     local_cluster.holdfast("set", "image", "deployment/shop", f"*={current}")
-    local_cluster.holdfast("apply", "-f", "-", stdin=CUSTOM_RESOURCE.replace("IMAGE", custom))
+    local_cluster.apply(CUSTOM_RESOURCE.replace("IMAGE", custom))
 
     def removed(*flags: str) -> set[str]:
         output = local_cluster.holdfast(*image, "prune", *flags)

@@ -44,7 +44,7 @@ print(opener.open(request, timeout=60).status)
 
 def test_pod_reaches_the_api_with_its_in_cluster_configuration(one_node: Cluster) -> None:
     """No test image contains a client, so the host's Python runs in the pod's network namespace."""
-    one_node.holdfast("apply", "-f", "-", stdin=POD)
+    one_node.apply(POD)
     one_node.holdfast("wait", "pod/inside", "--for=condition=Ready", "--timeout=60s")
 
     def exec_in_pod(script: str) -> str:

@@ -18,7 +18,7 @@ import psutil
 import pytest
 
 from holdfast.control.features.networkpolicy.proxies import LIMIT_S
-from tests.support.cluster import HOLDFAST, Cluster, cluster
+from tests.support.cluster import HOLDFAST, Cluster, started_cluster
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
@@ -112,8 +112,7 @@ def first_outcome(lab: Cluster, pod: str) -> str:
 
 @pytest.fixture
 def lab() -> Iterator[Cluster]:
-    with cluster() as lab:
-        lab.holdfast("up", "--detach", "--nodes", "2")
+    with started_cluster("--nodes", "2") as lab:
         yield lab
         # The host is not a node, only the gateway for the nodes' network namespaces.
         assert "holdfast-policy" not in lab.run("nft", "list", "tables"), "policy table on the host"
@@ -121,7 +120,7 @@ def lab() -> Iterator[Cluster]:
 
 def start_server(lab: Cluster) -> str:
     """Create the policies and the server, and return its address once its probe has passed."""
-    lab.holdfast("apply", "-f", "-", stdin=MANIFEST)
+    lab.apply(MANIFEST)
     lab.holdfast("wait", "--for=condition=Ready", "pod/server", f"--timeout={WAIT_S}s")
     return lab.holdfast("get", "pod/server", "-o", "jsonpath={.status.podIP}").strip()
 
@@ -129,7 +128,7 @@ def start_server(lab: Cluster) -> str:
 def start_clients(lab: Cluster, clients: dict[str, tuple[str, str]], address: str) -> None:
     """Create pods, given the role and the node of each by its name."""
     pods = [client_pod(name, role, node, address) for name, (role, node) in clients.items()]
-    lab.holdfast("apply", "-f", "-", stdin="\n---\n".join(pods))
+    lab.apply(*pods)
 
 
 def test_policies_are_enforced_from_the_first_packet_and_across_a_restart(lab: Cluster) -> None:

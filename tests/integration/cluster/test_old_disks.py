@@ -17,7 +17,7 @@ import pytest
 from holdfast.api import kubeconfig
 from holdfast.api.client import Client
 from holdfast.api.errors import ApiError
-from tests.support.cluster import HOLDFAST, Cluster, cluster
+from tests.support.cluster import HOLDFAST, Cluster, started_cluster
 from tests.support.control_nodes import leader, pid_of, wait_until_caught_up
 from tests.support.waiting import until
 
@@ -87,12 +87,11 @@ def watch_as_user(lab: Cluster, revision: int) -> None:
 
 
 def test_nodes_follow_the_only_control_node_back_in_time(tmp_path: Path) -> None:
-    with cluster() as lab:
-        lab.holdfast("up", "--detach", "--nodes", "2")
+    with started_cluster("--nodes", "2") as lab:
         take_snapshot(lab, "control-1", tmp_path)
         for node in ("node-1", "node-2"):  # Each node sees a change that will be lost.
             lab.holdfast("label", "node", node, "lost=true")
-        lab.holdfast("apply", "-f", "-", stdin=STATEFUL_SET % "node-2")
+        lab.apply(STATEFUL_SET % "node-2")
         lab.holdfast("rollout", "status", "statefulset/db", "--timeout=90s")
         forgotten = pod_field(lab, ".metadata.uid")
         agents = lab.pids("holdfast.node")
@@ -102,7 +101,7 @@ def test_nodes_follow_the_only_control_node_back_in_time(tmp_path: Path) -> None
             with frozen(pid_of(lab, "control-1"), then=signal.SIGKILL):
                 put_back(lab, "control-1", tmp_path)
             until(lambda: "node-2 may still" in notice(lab).get("cause", ""), "it is reported")
-            lab.holdfast("apply", "-f", "-", stdin=STATEFUL_SET % "node-1")
+            lab.apply(STATEFUL_SET % "node-1")
             until(lambda: "has forgotten" in pod_field(lab, ".status"), "the new pod waits")
             assert lab.processes_of(forgotten, b"3600")
             assert not lab.processes_of(pod_field(lab, ".metadata.uid"), b"3600")
@@ -118,8 +117,7 @@ def test_nodes_follow_the_only_control_node_back_in_time(tmp_path: Path) -> None
 
 
 def test_a_restarted_agent_is_still_a_witness(tmp_path: Path) -> None:
-    with cluster() as lab:
-        lab.holdfast("up", "--detach")
+    with started_cluster() as lab:
         take_snapshot(lab, "control-1", tmp_path)
         revision = "--output=jsonpath={.metadata.resourceVersion}"
         lost = int(lab.holdfast("create", "configmap", "lost", revision))
@@ -132,8 +130,7 @@ def test_a_restarted_agent_is_still_a_witness(tmp_path: Path) -> None:
 
 
 def test_three_members_from_different_moments_agree_again(tmp_path: Path) -> None:
-    with cluster() as lab:
-        lab.holdfast("up", "--detach", "--control", "3", "--runtime", "hollow", "--nodes", "1")
+    with started_cluster("--control", "3", "--runtime", "hollow", "--nodes", "1") as lab:
         with pytest.raises(ApiError, match="no part of this cluster's history"):
             watch_as_user(lab, 1 << 52)
         ahead = leader(lab)

@@ -6,7 +6,6 @@
 from __future__ import annotations
 
 import contextlib
-import json
 import os
 import signal
 from collections import Counter
@@ -20,7 +19,7 @@ from holdfast.cli.cluster import network
 from holdfast.cli.cluster.settings import LocalClusterSettings
 from tests.machines.light.services import wait_for_backends
 from tests.machines.namespaces import ROOT, Namespace
-from tests.support.cluster import Cluster, cluster
+from tests.support.cluster import Cluster, started_cluster
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
@@ -28,8 +27,7 @@ pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
 
 @pytest.fixture(scope="module")
 def local_cluster() -> Iterator[Cluster]:
-    with cluster() as new_cluster:
-        new_cluster.holdfast("up", "--detach", "--nodes", "3")
+    with started_cluster("--nodes", "3") as new_cluster:
         new_cluster.holdfast("apply", "-f", str(ROOT / "examples/web.yaml"))
         new_cluster.holdfast("rollout", "status", "deployment/web", "--timeout=60s")
         yield new_cluster
@@ -37,9 +35,7 @@ def local_cluster() -> Iterator[Cluster]:
 
 def pods(local_cluster: Cluster) -> list[dict[str, Any]]:
     """Return the replicas, without those that were replaced and are still terminating."""
-    items: list[dict[str, Any]] = json.loads(
-        local_cluster.holdfast("get", "pods", "-l", "app=web", "-o", "json")
-    )["items"]
+    items: list[dict[str, Any]] = local_cluster.items("pods", "-l", "app=web")
     return [pod for pod in items if not pod["metadata"].get("deletionTimestamp")]
 
 
@@ -198,9 +194,7 @@ spec:
 def test_paused_agent_affects_no_pod_or_traffic(local_cluster: Cluster) -> None:
     def running() -> set[str]:
         """Return the container IDs of the ready pods from STATEFUL_WORKLOADS."""
-        pods = json.loads(local_cluster.holdfast("get", "pods", "-l", "precious", "-o", "json"))[
-            "items"
-        ]
+        pods = local_cluster.items("pods", "-l", "precious")
         return {
             pod["status"]["containerStatuses"][0]["containerID"]
             for pod in pods
@@ -213,7 +207,7 @@ def test_paused_agent_affects_no_pod_or_traffic(local_cluster: Cluster) -> None:
             "get", "node/node-2", "-o", "jsonpath={.spec.taints}"
         )
 
-    local_cluster.holdfast("apply", "-f", "-", stdin=STATEFUL_WORKLOADS)
+    local_cluster.apply(STATEFUL_WORKLOADS)
     local_cluster.holdfast("rollout", "status", "statefulset/db", "--timeout=60s")
     until(lambda: len(running()) == 2, "both pods to be ready")
     before = running()
@@ -261,7 +255,7 @@ def test_a_self_fencing_pod_has_stopped_before_it_is_replaced(local_cluster: Clu
             "get", "pods", "-l", "app=fenced", "-o", f"jsonpath={{.items[*].{field}}}"
         )
 
-    local_cluster.holdfast("apply", "-f", "-", stdin=FENCED)
+    local_cluster.apply(FENCED)
     local_cluster.holdfast("rollout", "status", "statefulset/fenced", "--timeout=60s")
     uid, node = pod_field("metadata.uid"), pod_field("spec.nodeName")
     until(lambda: local_cluster.processes_of(uid, b"3600"), "the pod's process")

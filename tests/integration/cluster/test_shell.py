@@ -75,7 +75,7 @@ def local_cluster(one_node: Cluster, tmp_path_factory: pytest.TempPathFactory) -
     archive.write_bytes(bash_image())
     socket = next(one_node.data_dir.glob("nodes/*/containerd/containerd.sock"))
     one_node.run("ctr", "-a", str(socket), "-n", "k8s.io", "images", "import", str(archive))
-    one_node.holdfast("apply", "-f", "-", stdin=POD)
+    one_node.apply(POD)
     one_node.holdfast("wait", "pod/one", "--for=condition=Ready", "--timeout=90s")
     return one_node
 

@@ -12,7 +12,7 @@ import pytest
 
 from tests.machines.light.services import wait_for_backends
 from tests.machines.namespaces import ROOT
-from tests.support.cluster import assert_no_network, cluster
+from tests.support.cluster import assert_no_network, cluster, started_cluster
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
 
@@ -75,8 +75,7 @@ time.sleep(600)
 
 
 def test_a_corrupt_data_directory() -> None:
-    with cluster() as lab:
-        lab.holdfast("up", "--detach", "--runtime", "hollow")
+    with started_cluster("--runtime", "hollow") as lab:
         lab.holdfast("down")
         database = lab.data_dir / "control" / "store.db"
         for path in database.parent.glob("store.db*"):

@@ -66,7 +66,7 @@ def why(cluster: Cluster, pod: str, *parts: str, flags: tuple[str, ...] = ()) ->
 
 
 def test_why_names_the_cause(one_node: Cluster) -> None:
-    one_node.holdfast("apply", "-f", "-", stdin=OBJECTS)
+    one_node.apply(OBJECTS)
     why(one_node, "crash", "| fatal: DATABASE_URL is not set", "container c ended with exit code 3")
     hidden = why(one_node, "crash", "you may not read it", flags=("--as=no-logs",))
     assert "DATABASE_URL" not in hidden

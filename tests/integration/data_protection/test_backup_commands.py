@@ -55,19 +55,15 @@ def lab(shared: HollowCluster, tmp_path: Path) -> Iterator[HollowCluster]:
     shared.run("delete", "backups,backupschedules", "--all")
 
 
-def items(lab: HollowCluster, resource: str) -> list[Any]:
-    return list(json.loads(lab.run("get", resource, "-o", "json"))["items"])
-
-
 def test_backups_are_found_again_but_only_with_the_password(
     lab: HollowCluster, tmp_path: Path
 ) -> None:
     lab.run("backup", "create", "first")
     lab.run("backup", "repository", "remove", "main")
-    until(lambda: not items(lab, "backups"), "the Backup object is removed", WAIT_S)
+    until(lambda: not lab.items("backups"), "the Backup object is removed", WAIT_S)
     (tmp_path / "password").write_text("wrong")
     assert "the password does not open" in lab.refused(*addition(tmp_path))
-    assert not items(lab, "backuprepositories")
+    assert not lab.items("backuprepositories")
     assert "backup-repository" not in lab.run("get", "secrets", "-A")
     (tmp_path / "password").write_text("right")
     assert "with 1 backup" in lab.run(*addition(tmp_path), "--read-only")
@@ -124,7 +120,7 @@ def test_a_team_has_a_schedule_of_its_own(lab: HollowCluster, tmp_path: Path) ->
     assert "removed" in bob.run(*show, "--remove")
     bob.run(*daily)
     lab.run("delete", "namespace", "shop")
-    until(lambda: not items(lab, "backupschedules"), "the schedule is deleted", WAIT_S)
+    until(lambda: not lab.items("backupschedules"), "the schedule is deleted", WAIT_S)
 
 
 def test_the_copy_of_a_site_never_gets_the_hosts_of_its_original(lab: HollowCluster) -> None:
@@ -138,7 +134,7 @@ def test_the_copy_of_a_site_never_gets_the_hosts_of_its_original(lab: HollowClus
     assert "blog:2" in staging.run("get", "deployment/blog", "-oyaml")
     sites.attempt("app", "copy", "sites-staging", "-a", "blog", "--host=try.test", "--timeout=1s")
     assert "edit" not in staging.attempt(*deploy, "--image=blog:3", "--host=blog.test").err
-    (ingress,) = items(staging, "ingresses")
+    (ingress,) = staging.items("ingresses")
     assert [rule["host"] for rule in ingress["spec"]["rules"]] == ["try.test"]
     assert ingress["spec"]["tls"] == [{"hosts": ["try.test"], "secretName": "blog-tls"}]
     assert "is not a copy" in staging.refused("app", "copy", "sites")
@@ -147,11 +143,11 @@ def test_the_copy_of_a_site_never_gets_the_hosts_of_its_original(lab: HollowClus
 
 def test_a_schedule_takes_and_expires_backups(lab: HollowCluster, tmp_path: Path) -> None:
     lab.run("backup", "schedule", "often", "--cron=@every 1s", "--keep=1", "-n", "default")
-    until(lambda: bool(items(lab, "backups")), "a backup is created", WAIT_S)
-    first = items(lab, "backups")[0]["metadata"]["name"]
+    until(lambda: bool(lab.items("backups")), "a backup is created", WAIT_S)
+    first = lab.items("backups")[0]["metadata"]["name"]
     until(lambda: first not in lab.run("get", "backups"), "it has expired", WAIT_S)
     lab.run("backup", "schedule", "often", "--cron=@yearly", "--keep=1", "--replace")
-    until(lambda: len(items(lab, "backups")) == 1, "only the newest is left", WAIT_S)
+    until(lambda: len(lab.items("backups")) == 1, "only the newest is left", WAIT_S)
     assert len(list(tmp_path.glob("repository/objects/snapshots/*"))) >= 2
     assert "its newest good backup is often-" in lab.run("why", "backupschedule/often")
 
@@ -211,7 +207,7 @@ def test_a_vanished_repository_is_not_replaced_by_an_empty_one(
 
 
 def test_a_claim_that_cannot_be_read_fails_the_backup_unless_excluded(lab: HollowCluster) -> None:
-    tenant, node = lab.inside("claims"), items(lab, "nodes")[0]["metadata"]["name"]
+    tenant, node = lab.inside("claims"), lab.items("nodes")[0]["metadata"]["name"]
     for name, place in (("hollow", node), ("lost", "gone")):
         tenant.run("apply", "-f", "-", stdin=CLAIM.format(name=name, node=place))
         tenant.eventually("Bound", "get", "pvc", name)
@@ -222,7 +218,7 @@ def test_a_claim_that_cannot_be_read_fails_the_backup_unless_excluded(lab: Hollo
     spec = {"repository": "main", "namespaces": ["claims"], "retrySeconds": 1}
     backup = {"apiVersion": "holdfast.dev/v1", "kind": "Backup", "metadata": {"name": "lost"}}
     tenant.run("annotate", "pvc/hollow", "holdfast.dev/backup=false")
-    lab.run("apply", "-f", "-", stdin=json.dumps(backup | {"spec": spec}))
+    lab.apply(backup | {"spec": spec})
     lab.run("wait", "backup/lost", "--for=condition=Failed", f"--timeout={WAIT_S}s")
     assert "cannot save claim claims/lost" in lab.run("describe", "backup/lost")
     assert "0 claims" in tenant.run(*create)
@@ -252,7 +248,7 @@ def test_a_shipped_crd_returns_with_its_objects_and_changes(lab: HollowCluster) 
     route = (
         "{apiVersion: gateway.networking.k8s.io/v1, kind: GRPCRoute, metadata: {name: a}, spec: {}}"
     )
-    lab.run("apply", "-f", "-", stdin=route)
+    lab.apply(route)
     lab.run("label", crd, "clusterrole/view", "edited=yes")
     lab.run("backup", "create", "before")
     lab.run("delete", crd, "clusterrole/view")

@@ -74,7 +74,7 @@ def lab(directory: Path) -> Iterator[Cluster]:
     """Yield a cluster with three control nodes, a repository, and a pod with two claims."""
     with cluster() as instance, node_address(instance):
         instance.run(HOLDFAST, "up", "--detach", "--control", "3", timeout_s=WAIT_S)
-        instance.holdfast("apply", "-f", "-", stdin=SHOP)
+        instance.apply(SHOP)
         password = f"--password-file={directory / 'password'}"
         backup(instance, "repository", "add", "main", str(directory / "repository"), password)
         ready = ("wait", "pod/db", "-n", "shop", "--for=condition=Ready", f"--timeout={WAIT_S}s")
@@ -96,7 +96,7 @@ def start(lab: Cluster, name: str, before: str) -> None:
 
 
 def status_of(lab: Cluster, name: str) -> Any:
-    return json.loads(lab.holdfast("get", "backup", name, "-o", "json"))["status"]
+    return lab.get("backup", name)["status"]
 
 
 def final_status(lab: Cluster, name: str) -> Any:
@@ -148,7 +148,7 @@ def test_a_backup_that_is_not_good_is_kept_but_no_success(lab: Cluster, tmp_path
     writing = "while :; do date >>/index/a; sleep 0.05; done"
     manifest = SHOP.replace("shop", "busy").replace("sleep 9999", writing)
     host_path = f"hostPath: {{path: {tmp_path}}}"
-    lab.holdfast("apply", "-f", "-", stdin=manifest.replace("emptyDir: {}", host_path))
+    lab.apply(manifest.replace("emptyDir: {}", host_path))
     ready = ("wait", "pod/db", "-n", "busy", "--for=condition=Ready", f"--timeout={WAIT_S}s")
     lab.run(HOLDFAST, *ready, timeout_s=WAIT_S)
 

@@ -15,6 +15,7 @@ import yaml
 
 from tests.machines.light import public_images
 from tests.support.cluster import HOLDFAST, Cluster, cluster, node_address
+from tests.support.objects import claim_spec, manifest
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
@@ -75,9 +76,7 @@ LOAD = """
 
 
 def claim(name: str) -> dict[str, Any]:
-    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-    kind = {"apiVersion": "v1", "kind": "PersistentVolumeClaim"}
-    return kind | {"metadata": {"name": name}, "spec": spec}
+    return manifest("v1", "PersistentVolumeClaim", name, spec=claim_spec())
 
 
 def pod(name: str, script: str) -> dict[str, Any]:

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
-import json
 import logging
 import os
 import random
@@ -93,7 +92,7 @@ def is_restored(lab: Cluster, command: tuple[str, ...]) -> bool:
 
 
 def phases(lab: Cluster) -> dict[str, str]:
-    backups = json.loads(lab.holdfast("get", "backups", "-o", "json"))["items"]
+    backups = lab.items("backups")
     return {backup["metadata"]["name"]: backup["status"]["phase"] for backup in backups}
 
 

@@ -50,11 +50,11 @@ def node_with_pod_and_data(lab: Cluster) -> str:
 
 def start_blocked_move(lab: Cluster) -> str:
     """Start a move, wait until a disruption budget holds it back, and return its name."""
-    lab.holdfast("apply", "-f", "-", stdin=BUDGET)
+    lab.apply(BUDGET)
     name = lab.holdfast("volume", "move", CLAIM, "--no-wait").split()[0]
 
     def is_blocked() -> bool:
-        return "disruption budget" in journals.get(lab, name)["status"].get("message", "")
+        return "disruption budget" in lab.get(name)["status"].get("message", "")
 
     until(is_blocked, "the move waits for the budget", WAIT_S)
     return name
@@ -104,8 +104,8 @@ def test_a_move_survives_the_kill_of_the_leader_and_of_both_agents(lab: Cluster)
         os.kill(pid, signal.SIGKILL)
     delete = (HOLDFAST, "delete", "pdb", "journal", "--ignore-not-found")
     until(lambda: lab.attempt(*delete).returncode == 0, "the budget is deleted", WAIT_S)
-    until(lambda: "completionTime" in journals.get(lab, name)["status"], "it ends", WAIT_S)
-    status = journals.get(lab, name)["status"]
+    until(lambda: "completionTime" in lab.get(name)["status"], "it ends", WAIT_S)
+    status = lab.get(name)["status"]
     # On a slow machine, a node may take so long to return that the move gives up.
     has_moved = status["phase"] == "Succeeded"
     assert has_moved or "is not ready" in status["message"], status
@@ -121,11 +121,11 @@ def test_drain_offers_to_move_volumes_and_does_it(lab: Cluster) -> None:
 
 
 def test_the_node_corrects_its_report_of_the_size_limit(lab: Cluster) -> None:
-    volume = "pv/" + journals.get(lab, "pvc", CLAIM)["spec"]["volumeName"]
+    volume = "pv/" + lab.get("pvc", CLAIM)["spec"]["volumeName"]
     lab.holdfast("annotate", volume, f"{size_limits.ANNOTATION}=OverSize", "--overwrite")
 
     def is_corrected() -> bool:
-        annotations = journals.get(lab, volume)["metadata"]["annotations"]
+        annotations = lab.get(volume)["metadata"]["annotations"]
         return bool(annotations[size_limits.ANNOTATION] != "OverSize")
 
     until(is_corrected, "the node reports the limit", WAIT_S)

@@ -105,10 +105,6 @@ def team(tmp_path_factory: pytest.TempPathFactory) -> Iterator[HollowCluster]:
         yield admin.inside("team")
 
 
-def apply(user: HollowCluster, manifest: str) -> None:
-    user.run("apply", "-f", "-", stdin=manifest)
-
-
 def set_status(user: HollowCluster, subject: str, **status: object) -> None:
     patch = json.dumps({"status": status})
     user.run("patch", subject, "--subresource=status", "--type=merge", "-p", patch)
@@ -116,7 +112,7 @@ def set_status(user: HollowCluster, subject: str, **status: object) -> None:
 
 def test_a_finalizer_has_lost_its_controller(clocked: ClockedCluster) -> None:
     team = clocked.admin
-    apply(team, "{apiVersion: v1, kind: Secret, metadata: {name: a, finalizers: [example.com/a]}}")
+    team.apply("{apiVersion: v1, kind: Secret, metadata: {name: a, finalizers: [example.com/a]}}")
     team.run("delete", "namespace", team.namespace, "--wait=false")
     team.eventually("deletionTimestamp", "get", "secret/a", "-o", "json")
     clocked.skip(HOUR_S)
@@ -126,7 +122,7 @@ def test_a_finalizer_has_lost_its_controller(clocked: ClockedCluster) -> None:
 
 def test_a_job_blocks_its_cron_job(clocked: ClockedCluster) -> None:
     team = clocked.admin
-    apply(team, CRON_JOB)
+    team.apply(CRON_JOB)
     clocked.skip(HOUR_S)
     team.run("annotate", "cronjob/a", "example.com/wake=up")  # Its timer ignores the clock.
     blocker = team.eventually("job", "get", "jobs", "-o", "name")
@@ -168,7 +164,7 @@ def test_a_schedule_has_a_read_only_repository(clocked: ClockedCluster, tmp_path
 
 def test_a_backup_has_failed(team: HollowCluster, tmp_path: Path) -> None:
     add_repository(team, tmp_path)
-    apply(team, CLAIM.format(name="data", node="node-0"))  # A hollow node cannot read it.
+    team.apply(CLAIM.format(name="data", node="node-0"))  # A hollow node cannot read it.
     team.eventually("Bound", "get", "pvc/data")
     team.refused("backup", "create", "unlucky", "--namespaces=team")
     team.run("delete", "pvc/data")
@@ -178,12 +174,12 @@ def test_a_backup_has_failed(team: HollowCluster, tmp_path: Path) -> None:
 @pytest.mark.parametrize("has_data", [False, True])
 def test_a_machine_is_gone_for_good(clocked: ClockedCluster, has_data: bool) -> None:
     team = clocked.admin
-    apply(team, "{apiVersion: v1, kind: Node, metadata: {name: gone}}")
+    team.apply("{apiVersion: v1, kind: Node, metadata: {name: gone}}")
     silent = {"type": "Ready", "status": "Unknown", "lastTransitionTime": times.time_text(0x10000)}
     set_status(team, "node/gone", conditions=[silent])
     team.run("taint", "--overwrite", "node", "gone", "node.kubernetes.io/unreachable:NoExecute")
     if has_data:
-        apply(team, CLAIM.format(name="data", node="gone"))
+        team.apply(CLAIM.format(name="data", node="gone"))
         team.eventually("Bound", "get", "pvc/data")
     clocked.skip(HOUR_S)
     follow_advice(team, "Unreachable", "leave --dead gone")
@@ -193,26 +189,25 @@ def test_a_machine_is_gone_for_good(clocked: ClockedCluster, has_data: bool) -> 
 def test_a_volume_cannot_be_reclaimed(team: HollowCluster) -> None:
     spec = "accessModes: [ReadWriteOnce], capacity: {storage: 1Gi}, nfs: {server: a, path: /a}"
     claim = f"claimRef: {{namespace: {team.namespace}, name: a, uid: deleted}}"
-    apply(
-        team,
+    team.apply(
         "{apiVersion: v1, kind: PersistentVolume, metadata: {name: orphan},"
-        f" spec: {{{spec}, {claim}, persistentVolumeReclaimPolicy: Delete}}}}",
+        f" spec: {{{spec}, {claim}, persistentVolumeReclaimPolicy: Delete}}}}"
     )
     cure(team, "ReclaimFailed", "delete pv/")
     assert "orphan" not in team.run("get", "pv")
 
 
 def test_an_operator_leaves_its_apis_behind(team: HollowCluster) -> None:
-    apply(team, LEFT_BEHIND)
+    team.apply(LEFT_BEHIND)
     team.run("wait", "--for=condition=Established", "crd/tools.example.com")
-    apply(team, "{apiVersion: example.com/v1, kind: Tool, metadata: {name: a}}")
+    team.apply("{apiVersion: example.com/v1, kind: Tool, metadata: {name: a}}")
     cure(team, "ConversionFailing", "delete")
     cure(team, "APIServiceUnavailable", "delete")
 
 
 @pytest.mark.parametrize("step", ["patch", "delete"])
 def test_a_policy_denies_a_controllers_writes(team: HollowCluster, step: str) -> None:
-    apply(team, POLICY)
+    team.apply(POLICY)
     team.run("create", "deployment", "web", "--image=web")
     team.run("expose", "deployment/web", "--port=80")
     cure(team, "SystemWritesDenied", step)

@@ -31,7 +31,7 @@ def test_a_fail_closed_webhook_is_left_behind(single: Drill) -> None:
     with sink:
         cluster.holdfast("alerts", "configure", "--fire-after=10s", "--resolve-after=10s")
         cluster.holdfast("alerts", "add", "--no-test", stdin=sink.url)
-        cluster.holdfast("apply", "-f", "-", stdin=LEFT_BEHIND)
+        cluster.apply(LEFT_BEHIND)
         single.wait_for_report("WebhookFailing")
         assert "left-behind" in single.type(FIRST, "holdfast why -A")
         until(lambda: bool(sink.received), "the alert", poll_s=1)

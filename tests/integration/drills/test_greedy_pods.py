@@ -11,6 +11,7 @@ from holdfast.node.agent import allocatable, log_rotation
 from holdfast.node.eviction.thresholds import EvictionSettings
 from tests.integration.drills.drill import EFFECT_S, Drill, DrillOutcome, say
 from tests.integration.lifecycle.clusters import FIRST
+from tests.support.objects import demo_pod_spec, deployment_manifest
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
@@ -26,18 +27,8 @@ def start_hog(single: Drill):
     """Yield a function that has a Deployment's first pod run a script. Later pods do nothing."""
 
     def start(script: str) -> None:
-        container = {
-            "name": "main",
-            "image": "localhost/holdfast-demo:1",
-            "command": ["sh", "-c", f"{_WAIT}; {script}"],
-        }
-        labels = {"app": "hog"}
-        pod = {"containers": [container], "terminationGracePeriodSeconds": 1}
-        spec = {
-            "selector": {"matchLabels": labels},
-            "template": {"metadata": {"labels": labels}, "spec": pod},
-        }
-        single.observer.request("POST", _DEPLOYMENTS, {"metadata": {"name": "hog"}, "spec": spec})
+        pod = demo_pod_spec(command=["sh", "-c", f"{_WAIT}; {script}"])
+        single.observer.request("POST", _DEPLOYMENTS, deployment_manifest("hog", pod))
         single.cluster.run(FIRST, "holdfast", "rollout", "status", "deployment/hog")
         single.cluster.run(FIRST, "holdfast", "exec", "deployment/hog", "--", "touch", "/tmp/go")
 

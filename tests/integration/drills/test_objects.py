@@ -106,7 +106,7 @@ def test_objects_are_deleted_with_all(site: Drill) -> None:
 
     site.type(FIRST, "holdfast cluster restore-builtins")
     cluster.holdfast("delete", "storageclasses,volumesnapshotclasses", "--all")
-    cluster.holdfast("apply", "-f", "-", stdin=f"{CLAIM}---{SNAPSHOT}")
+    cluster.apply(f"{CLAIM}---{SNAPSHOT}")
     site.wait_for_report("NoStorageClass")
     site.wait_for_report("SnapshotFailed")
     assert site.recover(["*/default/new"]) is DrillOutcome.CURED
@@ -132,7 +132,7 @@ def test_backups_stop(site: Drill) -> None:
     patch(cluster, "backuprepository/main", readOnly=True)
     assert site.recover([SCHEDULE]) is DrillOutcome.CURED
 
-    cluster.holdfast("apply", "-f", "-", stdin=TAKEOVER)
+    cluster.apply(TAKEOVER)
     hook = {"name": "a", "namespace": "default", "selector": {"matchLabels": {"app": "db"}}}
     patch(cluster, SCHEDULE, "--as=joe", template={"hooks": [hook | {"before": ["true"]}]})
     cluster.holdfast("delete", "clusterrolebinding/joe")

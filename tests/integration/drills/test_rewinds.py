@@ -15,7 +15,7 @@ MEMBERS = ("control-1", "control-2", "control-3")
 
 def write(drill: Drill, prefix: str, count: int) -> None:
     objects = "---\n".join(LOST % (prefix, number) for number in range(count))
-    drill.cluster.holdfast("apply", "-f", "-", stdin=objects)
+    drill.cluster.apply(objects)
 
 
 def recover(drill: Drill) -> None:

@@ -18,6 +18,7 @@ from holdfast.runtime.images import archive, builtin
 from tests.clients import go_builds
 from tests.integration.drivers import binaries
 from tests.support.cluster import Cluster
+from tests.support.objects import deployment_manifest
 
 DRIVER = "hostpath.csi.k8s.io"
 PLUGIN = "csi-hostpathplugin"
@@ -29,11 +30,6 @@ _SIDECARS = ("csi-provisioner", "csi-attacher", "csi-resizer")
 Manifest = dict[str, Any]
 
 
-def apply(cluster: Cluster, *manifests: Manifest) -> None:
-    """Create or update objects."""
-    cluster.holdfast("apply", "-f", "-", stdin=yaml.safe_dump_all(manifests))
-
-
 def create_claim(cluster: Cluster, storage_class: str) -> None:
     """Create the PersistentVolumeClaim "data" of 1Gi."""
     spec = {
@@ -42,7 +38,7 @@ def create_claim(cluster: Cluster, storage_class: str) -> None:
         "resources": {"requests": {"storage": "1Gi"}},
     }
     kind = {"apiVersion": "v1", "kind": "PersistentVolumeClaim"}
-    apply(cluster, {**kind, "metadata": {"name": "data"}, "spec": spec})
+    cluster.apply({**kind, "metadata": {"name": "data"}, "spec": spec})
 
 
 def install_local_path(cluster: Cluster, data: Path) -> None:
@@ -56,7 +52,7 @@ def install_local_path(cluster: Cluster, data: Path) -> None:
     helper = yaml.safe_load(settings["helperPod.yaml"])
     helper["spec"]["containers"][0]["image"] = builtin.DEMO
     settings["helperPod.yaml"] = yaml.safe_dump(helper)
-    apply(cluster, *manifests)
+    cluster.apply(*manifests)
 
 
 def install_hostpath(cluster: Cluster, data: Path) -> Manifest:
@@ -89,7 +85,7 @@ def install_hostpath(cluster: Cluster, data: Path) -> Manifest:
     next(v for v in pod_spec["volumes"] if v["name"] == "csi-data-dir")["hostPath"]["path"] = str(
         data
     )
-    apply(cluster, *filter(None, manifests))
+    cluster.apply(*filter(None, manifests))
     return plugin
 
 
@@ -104,11 +100,7 @@ def separate_sidecars(cluster: Cluster, plugin: Manifest) -> None:
     ]
     for container in sidecar_pod_spec["containers"]:
         container["args"].append("--leader-election")
-    labels = {"app": CONTROLLER}
-    template = {"metadata": {"labels": labels}, "spec": sidecar_pod_spec}
-    spec = {"selector": {"matchLabels": labels}, "template": template}
-    kind = {"apiVersion": "apps/v1", "kind": "Deployment"}
-    apply(cluster, {**kind, "metadata": {"name": CONTROLLER}, "spec": spec}, plugin)
+    cluster.apply(deployment_manifest(CONTROLLER, sidecar_pod_spec), plugin)
 
 
 def _single_manifest(manifests: list[Manifest], kind: str) -> Manifest:

@@ -6,17 +6,15 @@
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Callable, Iterator
-from typing import Any
 
 import pytest
 
 from tests.integration.drivers import add_ons, binaries
 from tests.integration.drivers.scenarios import pod_with_claim
 from tests.support import waiting
-from tests.support.cluster import HOLDFAST, Cluster, cluster
+from tests.support.cluster import HOLDFAST, Cluster, started_cluster
 
 pytestmark = [
     pytest.mark.integration,
@@ -37,8 +35,7 @@ BY_SIDECARS = (
 @pytest.fixture
 def local_cluster() -> Iterator[Cluster]:
     binaries.sidecars()
-    with cluster() as lab:
-        lab.holdfast("up", "--detach")
+    with started_cluster() as lab:
         yield lab
 
 
@@ -54,14 +51,9 @@ def until(local_cluster: Cluster, condition: Callable[[], object], description: 
         raise
 
 
-def list_items(local_cluster: Cluster, resource: str) -> list[Any]:
-    items: list[Any] = json.loads(local_cluster.holdfast("get", resource, "-o", "json"))["items"]
-    return items
-
-
 def run_pod(local_cluster: Cluster, name: str, script: str) -> str:
     """Start a pod with the claim at /data, and return what its script prints. The pod stays."""
-    add_ons.apply(local_cluster, pod_with_claim(name, "data", script))
+    local_cluster.apply(pod_with_claim(name, "data", script))
     until(
         local_cluster,
         lambda: local_cluster.attempt(HOLDFAST, "logs", name).stdout,
@@ -75,7 +67,7 @@ def check_data_outlives_its_pod(local_cluster: Cluster) -> None:
     local_cluster.holdfast("delete", "pod", "first")
     until(
         local_cluster,
-        lambda: not list_items(local_cluster, "volumeattachments"),
+        lambda: not local_cluster.items("volumeattachments"),
         "the volume to be detached",
     )
     assert run_pod(local_cluster, "second", "cat /data/file") == "kept\n"
@@ -85,7 +77,7 @@ def delete_claim(local_cluster: Cluster) -> None:
     local_cluster.holdfast("delete", "pod/second", "pvc/data")
     until(
         local_cluster,
-        lambda: not list_items(local_cluster, "pv,volumeattachments"),
+        lambda: not local_cluster.items("pv,volumeattachments"),
         "the volume to be deleted",
     )
 
@@ -108,9 +100,7 @@ def test_sidecars_provision_attach_expand_and_delete_a_volume(local_cluster: Clu
     local_cluster.run("mount", "--bind", "--make-shared", str(kubelet), str(kubelet))
     plugin = add_ons.install_hostpath(local_cluster, local_cluster.data_dir.parent / "hostpath")
     head = {"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "csi"}}
-    add_ons.apply(
-        local_cluster, {**head, "provisioner": add_ons.DRIVER, "allowVolumeExpansion": True}
-    )
+    local_cluster.apply({**head, "provisioner": add_ons.DRIVER, "allowVolumeExpansion": True})
     add_ons.create_claim(local_cluster, "csi")
     _check_volume_lifecycle(local_cluster)
 
@@ -119,13 +109,13 @@ def test_sidecars_provision_attach_expand_and_delete_a_volume(local_cluster: Clu
     add_ons.separate_sidecars(local_cluster, plugin)
     until(
         local_cluster,
-        lambda: len(list_items(local_cluster, "leases")) == 3,
+        lambda: len(local_cluster.items("leases")) == 3,
         "the sidecars to elect their leaders",
     )
     local_cluster.holdfast("scale", f"deployment/{add_ons.CONTROLLER}", "--replicas=0")
 
     def is_driver_alone() -> bool:
-        pods = list_items(local_cluster, "pods")
+        pods = local_cluster.items("pods")
         is_alone = [len(pod["spec"]["containers"]) for pod in pods] == [2]
         running = is_alone and pods[0]["status"]["phase"] == "Running"
         return running and "NodeGetInfo" in _callers(local_cluster)
@@ -145,13 +135,13 @@ def test_sidecars_provision_attach_expand_and_delete_a_volume(local_cluster: Clu
 
 def _check_volume_lifecycle(local_cluster: Cluster) -> None:
     check_data_outlives_its_pod(local_cluster)
-    (attachment,) = list_items(local_cluster, "volumeattachments")
+    (attachment,) = local_cluster.items("volumeattachments")
     assert attachment["status"]["attached"]
     larger = '{"spec": {"resources": {"requests": {"storage": "2Gi"}}}}'
     local_cluster.holdfast("patch", "pvc", "data", "-p", larger)
 
     def is_expanded() -> bool:
-        status = list_items(local_cluster, "pvc")[0]["status"]
+        status = local_cluster.items("pvc")[0]["status"]
         return status["capacity"] == {"storage": "2Gi"} and not status.get("conditions")
 
     until(local_cluster, is_expanded, "the volume to be expanded")

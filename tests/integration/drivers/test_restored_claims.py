@@ -25,7 +25,7 @@ def test_a_pod_waits_until_the_loss_of_its_volume_is_accepted() -> None:
         lab.holdfast("up", "--detach")
         add_ons.create_claim(lab, "standard")
         script = "echo kept >> /data/file; trap exit TERM; sleep 1000 & wait"
-        add_ons.apply(lab, pod_with_claim("db", "data", script))
+        lab.apply(pod_with_claim("db", "data", script))
         lab.holdfast("wait", "--for=condition=Ready", "pod/db", "--timeout=60s")
         lab.holdfast("backup", "save", backup)
         lab.holdfast("down", "--purge")

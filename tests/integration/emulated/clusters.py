@@ -10,11 +10,11 @@ from __future__ import annotations
 
 import contextlib
 import json
-import subprocess
 from collections.abc import Iterator
 from typing import Any
 
 from tests.integration.ansible.playbooks import bundle, run_playbook
+from tests.integration.lifecycle.clusters import FIRST, InstalledCluster
 from tests.machines import emulated, sets
 
 IMAGE = "localhost/holdfast-demo:1"
@@ -26,33 +26,21 @@ systemctl restart containerd
 """  # noqa: E501
 
 
-class MixedCluster:
+class MixedCluster(InstalledCluster):
     """Runs the command line on the control node, and pods on the emulated node."""
 
     def __init__(self, machines: sets.Machines, node: emulated.EmulatedMachine) -> None:
-        self.machines = machines
+        super().__init__(machines)
         self.node = node
 
-    def attempt(self, *arguments: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
-        """Run `holdfast`. It may fail."""
-        command = [*self.machines.entering("control-1"), "holdfast", *arguments]
-        return subprocess.run(
-            command, input=stdin, capture_output=True, text=True, timeout=2 * WAIT_S
-        )
-
-    def holdfast(self, *arguments: str, stdin: str = "") -> str:
-        """Run `holdfast` and return its standard output. It must succeed."""
-        result = self.attempt(*arguments, stdin=stdin)
-        assert result.returncode == 0, (
-            f"{' '.join(arguments)}\n{result.stdout}\n{result.stderr}\n"
-            f"{self.attempt('describe', 'pods').stdout}\n"
-            f"{self.node.attempt('journalctl -u holdfast-node -n 30 -o cat').stdout}"
-        )
-        return result.stdout
-
-    def get(self, reference: str) -> Any:
-        """Return an object such as "pod/web" as JSON."""
-        return json.loads(self.holdfast("get", reference, "-o", "json"))
+    def holdfast(self, *arguments: str, on: str = FIRST, stdin: str = "") -> str:
+        """Run `holdfast`. A failure also shows the pods and the emulated node's log."""
+        try:
+            return super().holdfast(*arguments, on=on, stdin=stdin)
+        except AssertionError as error:
+            error.add_note(self.attempt(FIRST, "holdfast", "describe", "pods").stdout)
+            error.add_note(self.node.attempt("journalctl -u holdfast-node -n 30 -o cat").stdout)
+            raise
 
     def wait(self, reference: str, condition: str) -> Any:
         """Wait for a condition in the syntax of `wait --for`, and return the object."""

@@ -18,6 +18,7 @@ import pytest
 from holdfast.node.specs import slices
 from tests.integration.ansible.playbooks import fetch_by_port_forward
 from tests.integration.emulated.clusters import IMAGE, WAIT_S, MixedCluster, mixed_cluster
+from tests.integration.lifecycle.clusters import FIRST
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(5400)]
@@ -138,7 +139,11 @@ def test_limits_are_set_and_removed_without_a_reload(cluster: MixedCluster) -> N
         of_pod, of_container = limits_of(cluster, running)
         assert of_pod == (260, 64)  # systemd counts whole percent
         assert of_container in ((255, 64), (260, 64))
-        until(lambda: "Mi" in cluster.attempt("top", "pod", "limited").stdout, "metrics", WAIT_S)
+        until(
+            lambda: "Mi" in cluster.attempt(FIRST, "holdfast", "top", "pod", "limited").stdout,
+            "metrics",
+            WAIT_S,
+        )
     find_command = f"find /sys/fs/cgroup /run/systemd -name '{slice_of(cluster, running)}*'"
     until(lambda: not cluster.node.attempt(find_command).stdout, "the slice is gone", WAIT_S)
     assert cluster.node.run(last_reload) == before
@@ -234,8 +239,12 @@ def test_fencing_stops_a_stateful_pod_before_it_is_replaced(cluster: MixedCluste
             cluster.machines.lan.cut(other, node.name)
         cleanup.callback(cluster.wait, f"node/{node.name}", READY)
         cleanup.callback(cluster.machines.heal)
-        placement = ("get", "pod", "db-0", "-o", "jsonpath={.spec.nodeName}")
-        until(lambda: cluster.attempt(*placement).stdout.strip() in others, "a replacement", WAIT_S)
+        placement = ("holdfast", "get", "pod", "db-0", "-o", "jsonpath={.spec.nodeName}")
+        until(
+            lambda: cluster.attempt(FIRST, *placement).stdout.strip() in others,
+            "a replacement",
+            WAIT_S,
+        )
         assert not processes_of(cluster, original)
         assert node.run("cat /run/fencing-test/signal; rm -r /run/fencing-test") == "TERM\n"
         assert processes_of(cluster, bystander_pod)

@@ -5,7 +5,6 @@ The test asserts no timings, but logs them. Run it with `--log-cli-level=INFO` o
 
 from __future__ import annotations
 
-import json
 import logging
 import time
 from typing import NamedTuple
@@ -14,6 +13,14 @@ import pytest
 
 from tests.machines.light.federations import ClusterPair, MemberHost, federated_pair
 from tests.support.cluster import HOLDFAST
+from tests.support.objects import (
+    DEMO_PROBE,
+    demo_pod_spec,
+    deployment_manifest,
+    documents,
+    manifest,
+    service_manifest,
+)
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
@@ -27,36 +34,6 @@ NAMESPACE = """
 apiVersion: v1
 kind: Namespace
 metadata: {name: shop-templates, labels: {holdfast.dev/templates-for: shop}}
-"""
-APPLICATION = """
-apiVersion: holdfast.dev/v1
-kind: Placement
-metadata: {name: NAME}
-spec: {selector: {matchLabels: {app: NAME}}, clusters: CLUSTERS}
----
-apiVersion: v1
-kind: Service
-metadata: {name: NAME, labels: {app: NAME}}
-spec: {selector: {app: NAME}, ports: [{port: 80, targetPort: 8080}]}
----
-apiVersion: multicluster.x-k8s.io/v1beta1
-kind: ServiceExport
-metadata: {name: NAME, labels: {app: NAME}}
----
-apiVersion: apps/v1
-kind: Deployment
-metadata: {name: NAME, labels: {app: NAME}}
-spec:
-  replicas: REPLICAS
-  selector: {matchLabels: {app: NAME}}
-  template:
-    metadata: {labels: {app: NAME}}
-    spec:
-      terminationGracePeriodSeconds: 1
-      containers:
-        - name: c
-          image: localhost/holdfast-demo:1
-          readinessProbe: {tcpSocket: {port: 8080}, periodSeconds: 1, timeoutSeconds: 10}
 """
 CLIENT = """
 apiVersion: v1
@@ -109,7 +86,7 @@ def longest_outage_s(sent: list[ClientRequest]) -> float:
 
 
 def ready_pods(member: MemberHost, name: str) -> set[str]:
-    listed = json.loads(member.holdfast("get", "pods", "-n", "shop", f"-lapp={name}", "-ojson"))
+    listed = member.get("pods", "-n", "shop", f"-lapp={name}")
     return {
         pod["metadata"]["name"]
         for pod in listed["items"]
@@ -121,16 +98,23 @@ def ready_pods(member: MemberHost, name: str) -> set[str]:
 def placed_uids(member: MemberHost) -> set[str]:
     """Return the UIDs of the placed objects, their pods, and what is imported for them."""
     resources = "deployments,pods,services,serviceexports,serviceimports"
-    listed = json.loads(member.holdfast("get", resources, "-n", "shop", "-ojson"))
+    listed = member.get(resources, "-n", "shop")
     metadata = (item["metadata"] for item in listed["items"])
     return {item["uid"] for item in metadata if "deletionTimestamp" not in item}
 
 
 def place(pair: ClusterPair, name: str, replicas: int, **weights: int) -> None:
     clusters = [{"name": cluster, "weight": weight} for cluster, weight in weights.items()]
-    manifest = APPLICATION.replace("NAME", name).replace("REPLICAS", str(replicas))
-    manifest = manifest.replace("CLUSTERS", json.dumps(clusters))
-    pair.east.holdfast("apply", *TEMPLATES, "-f", "-", stdin=manifest)
+    labels = {"labels": {"app": name}}
+    placement = {"selector": {"matchLabels": {"app": name}}, "clusters": clusters}
+    pod = demo_pod_spec("c", readinessProbe=DEMO_PROBE | {"timeoutSeconds": 10})
+    text = documents(
+        manifest("holdfast.dev/v1", "Placement", name, spec=placement),
+        service_manifest(name) | {"metadata": {"name": name, **labels}},
+        manifest("multicluster.x-k8s.io/v1beta1", "ServiceExport", name, metadata=labels),
+        deployment_manifest(name, pod, labels, replicas=replicas),
+    )
+    pair.east.holdfast("apply", *TEMPLATES, "-f", "-", stdin=text)
 
 
 def wait_for_shares(victim: MemberHost, survivor: MemberHost) -> None:
@@ -194,7 +178,7 @@ def test_replicas_and_requests_move_to_the_cluster_that_is_left() -> None:
         east, west = pair.clusters
         for condition in ("create", "condition=Established"):
             east.holdfast("wait", f"--for={condition}", "--timeout=90s", CRD)
-        east.holdfast("apply", "-f", "-", stdin=NAMESPACE)
+        east.apply(NAMESPACE)
         place(pair, "web", 6, east=1, west=1)
         lose_and_recover(pair, victim=west, survivor=east)
         lose_and_recover(pair, victim=east, survivor=west)

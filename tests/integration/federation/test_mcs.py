@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import signal
 from typing import Any
@@ -14,41 +13,30 @@ from holdfast.netproxy.cluster_state import ENDPOINT_SLICES
 from holdfast.netproxy.forwarding import source_cluster
 from tests.machines.light.federations import MemberHost, federated_pair
 from tests.support.cluster import HOLDFAST
+from tests.support.objects import (
+    DEMO_PROBE,
+    demo_pod_spec,
+    deployment_manifest,
+    documents,
+    manifest,
+    service_manifest,
+)
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
 
-APPLICATION = """
-apiVersion: v1
-kind: Service
-metadata: {name: web}
-spec: {selector: {app: web}, ports: [{port: 80, targetPort: 8080}]}
----
-apiVersion: multicluster.x-k8s.io/v1beta1
-kind: ServiceExport
-metadata: {name: web}
----
-apiVersion: apps/v1
-kind: Deployment
-metadata: {name: CLUSTER}
-spec:
-  selector: {matchLabels: {app: web}}
-  template:
-    metadata: {labels: {app: web}}
-    spec:
-      terminationGracePeriodSeconds: 1
-      containers:
-        - name: c
-          image: localhost/holdfast-demo:1
-          readinessProbe: {tcpSocket: {port: 8080}, periodSeconds: 1}
----
-apiVersion: v1
-kind: Pod
-metadata: {name: client}
-spec:
-  terminationGracePeriodSeconds: 1
-  containers: [{name: c, image: "localhost/holdfast-demo:1", command: [sleep, "86400"]}]
-"""
+
+def application(cluster_name: str) -> str:
+    """Return an exported Service, a Deployment that is named after its cluster, and a client."""
+    server = demo_pod_spec("c", readinessProbe=DEMO_PROBE)
+    return documents(
+        service_manifest("web"),
+        manifest("multicluster.x-k8s.io/v1beta1", "ServiceExport", "web"),
+        deployment_manifest("web", server, {"name": cluster_name}),
+        manifest("v1", "Pod", "client", spec=demo_pod_spec("c", command=["sleep", "86400"])),
+    )
+
+
 CRDS = ("crd/serviceexports.multicluster.x-k8s.io", "crd/serviceimports.multicluster.x-k8s.io")
 SNAPSHOT = "*/netproxy.snapshot"
 URL = "http://web.default.svc.clusterset.local/"
@@ -57,13 +45,13 @@ URL = "http://web.default.svc.clusterset.local/"
 def deploy(member: MemberHost) -> None:
     for condition in ("create", "condition=Established"):
         member.holdfast("wait", f"--for={condition}", "--timeout=90s", *CRDS)
-    member.holdfast("apply", "--wait", "-f", "-", stdin=APPLICATION.replace("CLUSTER", member.name))
+    member.holdfast("apply", "--wait", "-f", "-", stdin=application(member.name))
 
 
 def readiness(member: MemberHost, source: str) -> list[bool]:
     """Return whether each endpoint that was imported from the cluster `source` is ready."""
     selector = f"multicluster.kubernetes.io/source-cluster={source}"
-    listed = json.loads(member.holdfast("get", "endpointslices", "-l", selector, "-o", "json"))
+    listed = member.get("endpointslices", "-l", selector)
     endpoints = (endpoint for item in listed["items"] for endpoint in item["endpoints"])
     return [endpoint["conditions"]["ready"] for endpoint in endpoints]
 

@@ -3,6 +3,13 @@
 from __future__ import annotations
 
 from tests.support.cluster import Cluster
+from tests.support.objects import (
+    demo_pod_spec,
+    deployment_manifest,
+    documents,
+    ingress_manifest,
+    service_manifest,
+)
 
 WAIT_S = 120
 POLICY = """---
@@ -13,34 +20,12 @@ spec:
   podSelector: {}
   ingress: [{from: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: %s}}}]}]
 """
-APPLICATION = """apiVersion: apps/v1
-kind: Deployment
-metadata: {name: NAME}
-spec:
-  selector: {matchLabels: {app: NAME}}
-  template:
-    metadata: {labels: {app: NAME}}
-    spec:
-      terminationGracePeriodSeconds: 1
-      containers: [{name: main, image: "localhost/holdfast-demo:1"}]
----
-apiVersion: v1
-kind: Service
-metadata: {name: NAME}
-spec:
-  selector: {app: NAME}
-  ports: [{port: 80, targetPort: 8080}]
----
-apiVersion: networking.k8s.io/v1
-kind: Ingress
-metadata: {name: NAME}
-spec:
-  rules:
-  - host: NAME.example
-    http:
-      paths:
-      - {path: /, pathType: Prefix, backend: {service: {name: NAME, port: {number: 80}}}}
-"""
+
+
+def application(name: str) -> str:
+    """Return the manifests of a site at NAME.example."""
+    ingress = ingress_manifest(name, f"{name}.example")
+    return documents(deployment_manifest(name, demo_pod_spec()), service_manifest(name), ingress)
 
 
 def send(lab: Cluster, name: str, count: int) -> list[str]:

@@ -83,7 +83,7 @@ class CertificateLab:
 
     def apply(self, api_version: str, kind: str, tree: Tree) -> None:
         document = json.dumps({"apiVersion": api_version, "kind": kind} | tree)
-        self.cluster.holdfast("apply", "-f", "-", stdin=document)
+        self.cluster.apply(document)
 
     def apply_ingress(self, name: str, issuer: str) -> None:
         tls = [{"hosts": [f"{name}.test"], "secretName": name}]
@@ -91,7 +91,7 @@ class CertificateLab:
         self.apply("networking.k8s.io/v1", "Ingress", tree)
 
     def events(self, name: str, reason: str) -> list[str]:
-        items = json.loads(self.cluster.holdfast("get", "events", "-A", "-o", "json"))["items"]
+        items = self.cluster.items("events", "-A")
         return [
             item["message"]
             for item in items

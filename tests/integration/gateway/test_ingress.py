@@ -165,11 +165,11 @@ class IngressLab:
     def apply(self, api_version: str, kind: str, *trees: Tree) -> None:
         """Create objects."""
         documents = [json.dumps({"apiVersion": api_version, "kind": kind} | tree) for tree in trees]
-        self.cluster.holdfast("apply", "-f", "-", stdin="\n---\n".join(documents))
+        self.cluster.apply(*documents)
 
     def status(self, *arguments: str) -> list[Tree]:
         """Return the entries in an Ingress's status."""
-        tree = json.loads(self.cluster.holdfast("get", "ingress", *arguments, "-o", "json"))
+        tree = self.cluster.get("ingress", *arguments)
         return list(tree.get("status", {}).get("loadBalancer", {}).get("ingress", []))
 
 

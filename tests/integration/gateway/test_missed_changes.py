@@ -13,7 +13,7 @@ from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from tests.features.gateway.controllers.ingress.cluster import backend, ingress
 from tests.machines.light import traffic
 from tests.machines.namespaces import ROOT
-from tests.support.cluster import Cluster, cluster
+from tests.support.cluster import Cluster, started_cluster
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
@@ -40,15 +40,14 @@ def assert_serves(local: Cluster) -> None:
 
 
 def test_requests_avoid_a_gateway_that_missed_a_rollout() -> None:
-    with cluster() as local:
-        local.holdfast("up", "--detach", "--nodes=2")
+    with started_cluster("--nodes=2") as local:
         for node in ("node-1", "node-2"):
             local.holdfast("label", "node", node, f"{GATEWAY_NODE_LABEL}=true", "--overwrite")
         local.holdfast("apply", "-f", str(ROOT / "examples/web.yaml"))
         local.holdfast(*ROLLOUT_STATUS)
         tree = ingress("web", rules=[], defaultBackend=backend("web"))
         tree |= {"apiVersion": "networking.k8s.io/v1", "kind": "Ingress"}
-        local.holdfast("apply", "-f", "-", stdin=json.dumps(tree))
+        local.apply(tree)
         until(lambda: ready_gateways(local) == 2, "both gateways", WAIT_S)
 
         agent, _ = local.pids("holdfast.gateway")

@@ -7,7 +7,7 @@ import json
 import pytest
 
 from tests.integration.gateway.applications import POLICY, WAIT_S
-from tests.support.cluster import Cluster, cluster
+from tests.support.cluster import Cluster, started_cluster
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
@@ -43,9 +43,8 @@ def status(lab: Cluster, address: str, port: int) -> str:
 
 
 def test_every_gateway_gets_the_same_answer() -> None:
-    with cluster() as lab:
-        lab.holdfast("up", "--detach", "--nodes", "2")
-        lab.holdfast("apply", "-f", "-", stdin=APPLICATION + POLICY % "ingress-nginx")
+    with started_cluster("--nodes", "2") as lab:
+        lab.apply(APPLICATION + POLICY % "ingress-nginx")
         lab.holdfast("wait", "--for=condition=Ready", "pod/web", f"--timeout={WAIT_S}s")
         path = 'jsonpath={.items[*].status.addresses[?(@.type=="InternalIP")].address}'
         near, far = lab.holdfast("get", "nodes", "-o", path).split()
@@ -58,8 +57,8 @@ def test_every_gateway_gets_the_same_answer() -> None:
         both_answer("200")
         assert status(lab, far, NODE_PORT) == "000", "the node port must stay closed"
         lab.holdfast("label", "node", "node-2", "holdfast.dev/tunnel=always")
-        lab.holdfast("apply", "-f", "-", stdin=POLICY % "monitoring")
+        lab.apply(POLICY % "monitoring")
         both_answer("503")
-        lab.holdfast("apply", "-f", "-", stdin=POLICY % "kube-system")
+        lab.apply(POLICY % "kube-system")
         both_answer("200")
         assert status(lab, far, NODE_PORT) == "000", "also through the tunnel"

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.integration.gateway.applications import APPLICATION, send
+from tests.integration.gateway.applications import application, send
 from tests.support.cluster import Cluster, cluster, haproxy_pids, node_address
 from tests.support.waiting import until
 
@@ -25,7 +25,7 @@ def lab() -> Iterator[Cluster]:
 
 
 def deploy(lab: Cluster, name: str, *autoscale_flags: str) -> None:
-    lab.holdfast("apply", "-f", "-", stdin=APPLICATION.replace("NAME", name))
+    lab.apply(application(name))
     lab.holdfast("wait", "--for=create", "-n", "kube-system", "service/holdfast-ingress")
     until(lambda: send(lab, name, 1) == ["200"], f"{name} to be served", 120)
     lab.holdfast("autoscale", f"deployment/{name}", *autoscale_flags)

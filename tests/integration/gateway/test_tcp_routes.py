@@ -6,7 +6,7 @@ import pytest
 
 from tests.integration.gateway.applications import POLICY, WAIT_S
 from tests.machines.light import public_images
-from tests.support.cluster import HOLDFAST, cluster
+from tests.support.cluster import HOLDFAST, started_cluster
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
@@ -26,8 +26,7 @@ spec: {parentRefs: [{name: main}], rules: [{backendRefs: [{name: db, port: 5432}
 
 def test_postgres_answers_while_its_policy_admits_the_gateway() -> None:
     image = public_images.archive("postgres:18")
-    with cluster() as lab:
-        lab.holdfast("up", "--detach", "--nodes", "2")
+    with started_cluster("--nodes", "2") as lab:
         lab.holdfast("image", "import", str(image))
         lab.holdfast("annotate", "namespace/kube-system", "holdfast.dev/gateway-host-ports=5432")
         lab.holdfast("run", "db", "--image=postgres:18", "--env=POSTGRES_PASSWORD=test")
@@ -42,6 +41,6 @@ def test_postgres_answers_while_its_policy_admits_the_gateway() -> None:
 
         until(lambda: answers() == ["42\n", "42\n"], "both gateways lead to PostgreSQL", WAIT_S)
         until(lambda: "pod=db" in lab.holdfast("logs", "tcproute/db"), "a connection is logged")
-        lab.holdfast("apply", "-f", "-", stdin=POLICY % "monitoring")
+        lab.apply(POLICY % "monitoring")
         until(lambda: answers() == ["", ""], "both gateways are kept out", WAIT_S)
         assert "denies the gateway" in lab.attempt(HOLDFAST, "why", "tcproute/db").stdout

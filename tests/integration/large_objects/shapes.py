@@ -8,6 +8,7 @@ from random import Random
 from typing import Any, NamedTuple
 
 from holdfast.api import codec, kinds
+from tests.support.objects import workload_spec
 
 BLOBS = "blobs.large.example"
 _WORDS = {"type": "array", "items": {"type": "string"}}
@@ -87,9 +88,8 @@ def _nested(rng: Random, count: int) -> dict[str, Any]:
 
 def _environment(rng: Random, count: int) -> dict[str, Any]:
     env = [{"name": name, "value": value} for name, value in _keys(rng, count).items()]
-    labels, container = {"app": "large"}, {"name": "main", "image": "large", "env": env}
-    template = {"metadata": {"labels": labels}, "spec": {"containers": [container]}}
-    return {"spec": {"replicas": 0, "selector": {"matchLabels": labels}, "template": template}}
+    pod = {"containers": [{"name": "main", "image": "large", "env": env}]}
+    return {"spec": workload_spec("large", pod, replicas=0)}
 
 
 SHAPES = {

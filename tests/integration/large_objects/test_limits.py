@@ -67,7 +67,7 @@ def stability(lab: Cluster) -> tuple[object, ...]:
     elections = re.findall(r"(?m)^\w+leader_changes\w+ (.*)", lab.run("curl", "-s", *urls))
     ready_since = [
         condition["lastTransitionTime"]
-        for node in json.loads(lab.holdfast("get", "nodes", "-o", "json"))["items"]
+        for node in lab.items("nodes")
         for condition in node["status"]["conditions"]
         if condition["type"] == "Ready"
     ]

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import hashlib
-import json
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any
 
 from tests.machines import packages
 from tests.machines.sets import Machines
+from tests.support.command_line import CommandLine
 from tests.support.waiting import until
 
 COMMAND_S = 600.0
@@ -18,7 +17,7 @@ WAIT_S = 300.0
 FIRST = "control-1"
 
 
-class InstalledCluster:
+class InstalledCluster(CommandLine):
     """The cluster on a set of machines. Each machine has its own name in the cluster."""
 
     def __init__(self, machines: Machines) -> None:
@@ -55,10 +54,6 @@ class InstalledCluster:
         output = result.stdout + result.stderr
         assert result.returncode == 1 and "Traceback" not in output, output
         return output
-
-    def items(self, *arguments: str, on: str = FIRST) -> list[dict[str, Any]]:
-        """Return the objects that `holdfast get` lists."""
-        return list(json.loads(self.holdfast("get", *arguments, "-o", "json", on=on))["items"])
 
     def containers(self) -> set[str]:
         """Return the IDs of the pods' current containers."""

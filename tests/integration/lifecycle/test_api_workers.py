@@ -148,7 +148,7 @@ def test_workers_serve_inside_the_units_sandbox(
         assert " / overlay ro," in proc(worker, "mounts")
         assert int(proc(worker, "oom_score_adj")) > int(proc(control.process, "oom_score_adj"))
 
-    single.holdfast("apply", "-f", "-", stdin=WIDGETS)
+    single.apply(WIDGETS)
     for number, rest in enumerate(control.on_each_worker()):
         # CEL and its regular expressions are loaded on first use, and so under the unit's filters.
         widget = named(f"w{number}", apiVersion="example.com/v1", kind="Widget")

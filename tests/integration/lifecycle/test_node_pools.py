@@ -18,6 +18,7 @@ import pytest
 from tests.integration.lifecycle.applications import ApplicationUsers, deploy_web
 from tests.integration.lifecycle.clusters import FIRST, WAIT_S, InstalledCluster
 from tests.machines import packages, sets
+from tests.support.objects import DEMO_IMAGE, deployment_manifest, documents
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
@@ -116,20 +117,12 @@ def pool_manifest(url: str, package: Path) -> str:
     return json.dumps({**head, "spec": spec})
 
 
-BURST = """
-apiVersion: apps/v1
-kind: Deployment
-metadata: {name: burst}
-spec:
-  replicas: 3
-  selector: {matchLabels: {app: burst}}
-  template:
-    metadata: {labels: {app: burst}}
-    spec:
-      nodeSelector: {role: burst}
-      containers:
-      - {name: a, image: "localhost/holdfast-demo:1", ports: [{containerPort: 8080, hostPort: 81}]}
-"""
+BURSTING = {"name": "a", "image": DEMO_IMAGE, "ports": [{"containerPort": 8080, "hostPort": 81}]}
+BURST = documents(
+    deployment_manifest(
+        "burst", {"nodeSelector": {"role": "burst"}, "containers": [BURSTING]}, replicas=3
+    )
+)
 
 
 def test_a_pool_grows_from_nothing_and_shrinks_without_a_failed_request(package: Path) -> None:
@@ -139,7 +132,7 @@ def test_a_pool_grows_from_nothing_and_shrinks_without_a_failed_request(package:
         assert "adds 3 machines, at 0.30$/h" in cluster.holdfast("plan", "-f", "-", stdin=BURST)
         users = ApplicationUsers(cluster)
         with users.running(""):
-            cluster.holdfast("apply", "-f", "-", stdin=BURST)
+            cluster.apply(BURST)
             until(lambda: cloud.running, "the first machine", WAIT_S, 1)
             assert (
                 "is starting a machine"

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.machines import images, leftovers, sets
+from tests.support.waiting import until
 
 # The first test builds the image.
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1500)]
@@ -86,10 +87,7 @@ def test_a_machine_that_reboots_has_a_fresh_kernel(machines: sets.Machines) -> N
 
 def test_a_machine_that_turned_itself_off_is_turned_on(machines: sets.Machines) -> None:
     machines.run("node-2", "systemctl", "--no-block", "poweroff")
-    deadline = time.monotonic() + BOOT_S_MAX
-    while machines.on("node-2"):
-        assert time.monotonic() < deadline, "the machine did not power off"
-        time.sleep(0.1)
+    until(lambda: not machines.on("node-2"), "the machine is powered off", BOOT_S_MAX)
     machines.power_on("node-2")
     assert ssh(machines, "node-2", "true").returncode == 0
 

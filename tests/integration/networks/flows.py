@@ -12,7 +12,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from tests.integration.networks import endpoint
 from tests.integration.networks.workloads import (
     NODE_PORT_BASE,
-    apply,
     pod,
     pod_ip,
     pod_log,
@@ -82,7 +81,7 @@ def over_tcp_and_udp(targets: Mapping[str, str]) -> dict[str, str]:
 def start_sender(cluster: Cluster, node: str, flows: Mapping[str, str]) -> None:
     """Start the pod sender-NODE, which sends marked requests."""
     arguments = map("=".join, flows.items())
-    apply(cluster, pod(f"sender-{node}", node, "python3", "/endpoint.py", "send", *arguments))
+    cluster.apply(pod(f"sender-{node}", node, "python3", "/endpoint.py", "send", *arguments))
 
 
 @contextlib.contextmanager
@@ -142,7 +141,7 @@ def start_database(cluster: NetworkCluster) -> None:
     archive = str(public_images.archive(database.IMAGE))
     cluster.holdfast("image", "import", "--node=node-2", "--node=node-3", archive)
     server = pod("db", "node-2", "sh", "-ec", _DATABASE, image=database.IMAGE)
-    apply(cluster, server, service("db", 5432, 5432, NODE_PORT_BASE))
+    cluster.apply(server, service("db", 5432, 5432, NODE_PORT_BASE))
     cluster.holdfast("wait", "--for=condition=Ready", "pod/db", TIMEOUT)
 
 
@@ -155,7 +154,7 @@ def start_writers(cluster: NetworkCluster, prefix: str) -> TrafficFlows:
     }
     for name, target in targets.items():
         command = ("sh", "-c", _WRITER, name, f"postgresql://postgres@{target}", endpoint.MARKER)
-        apply(cluster, pod(name, "node-3", *command, image=database.IMAGE, restartPolicy="Never"))
+        cluster.apply(pod(name, "node-3", *command, image=database.IMAGE, restartPolicy="Never"))
     writers = TrafficFlows(targets, lambda: "".join(pod_log(cluster, name) for name in targets))
     writers.wait()
     return writers

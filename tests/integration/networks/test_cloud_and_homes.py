@@ -72,7 +72,7 @@ def test_pods_reach_the_gateway_at_its_public_address(cluster: NetworkCluster) -
         {"apiVersion": "networking.k8s.io/v1", "kind": "Ingress"},
         cluster.server.public_address,
     )
-    workloads.apply(cluster, kind | ingress("web", path("/", "Prefix", backend("web-2")), host=""))
+    cluster.apply(kind | ingress("web", path("/", "Prefix", backend("web-2")), host=""))
     cluster.start_gateway()
     workloads.wait_for_output(cluster, "get ingress web", public)
     for pod in ("web-1", "web-3"):

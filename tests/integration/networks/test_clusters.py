@@ -15,7 +15,6 @@ from tests.integration.networks.workloads import (
     NODE_PORT_BASE,
     POLL_S,
     SECURE_HOST,
-    apply,
     pod_ip,
     serving_cluster,
     wait_for_answers,
@@ -69,7 +68,7 @@ class OnEveryNetwork:
         spec = {"podSelector": {"matchLabels": {"app": "web-3"}}, "ingress": [{"from": [admitted]}]}
         kind = {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy"}
         targets = ("web-3", f"{pod_ip(cluster, 'web-3')}:{endpoint.PORT}")
-        apply(cluster, {**kind, "metadata": {"name": "web-3"}, "spec": spec})
+        cluster.apply({**kind, "metadata": {"name": "web-3"}, "spec": spec})
         try:
             wait_for_answers(cluster, "web-1", dict.fromkeys(targets, "failed"))
             wait_for_answers(cluster, "web-2", dict.fromkeys(targets, "web-3"))

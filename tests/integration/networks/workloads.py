@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import json
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
@@ -43,8 +42,7 @@ def serving_cluster(topology: str, logs: Path) -> Iterator[NetworkCluster]:
         start_servers(cluster, (1, 2, 3))
         rule, tls = path("/", "Prefix", backend("web-2")), [{"secretName": "tls"}]
         kind = {"apiVersion": "networking.k8s.io/v1", "kind": "Ingress"}
-        apply(
-            cluster,
+        cluster.apply(
             {"apiVersion": "v1", "kind": "Secret"} | secret("tls", key_pair(SECURE_HOST)),
             kind | ingress("secure", rule, host=SECURE_HOST, tls=tls),
             kind | ingress("plain", rule, host=endpoint.PLAIN_HOST),
@@ -63,7 +61,7 @@ def start_servers(cluster: Cluster, numbers: Iterable[int]) -> None:
         name = f"web-{number}"
         trees.append(pod(name, f"node-{number}", "sh", "-ec", _SERVER))
         trees.append(service(name, 80, endpoint.PORT, NODE_PORT_BASE + number))
-    apply(cluster, *trees)
+    cluster.apply(*trees)
     cluster.holdfast("wait", "--for=condition=Ready", "pods", "--all", TIMEOUT)
 
 
@@ -84,11 +82,6 @@ def service(name: str, port: int, target_port: int, node_port: int) -> Tree:
     ports = [{"name": each.lower(), "protocol": each, **numbers} for each in ("TCP", "UDP")]
     spec = {"type": "NodePort", "selector": {"app": name}, "ports": ports}
     return {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec}
-
-
-def apply(cluster: Cluster, *trees: Tree) -> None:
-    """Create or update objects."""
-    cluster.holdfast("apply", "-f", "-", stdin="\n---\n".join(map(json.dumps, trees)))
 
 
 def pod_ip(cluster: Cluster, name: str) -> str:

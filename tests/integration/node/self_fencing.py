@@ -22,6 +22,7 @@ from tests.integration.node.harness import (
     ready,
     until,
 )
+from tests.support.objects import manifest, named, workload_spec
 
 FENCING = {fencing.ANNOTATION: "true"}
 """The annotation with which a pod opts in."""
@@ -104,24 +105,10 @@ def _is_gone(pid: int) -> bool:
 
 
 def _replica_set(name: str, annotations: dict[str, str], **spec: Any) -> dict[str, Any]:
-    labels = {"app": name}
-    return {
-        "apiVersion": "apps/v1",
-        "kind": "ReplicaSet",
-        "metadata": {"name": name, "namespace": "default"},
-        "spec": {
-            "replicas": 1,
-            "selector": {"matchLabels": labels},
-            "template": {
-                "metadata": {"labels": labels, "annotations": annotations},
-                "spec": {
-                    "containers": [container(script=SLEEP)],
-                    "terminationGracePeriodSeconds": 2,
-                    **spec,
-                },
-            },
-        },
-    }
+    pod = {"containers": [container(script=SLEEP)], "terminationGracePeriodSeconds": 2, **spec}
+    tree = named(name, **workload_spec(name, pod, replicas=1))
+    tree["spec"]["template"]["metadata"]["annotations"] = annotations
+    return manifest("apps/v1", "ReplicaSet", name, **tree)
 
 
 async def _wait_for_ready_pod(world: ScenarioCluster, name: str) -> core.Pod:

@@ -14,7 +14,8 @@ from holdfast.node.volumemanager import mounter
 from holdfast.node.volumes import local_devices, mountpoints
 from holdfast.node.volumes.files import VolumeError
 from tests.control.controllers.persistentvolume.storage import volume
-from tests.node.volumemanager.claims import POD, cluster_with_bound_claim, from_json, mount
+from tests.node.volumemanager.claims import POD, cluster_with_bound_claim, mount
+from tests.support.objects import decoded
 
 pytestmark = pytest.mark.integration
 
@@ -33,8 +34,8 @@ def device(tmp_path: Path) -> Iterator[Path]:
 
 
 async def test_pods_share_a_device_that_is_formatted_once(device: Path, tmp_path: Path) -> None:
-    pv = from_json(core.PersistentVolume, volume(node="n1", local={"path": str(device)}))
-    pod, cluster = from_json(core.Pod, POD), cluster_with_bound_claim(pv)
+    pv = decoded(core.PersistentVolume, volume(node="n1", local={"path": str(device)}))
+    pod, cluster = decoded(core.Pod, POD), cluster_with_bound_claim(pv)
     pod.spec.securityContext.fsGroup = 1234
     first, second, third = (tmp_path / "pods" / uid for uid in "abc")
     await asyncio.gather(mount(pod, first, cluster), mount(pod, second, cluster))

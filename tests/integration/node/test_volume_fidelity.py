@@ -21,7 +21,8 @@ from tests.integration.node import volume_nodes
 from tests.integration.node.volume_nodes import MOUNTED, SOURCE, access_to
 from tests.node.volumedata import sample_tree
 from tests.node.volumedata.sample_tree import describe
-from tests.node.volumemanager.claims import POD, cluster_with_bound_claim, from_json, local, mount
+from tests.node.volumemanager.claims import POD, cluster_with_bound_claim, local, mount
+from tests.support.objects import decoded
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 
@@ -40,7 +41,7 @@ def pods(tmp_path):
 
 
 async def test_a_new_pod_and_its_sub_paths(pods):
-    cluster, pod = cluster_with_bound_claim(local()), from_json(core.Pod, POD)
+    cluster, pod = cluster_with_bound_claim(local()), decoded(core.Pod, POD)
     await mount(pod, pods / "first", cluster)
     path = mounter.paths(pod, pods / "first")["data"]
     written = fill(path)
@@ -55,7 +56,7 @@ async def test_a_new_pod_and_its_sub_paths(pods):
 
 @pytest.mark.parametrize("source", ["claim", "emptyDir"])
 async def test_an_agent_that_restarts_beside_a_pod_with_an_fs_group(pods, source):
-    cluster, pod = cluster_with_bound_claim(local()), from_json(core.Pod, POD)
+    cluster, pod = cluster_with_bound_claim(local()), decoded(core.Pod, POD)
     pod.spec.securityContext.fsGroup = 2000
     if source == "emptyDir":
         pod.spec.volumes[0].volumeSource.CopyFrom(core.VolumeSource(emptyDir={}))

@@ -20,6 +20,7 @@ from holdfast.node.cgroups import CgroupManager
 from holdfast.node.volumedata import pause
 from holdfast.node.volumedata.context import VolumeContext
 from holdfast.node.volumedata.executor import VolumeTaskExecutor
+from tests.support.async_waiting import until
 
 SOURCE = tasks.VolumeLocation(namespace="shop", claim="db", directory="source")
 TARGET = tasks.VolumeLocation(namespace="shop", claim="copy", directory="target")
@@ -106,9 +107,7 @@ class Node:
             return (self.source / "z").read_text() if (self.source / "z").exists() else ""
 
         before = count()
-        async with asyncio.timeout(60):
-            while count() == before:  # noqa: ASYNC110
-                await asyncio.sleep(0.01)
+        await until(lambda: count() != before, most_s=60)
 
 
 @pytest.fixture

@@ -20,6 +20,7 @@ import psutil
 
 from tests.features.gateway.controllers.ingress.cluster import key_pair
 from tests.support.cluster import Cluster
+from tests.support.objects import deployment_manifest, manifest, service_manifest
 
 NAMESPACE = "failures"
 IMAGE = "localhost/holdfast-demo:1"
@@ -50,10 +51,6 @@ class EverydayFailure:
         return f"{self.namespace}/{self.subject}".removeprefix("/")
 
 
-def manifest(api_version: str, kind: str, name: str, **content: Any) -> Manifest:
-    return {"apiVersion": api_version, "kind": kind, "metadata": {"name": name}, **content}
-
-
 def deployment(
     name: str,
     replicas: int = 1,
@@ -67,16 +64,7 @@ def deployment(
         "volumes": volumes,
         "containers": [{"name": "app", "image": IMAGE, **container}],
     }
-    template = {"metadata": {"labels": {"app": name}}, "spec": spec}
-    selector = {"matchLabels": {"app": name}}
-    content = {"replicas": replicas, "selector": selector, "template": template}
-    metadata = {"name": name, "annotations": annotations or {}}
-    return manifest("apps/v1", "Deployment", name, metadata=metadata, spec=content)
-
-
-def service(name: str, app: str, target_port: int = 8080) -> Manifest:
-    spec = {"selector": {"app": app}, "ports": [{"port": 80, "targetPort": target_port}]}
-    return manifest("v1", "Service", name, spec=spec)
+    return deployment_manifest(name, spec, {"annotations": annotations or {}}, replicas=replicas)
 
 
 def shell(script: str) -> list[str]:
@@ -112,7 +100,11 @@ def visited(name: str, handler: str) -> list[Manifest]:
         f"timeout 8 wget -q -O /dev/null --header 'Host: {name}.example' "
         "http://holdfast-ingress.kube-system/cgi-bin/page; done"
     )
-    return [deployment(name, command=shell(script)), service(name, name), ingress(name, name)]
+    return [
+        deployment(name, command=shell(script)),
+        service_manifest(name, name),
+        ingress(name, name),
+    ]
 
 
 def _delete_held_namespace(lab: Cluster) -> None:
@@ -202,7 +194,7 @@ FAILURES = (
                 "unready",
                 readinessProbe={"httpGet": {"path": "/healthz", "port": 8080}, "timeoutSeconds": 9},
             ),
-            service("unready", "unready"),
+            service_manifest("unready", "unready"),
         ],
     ),
     EverydayFailure(
@@ -246,7 +238,7 @@ FAILURES = (
                 spec={"podSelector": {"matchLabels": {"app": "backend"}}},
             ),
             deployment("backend"),
-            service("backend", "backend"),
+            service_manifest("backend", "backend"),
             deployment(
                 "client",
                 command=shell(
@@ -261,13 +253,16 @@ FAILURES = (
         "wrong targetPort",
         "service/wrong-port",
         ("targetPort 80/TCP", "declare 8080/TCP"),
-        [deployment("web", ports=[{"containerPort": 8080}]), service("wrong-port", "web", 80)],
+        [
+            deployment("web", ports=[{"containerPort": 8080}]),
+            service_manifest("wrong-port", "web", 80),
+        ],
     ),
     EverydayFailure(
         "selector that matches nothing",
         "service/wrong-selector",
         ("selector app=wbe matches no pod",),
-        [service("wrong-selector", "wbe")],
+        [service_manifest("wrong-selector", "wbe")],
     ),
     EverydayFailure(
         "requests that fit no node",
@@ -373,7 +368,11 @@ FAILURES = (
         namespace="",
     ),
 )
-BYSTANDERS = (deployment("idle", 0), service("idle", "idle"), service("web", "web"))
+BYSTANDERS = (
+    deployment("idle", 0),
+    service_manifest("idle", "idle"),
+    service_manifest("web", "web"),
+)
 
 
 def listed_causes(lab: Cluster, *flags: str) -> dict[str, str]:
@@ -402,7 +401,7 @@ def apply_failures(lab: Cluster) -> None:
     # The workloads come second, so that none of them gets ahead of a quota or a policy.
     for is_workload in (False, True):
         batch = [item for item in items if (item["kind"] == "Deployment") == is_workload]
-        lab.holdfast("apply", "-f", "-", stdin="\n---\n".join(map(json.dumps, batch)))
+        lab.apply(*batch)
 
 
 @contextlib.contextmanager

@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from tests.support.cluster import cluster
+from tests.support.cluster import started_cluster
 from tests.support.control_nodes import HOLLOW, follower
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
@@ -51,9 +51,8 @@ spec:
 
 
 def test_why_leads_from_a_change_to_the_log() -> None:
-    with cluster() as lab:
-        lab.holdfast("up", "--detach")
-        lab.holdfast("apply", "-f", "-", stdin=MANIFESTS)
+    with started_cluster() as lab:
+        lab.apply(MANIFESTS)
         lab.holdfast("rollout", "status", "deployment/web")
         for name in ("unrelated", "settings"):
             lab.holdfast("patch", "configmap", name, "--as=dev", "-p", '{"data":{"MODE":"fast"}}')
@@ -72,8 +71,7 @@ def test_why_leads_from_a_change_to_the_log() -> None:
 
 
 def test_the_history_survives_a_change_of_leader() -> None:
-    with cluster() as lab:
-        lab.holdfast("up", "--detach", "--control", "3", *HOLLOW)
+    with started_cluster("--control", "3", *HOLLOW) as lab:
         lab.holdfast("create", "configmap", "settings")
         assert "created" in lab.holdfast("history", "configmap/settings")
         lab.holdfast("member", "transfer", follower(lab))

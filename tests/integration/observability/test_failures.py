@@ -11,7 +11,7 @@ from playwright.sync_api import Page, expect
 from tests.integration.observability import failures
 from tests.integration.observability.failures import FAILURES, NAMESPACE, EverydayFailure
 from tests.machines.light.browsers import browser_tab, chromium
-from tests.support.cluster import Cluster, cluster
+from tests.support.cluster import Cluster, started_cluster
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
@@ -27,10 +27,8 @@ subjects: [{kind: User, name: viewer}]
 
 @pytest.fixture(scope="module")
 def lab() -> Iterator[Cluster]:
-    with cluster() as lab:
-        lab.holdfast("up", "--detach", "--nodes=2")
-        with failures.failing(lab):
-            yield lab
+    with started_cluster("--nodes=2") as lab, failures.failing(lab):
+        yield lab
 
 
 @pytest.mark.parametrize("failure", FAILURES, ids=lambda failure: failure.title)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import signal
 import subprocess
@@ -12,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.cli.cluster.settings import LocalClusterSettings
-from tests.support.cluster import HOLDFAST, Cluster, cluster
+from tests.support.cluster import HOLDFAST, Cluster, started_cluster
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
@@ -66,18 +65,17 @@ subjects: [{apiGroup: rbac.authorization.k8s.io, kind: User, name: dev}]
 
 @pytest.fixture(scope="module")
 def lab() -> Iterator[Cluster]:
-    with cluster() as new_cluster:
-        new_cluster.holdfast("up", "--detach", "--nodes", "2")
+    with started_cluster("--nodes", "2") as new_cluster:
         yield new_cluster
 
 
 def pod_names(lab: Cluster, namespace: str) -> set[str]:
-    listing = json.loads(lab.holdfast("get", "pods", "-n", namespace, "-o", "json"))
+    listing = lab.get("pods", "-n", namespace)
     return {pod["metadata"]["name"] for pod in listing["items"]}
 
 
 def deploy(lab: Cluster, namespace: str) -> set[str]:
-    lab.holdfast("apply", "-f", "-", stdin=WORKLOAD.replace("NAMESPACE", namespace))
+    lab.apply(WORKLOAD.replace("NAMESPACE", namespace))
     lab.holdfast("rollout", "status", "deploy/web", "-n", namespace, "--timeout=120s")
     return pod_names(lab, namespace)
 
@@ -153,7 +151,7 @@ def test_following_continues_after_the_leader_is_killed(lab: Cluster, tmp_path: 
 
 def test_logs_reach_only_those_who_may_read_them(lab: Cluster) -> None:
     pod = min(deploy(lab, "limited"))
-    lab.holdfast("apply", "-f", "-", stdin=ROLE.replace("POD", pod))
+    lab.apply(ROLE.replace("POD", pod))
     as_dev = "--as", "dev", "--grep", "hello"
     until(lambda: search(lab, "limited", pod, *as_dev) == lines({pod}, "hello"), "the pod's line")
     for selection in ([], ["deploy/web"], [pod, "-n", "default"]):
@@ -172,7 +170,7 @@ def test_mistakes_get_a_sentence(lab: Cluster) -> None:
 
 
 def test_a_node_that_does_not_answer_is_named(lab: Cluster) -> None:
-    lab.holdfast("apply", "-f", "-", stdin="{apiVersion: v1, kind: Node, metadata: {name: absent}}")
+    lab.apply("{apiVersion: v1, kind: Node, metadata: {name: absent}}")
     result = lab.attempt(HOLDFAST, "logs", "--search")
     lab.holdfast("delete", "node", "absent")
     assert result.returncode == 1

@@ -5,14 +5,13 @@ It needs curl, HAProxy and promtool.
 
 from __future__ import annotations
 
-import json
 import time
 
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from holdfast.api import kubeconfig
-from tests.support.cluster import Cluster, cluster, node_address
+from tests.support.cluster import Cluster, cluster, node_address, started_cluster
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
@@ -102,8 +101,8 @@ def scrape_until_complete(lab: Cluster, url: str, path: str, flags: tuple[str, .
 def test_promtool_accepts_the_metrics_of_every_program() -> None:
     with cluster() as lab, node_address(lab):
         lab.holdfast("up", "--detach")
-        lab.holdfast("apply", "-f", "-", stdin=OBJECTS)
-        (node,) = json.loads(lab.holdfast("get", "nodes", "-o", "json"))["items"]
+        lab.apply(OBJECTS)
+        (node,) = lab.items("nodes")
         address = node["status"]["addresses"][0]["address"]
         port = node["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"]
         ca_file = lab.data_dir / "scraper-ca.pem"
@@ -119,8 +118,7 @@ def test_promtool_accepts_the_metrics_of_every_program() -> None:
 
 
 def test_every_control_node_serves_the_node_proxy() -> None:
-    with cluster() as lab:
-        lab.holdfast("up", "--detach", "--runtime", "hollow", "--nodes", "1", "--control", "3")
+    with started_cluster("--runtime", "hollow", "--nodes", "1", "--control", "3") as lab:
         admin = kubeconfig.load((lab.data_dir / "admin.kubeconfig",))
         assert admin.certificate_pem and admin.key_pem
         ca_file, client_file = lab.data_dir / "scraper-ca.pem", lab.data_dir / "scraper.pem"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.integration.alerts.inboxes import FIRING, inboxes
-from tests.support.cluster import cluster
+from tests.support.cluster import started_cluster
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
@@ -28,10 +28,9 @@ spec:
 
 
 def test_a_runtimes_error_quotes_no_secret() -> None:
-    with cluster() as lab:
-        lab.holdfast("up", "--detach")
+    with started_cluster() as lab:
         lab.holdfast("alerts", "configure", "--fire-after=1s")
-        lab.holdfast("apply", "-f", "-", stdin=MANIFESTS)
+        lab.apply(MANIFESTS)
         with inboxes(lab) as received:
             received.wait_for(FIRING, ["default/pod/web"])
         texts = [str(received.webhook.received), str(received.mail.received)]

@@ -208,7 +208,7 @@ def test_the_gateway_makes_the_span_between_caller_and_backend(lab: TraceLab) ->
     local = lab.cluster
     pool = f"holdfast.dev/load-balancer-pool={ADDRESS}/32"
     local.holdfast("annotate", "namespace", "kube-system", pool, "--overwrite")
-    local.holdfast("apply", "-f", "-", stdin=INGRESS)
+    local.apply(INGRESS)
     caller = new_traceparent()
     span = gateway_span(lab, {"traceparent": caller})
     assert [span.trace_id.hex(), span.parent_span_id.hex()] == caller.split("-")[1:3]

@@ -8,27 +8,20 @@ from typing import Any
 
 import pytest
 
-from tests.integration.gateway.applications import APPLICATION, send
+from tests.integration.gateway.applications import application, send
 from tests.support.cluster import Cluster, cluster, node_address
+from tests.support.objects import demo_pod_spec, deployment_manifest
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 
-GREEDY = """apiVersion: apps/v1
-kind: Deployment
-metadata: {name: greedy}
-spec:
-  selector: {matchLabels: {app: greedy}}
-  template:
-    metadata: {labels: {app: greedy}}
-    spec:
-      terminationGracePeriodSeconds: 1
-      containers:
-      - name: main
-        image: "localhost/holdfast-demo:1"
-        command: [sh, -c, "sleep 2; x=a; while true; do x=$x$x; done"]
-        resources: {limits: {memory: 32Mi}}
-"""
+GREEDY = deployment_manifest(
+    "greedy",
+    demo_pod_spec(
+        command=["sh", "-c", "sleep 2; x=a; while true; do x=$x$x; done"],
+        resources={"limits": {"memory": "32Mi"}},
+    ),
+)
 
 
 def top(lab: Cluster, *arguments: str) -> list[Any]:
@@ -47,8 +40,8 @@ def deleted_pods(lab: Cluster) -> list[str]:
 def test_history_outlives_pods_and_restarts() -> None:
     with cluster() as lab, node_address(lab):
         lab.holdfast("up", "--detach")
-        lab.holdfast("apply", "-f", "-", stdin=APPLICATION.replace("NAME", "web"))
-        lab.holdfast("apply", "-f", "-", stdin=GREEDY)
+        lab.apply(application("web"))
+        lab.apply(GREEDY)
         lab.holdfast("wait", "--for=create", "-n", "kube-system", "service/holdfast-ingress")
         until(lambda: send(lab, "web", 20) == ["200"] * 20, "web to be served", 180)
         until(lambda: total(lab, "deploy/web", "memoryBytes"), "a sample", 120)

@@ -60,7 +60,7 @@ def test_the_life_of_a_pool(tmp_path):
     with storage_pools.cluster_with_pool(tmp_path, nodes=4) as lab:
         for name, mode in MODES.items():
             manifest = WORKLOAD.replace("NAME", name).replace("MODE", mode)
-            lab.holdfast("apply", "-f", "-", stdin=manifest)
+            lab.apply(manifest)
             fill = "head -c 5000000 /dev/urandom >file && md5sum file >sum && sync file sum ."
             eventually(lambda name=name, fill=fill: succeeds(lab, name, fill), "the pod writes")
             assert not succeeds(lab, name, "dd if=/dev/zero of=large bs=1M count=80 conv=fsync")
@@ -246,7 +246,7 @@ def test_machines_are_lost_and_reinstalled_on_ipv6(tmp_path, device):  # noqa: F
         )
         others = ("node-2", "node-3", "node-4")
         lab.holdfast("cordon", *others)
-        lab.holdfast("apply", "-f", "-", stdin=manifest)
+        lab.apply(manifest)
         eventually(lambda: succeeds(lab, "shared", "echo old >file; sync file ."), "the pod writes")
         lab.holdfast("uncordon", *others)
         old = storage_dir(lab, "node-1")

@@ -24,6 +24,7 @@ from tests.machines.claims import claim
 from tests.machines.light.disks import fill, small_disk
 from tests.machines.light.programs import Program
 from tests.machines.namespaces import Namespace
+from tests.support.async_waiting import until
 
 pytestmark = pytest.mark.integration
 
@@ -142,12 +143,12 @@ async def test_control_node_survives_a_full_disk_that_also_holds_its_log(
 
 async def wait_for_established_crds(client: Client) -> None:
     """Wait for the large writes with which a new cluster's controllers update the shipped CRDs."""
-    async with asyncio.timeout(60):
-        while True:
-            definitions = (await client.list(CRD_RESOURCE)).objects
-            if definitions and all(definition.status.conditions for definition in definitions):
-                return
-            await asyncio.sleep(0.05)
+
+    async def are_established() -> bool:
+        definitions = (await client.list(CRD_RESOURCE)).objects
+        return bool(definitions) and all(each.status.conditions for each in definitions)
+
+    await until(are_established, "the CRDs are established", 60)
 
 
 def namespace(name: str) -> core.Namespace:

@@ -16,6 +16,8 @@ import sys
 from collections.abc import Callable
 from typing import Any
 
+from tests.support.objects import workload_spec
+
 Tree = dict[str, Any]
 
 LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
@@ -104,9 +106,7 @@ class SeriesGenerator:
             strategy=lambda: self.draw.choice([{"type": "RollingUpdate"}, surge]),
             paused=lambda: self.draw.random() < 0.5,
         )
-        labels = {"app": "o"}
-        template = {"metadata": {"labels": labels}, "spec": pod}
-        return {"spec": {"selector": {"matchLabels": labels}, "template": template, **spec}}
+        return {"spec": workload_spec("o", pod, **spec)}
 
     def container(self) -> Tree:
         """Return the fields of a random container, without its name."""

@@ -18,6 +18,7 @@ from tests.machines.light.services import wait_for_backends
 from tests.machines.light.traffic import TrafficOutcomes, requests
 from tests.machines.namespaces import Namespace
 from tests.support.cluster import Cluster
+from tests.support.objects import deployment_manifest, service_manifest
 
 NAME = "abrupt-server"
 APP = f"deployment/{NAME}"
@@ -63,26 +64,8 @@ def manifest(replicas: int) -> str:
         ],
     }
     volumes = [{"name": name, "hostPath": {"path": path}} for path, name in volume_names.items()]
-    labels = {"app": NAME}
-    deployment = {
-        "apiVersion": "apps/v1",
-        "kind": "Deployment",
-        "metadata": {"name": NAME},
-        "spec": {
-            "replicas": replicas,
-            "selector": {"matchLabels": labels},
-            "template": {
-                "metadata": {"labels": labels},
-                "spec": {"containers": [container], "volumes": volumes},
-            },
-        },
-    }
-    service = {
-        "apiVersion": "v1",
-        "kind": "Service",
-        "metadata": {"name": NAME},
-        "spec": {"selector": labels, "ports": [{"port": 80, "targetPort": 8080}]},
-    }
+    pod = {"containers": [container], "volumes": volumes}
+    deployment, service = deployment_manifest(NAME, pod, replicas=replicas), service_manifest(NAME)
     return json.dumps({"apiVersion": "v1", "kind": "List", "items": [deployment, service]})
 
 
@@ -96,7 +79,7 @@ def deploy_under_traffic(
     test's local cluster, and `requests_per_s` is the total number of requests per second.
     """
     cluster.holdfast("up", "--detach", "--nodes", str(len(NODES)))
-    cluster.holdfast("apply", "-f", "-", stdin=manifest(replicas))
+    cluster.apply(manifest(replicas))
     settle(cluster)
     address = cluster.holdfast("get", "service", NAME, "-o", "jsonpath={.spec.clusterIP}")
     settings = LocalClusterSettings(cluster.data_dir)

@@ -5,7 +5,6 @@ If the volume has a file `pages`, the pod also keeps overwriting parts of that.
 
 from __future__ import annotations
 
-import json
 from pathlib import Path
 from typing import Any
 
@@ -49,14 +48,9 @@ spec:
 """
 
 
-def get(lab: Cluster, *arguments: str) -> Any:
-    """Return what `holdfast get` prints, parsed."""
-    return json.loads(lab.holdfast("get", *arguments, "-o", "json"))
-
-
 def deploy(lab: Cluster) -> None:
     """Start the pod, and wait until it is Ready."""
-    lab.holdfast("apply", "-f", "-", stdin=MANIFEST)
+    lab.apply(MANIFEST)
     ready_pod(lab)
 
 
@@ -65,7 +59,7 @@ def ready_pod(lab: Cluster) -> Any:
     ready: list[Any] = []
 
     def is_ready() -> bool:
-        for pod in get(lab, "pods", "-l", "app=journal")["items"]:
+        for pod in lab.get("pods", "-l", "app=journal")["items"]:
             states = {item["type"]: item["status"] for item in pod["status"].get("conditions", ())}
             if states.get("Ready") == "True" and "deletionTimestamp" not in pod["metadata"]:
                 ready.append(pod)

@@ -5,7 +5,6 @@ A rollout is complete once its pods are ready. Each proxy applies their endpoint
 
 from __future__ import annotations
 
-import json
 from collections.abc import Sequence
 
 from tests.machines.namespaces import Namespace
@@ -21,7 +20,7 @@ def wait_for_backends(cluster: Cluster, app: str, clients: Sequence[Namespace] =
     """
     address = cluster.holdfast("get", "service", app, "-o", "jsonpath={.spec.clusterIP}")
     url = f"http://{address}/"
-    pods = json.loads(cluster.holdfast("get", "pods", "-l", f"app={app}", "-o", "json"))["items"]
+    pods = cluster.items("pods", "-l", f"app={app}")
     names = {pod["metadata"]["name"] for pod in pods if "deletionTimestamp" not in pod["metadata"]}
     assert names, f"no pod has the label app={app}"
     for client in clients or (cluster.home,):

@@ -46,14 +46,14 @@ def enable(lab: Cluster, disk_size: str = DISK_SIZE) -> None:
         "metadata": {"name": pools.NAME},
         "spec": {"disks": disks},
     }
-    lab.holdfast("apply", "-f", "-", stdin=json.dumps(pool))
+    lab.apply(pool)
     wait_for_phase(lab, pools.PoolPhase.HEALTHY)
     lab.holdfast("wait", "--for=create", f"storageclass/{replicated.CLASS}")
 
 
 def status(lab: Cluster) -> Any:
     """Return the status of the pool, as JSON data."""
-    pool = json.loads(lab.holdfast("get", pools.RESOURCE, pools.NAME, "-o", "json"))
+    pool = lab.get(pools.RESOURCE, pools.NAME)
     return pool.get("status", {})
 
 

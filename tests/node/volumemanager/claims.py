@@ -5,13 +5,13 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from holdfast.api import codec
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.storage import claims
 from holdfast.node.object_cache import NodeObjectCache
 from holdfast.node.volumemanager import mounter
 from tests.control.controllers.persistentvolume.storage import claim, volume
 from tests.control.controllers.persistentvolume.storage import mounting as mounts
+from tests.support.objects import decoded
 
 
 class FixedObjectCache(NodeObjectCache):
@@ -25,23 +25,17 @@ class FixedObjectCache(NodeObjectCache):
         return self.objects.get(name)
 
 
-def from_json(kind: Any, tree: dict[str, Any]) -> Any:
-    message, causes = codec.from_json(kind, tree)
-    assert not causes, causes
-    return message
-
-
 def cluster_with_bound_claim(pv: core.PersistentVolume, **annotations: str) -> FixedObjectCache:
     """Return a cluster in which the claim "data" is bound to the volume."""
-    data_claim = from_json(core.PersistentVolumeClaim, claim(volumeName=pv.metadata.name))
+    data_claim = decoded(core.PersistentVolumeClaim, claim(volumeName=pv.metadata.name))
     data_claim.metadata.uid = pv.spec.claimRef.uid = "u"
     data_claim.metadata.annotations[claims.BIND_COMPLETED] = "yes"
-    return FixedObjectCache(data_claim, pv, from_json(core.Node, {"metadata": {"name": "n1"}}))
+    return FixedObjectCache(data_claim, pv, decoded(core.Node, {"metadata": {"name": "n1"}}))
 
 
 def local(path: str = "pvc-u") -> core.PersistentVolume:
     """Return a volume as the built-in local provisioner creates it."""
-    pv = from_json(core.PersistentVolume, volume(path, node="n1", local={"path": path}))
+    pv = decoded(core.PersistentVolume, volume(path, node="n1", local={"path": path}))
     pv.metadata.annotations[claims.PROVISIONED_BY] = claims.LOCAL
     pv.spec.persistentVolumeReclaimPolicy = "Delete"
     return pv

@@ -16,16 +16,16 @@ from tests.node.volumemanager.claims import (
     POD,
     FixedObjectCache,
     cluster_with_bound_claim,
-    from_json,
     local,
     mount,
 )
+from tests.support.objects import decoded
 
 POD["spec"]["automountServiceAccountToken"] = False
 
 
 async def test_data_outlives_the_pod_and_is_deleted_with_the_volume(tmp_path: Path) -> None:
-    pv, pod = local(), from_json(core.Pod, POD)
+    pv, pod = local(), decoded(core.Pod, POD)
     for uid in ("first", "second"):
         directory = tmp_path / "pods" / uid
         await mount(pod, directory, cluster_with_bound_claim(pv))
@@ -42,7 +42,7 @@ async def test_data_outlives_the_pod_and_is_deleted_with_the_volume(tmp_path: Pa
 
 
 async def test_the_mode_of_the_root_is_set_only_when_the_volume_is_created(tmp_path: Path) -> None:
-    cluster, pod = cluster_with_bound_claim(local()), from_json(core.Pod, POD)
+    cluster, pod = cluster_with_bound_claim(local()), decoded(core.Pod, POD)
     path = tmp_path / "volumes" / "pvc-u"
     await mount(pod, tmp_path / "pods" / "first", cluster)
     assert path.stat().st_mode & 0o7777 == 0o777
@@ -52,7 +52,7 @@ async def test_the_mode_of_the_root_is_set_only_when_the_volume_is_created(tmp_p
 
 
 async def test_fs_group_is_applied_to_the_data(tmp_path: Path) -> None:
-    pv, pod = local(), from_json(core.Pod, POD)
+    pv, pod = local(), decoded(core.Pod, POD)
     path = tmp_path / "volumes" / "pvc-u"
     for group, policy in ((2000, "Always"), (3000, "Always"), (3000, "OnRootMismatch")):
         pod.spec.securityContext.fsGroup = group
@@ -67,7 +67,7 @@ async def test_fs_group_is_applied_to_the_data(tmp_path: Path) -> None:
 
 
 async def test_on_root_mismatch_skips_a_matching_volume(tmp_path: Path) -> None:
-    pv, pod = local(), from_json(core.Pod, POD)
+    pv, pod = local(), decoded(core.Pod, POD)
     pod.spec.securityContext.fsGroup = 2000
     pod.spec.securityContext.fsGroupChangePolicy = "OnRootMismatch"
     await mount(pod, tmp_path / "pods" / "u", cluster_with_bound_claim(pv))
@@ -79,8 +79,8 @@ async def test_on_root_mismatch_skips_a_matching_volume(tmp_path: Path) -> None:
 
 async def test_static_volumes_are_used_in_place_and_never_removed(tmp_path: Path) -> None:
     disk_path = tmp_path / "disk"
-    pv = from_json(core.PersistentVolume, volume(node="n1", local={"path": str(disk_path)}))
-    directory, pod = tmp_path / "pods" / "u", from_json(core.Pod, POD)
+    pv = decoded(core.PersistentVolume, volume(node="n1", local={"path": str(disk_path)}))
+    directory, pod = tmp_path / "pods" / "u", decoded(core.Pod, POD)
     with pytest.raises(VolumeError, match="does not exist"):
         await mount(pod, directory, cluster_with_bound_claim(pv))
     disk_path.mkdir()
@@ -91,9 +91,9 @@ async def test_static_volumes_are_used_in_place_and_never_removed(tmp_path: Path
 
 
 async def test_mount_errors_give_the_reason(tmp_path: Path) -> None:
-    pod = from_json(core.Pod, POD)
-    remote_pv = from_json(core.PersistentVolume, volume(node="n2"))
-    unbound = FixedObjectCache(from_json(core.PersistentVolumeClaim, claim()))
+    pod = decoded(core.Pod, POD)
+    remote_pv = decoded(core.PersistentVolume, volume(node="n2"))
+    unbound = FixedObjectCache(decoded(core.PersistentVolumeClaim, claim()))
     for cluster, message in (
         (FixedObjectCache(), 'persistentvolumeclaim "data" not found'),
         (unbound, "is not bound to a volume yet"),
@@ -104,10 +104,10 @@ async def test_mount_errors_give_the_reason(tmp_path: Path) -> None:
 
 
 async def test_block_volume_must_be_a_device_and_cannot_be_mounted(tmp_path: Path) -> None:
-    disk_path, pod = tmp_path / "disk", from_json(core.Pod, POD)
+    disk_path, pod = tmp_path / "disk", decoded(core.Pod, POD)
     disk_path.touch()
     manifest = volume(node="n1", local={"path": str(disk_path)}, volumeMode="Block")
-    pv = from_json(core.PersistentVolume, manifest)
+    pv = decoded(core.PersistentVolume, manifest)
     with pytest.raises(VolumeError, match="is not a block device"):
         await mount(pod, tmp_path / "pods" / "u", cluster_with_bound_claim(pv))
     pod.spec.containers.add(name="main").volumeMounts.add(name="data", mountPath="/data")
@@ -123,7 +123,7 @@ async def test_a_missing_data_directory_is_not_recreated(tmp_path: Path, record:
     already run. In the last two cases, the volume is from an earlier Holdfast release, which did
     not set the annotation.
     """
-    pv, pod = local(), from_json(core.Pod, POD)
+    pv, pod = local(), decoded(core.Pod, POD)
     if record == "Created":
         pv.metadata.annotations["holdfast.dev/directory"] = record
     elif record == "newer pod":

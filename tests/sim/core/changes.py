@@ -14,7 +14,7 @@ from holdfast.control.raft.messages import (
     ConfChangeV2,
     ConfState,
 )
-from tests.sim.core.cluster import Cluster
+from tests.sim.core.cluster import SimulatedGroup
 
 ADD, REMOVE, LEARNER = (
     ConfChangeType.ADD_NODE,
@@ -28,7 +28,7 @@ CONF_MEMBERS_MAX = 7
 class Changes:
     """A generator of configuration changes. It starts the new members that a change names."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: SimulatedGroup) -> None:
         self._cluster = cluster
         self._rng = cluster.streams["faults"]
 

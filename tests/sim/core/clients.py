@@ -14,7 +14,7 @@ from holdfast.control.raft.core.role import RaftRole
 from holdfast.control.raft.errors import ProposalDroppedError
 from holdfast.control.store import records
 from holdfast.control.store.commands import ABSENT, ANY, Commit, Compact, Compare, Key, StoreWrite
-from tests.sim.core.cluster import Cluster
+from tests.sim.core.cluster import SimulatedGroup
 from tests.sim.core.member import Member
 
 KEYS = tuple(Key("things", "", name) for name in "abcdef")
@@ -35,7 +35,7 @@ class PendingCommit:
 class Clients:
     """All clients of a run."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: SimulatedGroup) -> None:
         self._cluster = cluster
         self._rng = cluster.streams["clients"]
         self._sequence = 0

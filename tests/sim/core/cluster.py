@@ -37,7 +37,7 @@ LATE_STEPS = (50, 200, 800)
 """The possible delays, in steps, before a message is delivered a second time."""
 
 
-class Cluster:
+class SimulatedGroup:
     """The state of one run, except for its clients and the loop that picks each step."""
 
     def __init__(self, plan: Plan, streams: Streams, is_mixed: bool = False) -> None:

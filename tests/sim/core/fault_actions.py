@@ -12,7 +12,7 @@ from collections.abc import Collection, Sequence
 from holdfast.control.raft.errors import RaftPanic
 from holdfast.control.raft.messages import ConfState
 from tests.sim.core import partitions
-from tests.sim.core.cluster import Cluster
+from tests.sim.core.cluster import SimulatedGroup
 from tests.sim.core.member import Member
 
 RECENT_CONFS = 6
@@ -22,7 +22,7 @@ RECENT_CONFS = 6
 class FaultActions:
     """The fault actions of one run. All randomness comes from the seed's "faults" generator."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: SimulatedGroup) -> None:
         self._cluster = cluster
         self._rng = cluster.streams["faults"]
 

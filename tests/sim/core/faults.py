@@ -14,7 +14,7 @@ from holdfast.control.raft.core.role import RaftRole
 from holdfast.control.raft.errors import ProposalDroppedError
 from tests.sim.core import partitions
 from tests.sim.core.changes import Changes
-from tests.sim.core.cluster import Cluster
+from tests.sim.core.cluster import SimulatedGroup
 from tests.sim.core.fault_actions import FaultActions
 from tests.sim.core.member import Member
 
@@ -25,7 +25,7 @@ STALLED_STEPS = (30, 150, 600)
 class Faults:
     """The fault injector of one run."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: SimulatedGroup) -> None:
         self._cluster = cluster
         self._rng = cluster.streams["faults"]
         self._actions = FaultActions(cluster)

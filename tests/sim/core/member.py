@@ -44,13 +44,13 @@ from tests.sim.core.disk import Disk, Image, freeze, thaw
 from tests.sim.core.plan import Plan
 
 if TYPE_CHECKING:
-    from tests.sim.core.cluster import Cluster
+    from tests.sim.core.cluster import SimulatedGroup
 
 
 class Member:
     """A Raft member. `node` is None while it is down."""
 
-    def __init__(self, cluster: Cluster, ident: int, disk: Disk) -> None:
+    def __init__(self, cluster: SimulatedGroup, ident: int, disk: Disk) -> None:
         self.id = ident
         self.disk = disk
         # The simulation steps until which the member, its disk, machine and clock are stalled.

@@ -7,7 +7,7 @@ its unsynced state, or the leader and the new members are cut off from the old v
 
 from __future__ import annotations
 
-from tests.sim.core.cluster import Cluster
+from tests.sim.core.cluster import SimulatedGroup
 from tests.sim.core.fault_actions import FaultActions
 from tests.sim.core.member import Member
 
@@ -30,7 +30,7 @@ DELAYS = {
 class MilestoneFaults:
     """The injector of milestone faults for one run."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: SimulatedGroup) -> None:
         self._cluster = cluster
         self._rng = cluster.streams["faults"]
         self._actions = FaultActions(cluster)

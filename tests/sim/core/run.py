@@ -22,7 +22,7 @@ from holdfast.control.raft.messages import ConfChangeV2, ConfState
 from holdfast.control.store import records
 from holdfast.control.store.commands import ANY, Commit, Key, StoreWrite
 from tests.sim.core.clients import Clients
-from tests.sim.core.cluster import Cluster
+from tests.sim.core.cluster import SimulatedGroup
 from tests.sim.core.fault_actions import FaultActions
 from tests.sim.core.faults import Faults
 from tests.sim.core.member import Member
@@ -42,7 +42,7 @@ def run(seed: int, steps: int | None = None, is_mixed: bool = False) -> Report:
     """Run one seed and return its report. With `is_mixed`, some members run a released core."""
     streams = Streams(seed)
     plan = draw(streams["plan"], steps) if steps else draw(streams["plan"])
-    cluster = Cluster(plan, streams, is_mixed)
+    cluster = SimulatedGroup(plan, streams, is_mixed)
     Safety(cluster).run()
     if not cluster.ledger.violations:
         Liveness(cluster).run()
@@ -63,7 +63,7 @@ def ids(conf: ConfState) -> set[int]:
 class Safety:
     """The phase with faults."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: SimulatedGroup) -> None:
         self._cluster = cluster
         self._injector = Faults(cluster)
         self._milestone_faults = MilestoneFaults(cluster)
@@ -123,7 +123,7 @@ class Safety:
 class Liveness:
     """The phase without faults."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: SimulatedGroup) -> None:
         self._cluster = cluster
         self._actions = FaultActions(cluster)
         self._written = 0  # the end of the agreed log when the test write was proposed

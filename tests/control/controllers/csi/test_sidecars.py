@@ -23,7 +23,7 @@ from tests.control.controllers.persistentvolume.storage import (
     storage_class,
     volume,
 )
-from tests.support.objects import pod
+from tests.support.objects import named, pod, workload_spec
 from tests.support.world import World
 
 CLAIMS, VOLUMES, ATTACHMENTS = claims.CLAIMS, claims.VOLUMES, csi.ATTACHMENTS
@@ -44,11 +44,7 @@ def workload(name: str, *containers: Any, namespace: str = "kube-system", path: 
     """Return a workload whose socket volume is the host path `path`, or else an emptyDir."""
     source = {"hostPath": {"path": path}} if path else {"emptyDir": {}}
     spec = {"containers": list(containers), "volumes": [{"name": "sockets", **source}]}
-    template = {"metadata": {"labels": {"app": name}}, "spec": spec}
-    return {
-        "metadata": {"name": name, "namespace": namespace},
-        "spec": {"selector": {"matchLabels": {"app": name}}, "template": template},
-    }
+    return named(name, namespace, **workload_spec(name, spec))
 
 
 def driver(image: str = "registry.test:5000/disks:v1", *args: str) -> Any:
