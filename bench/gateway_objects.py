@@ -10,7 +10,7 @@ from typing import Any
 
 from bench.gateway_servers import BACKEND_PORT, BACKENDS
 from holdfast.api.features.gateway.gateway import CLASS_NAME
-from tests.features.gateway.controllers.ingress.cluster import key_pair
+from tests.support.ingress_world import key_pair
 
 GATEWAY = "main"
 """The name of the Gateway and of its Secret."""

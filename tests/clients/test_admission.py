@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 from tests.clients.conftest import Kubectl
-from tests.control.registry.webhooks import patched, serving_in_thread
+from tests.support.webhook_servers import patched, serving_in_thread
 
 API_VERSION = "admissionregistration.k8s.io/v1"
 RULE = {

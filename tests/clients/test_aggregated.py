@@ -21,8 +21,8 @@ from holdfast.control.access.ca import open_ca
 from holdfast.control.aggregation.frontproxy import FrontProxy
 from tests.clients.conftest import Kubectl
 from tests.control.aggregation.shop import NAME, ROOT, Shop, registration, tls
-from tests.control.registry.webhooks import in_thread, listening
 from tests.support.hollow_cluster import HollowCluster
+from tests.support.webhook_servers import in_thread, listening
 
 
 def test_api_service_from_registration_to_unavailability(kubectl: Kubectl) -> None:

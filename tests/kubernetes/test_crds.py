@@ -22,7 +22,7 @@ from holdfast.api.crd import definitions
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.control.validation import objects
 from holdfast.control.validation.crd import crds
-from tests.api.crd.definition import Tree, read, tree_of
+from tests.support.crds import Tree, read, tree_of
 
 _HERE = Path(__file__).parent
 CASES = list(yaml.safe_load_all((_HERE / "crds.yaml").read_text()))

@@ -11,8 +11,8 @@ from pathlib import Path
 
 from holdfast.api import storage_files
 from holdfast.api.features.storagepool import pools
-from tests.integration.lifecycle.clusters import FIRST
 from tests.storage_faults.lab import DISK_SIZE, POD, StorageLab
+from tests.support.installed_cluster import FIRST
 
 NODE_DIR = "/var/lib/holdfast/node"
 HARMLESS_S = 59.0

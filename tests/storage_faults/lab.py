@@ -18,11 +18,11 @@ from bench import rest
 from holdfast.api.features.storagepool import pools
 from holdfast.api.objects import taints
 from holdfast.cli.session import LOCAL_KUBECONFIG
-from tests.integration.lifecycle.clusters import FIRST, WAIT_S, InstalledCluster
 from tests.machines.light import public_images
 from tests.machines.sets import Machines
 from tests.storage_faults import ledger
 from tests.storage_faults.writers import RowWriters
+from tests.support.installed_cluster import FIRST, WAIT_S, InstalledCluster
 from tests.support.waiting import until
 
 DISK_SIZE = "2Gi"

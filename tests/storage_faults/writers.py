@@ -10,8 +10,8 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 
-from tests.integration.lifecycle.clusters import InstalledCluster
 from tests.storage_faults.ledger import AcknowledgedCommit
+from tests.support.installed_cluster import InstalledCluster
 from tests.support.postgres import PostgresSession
 
 PORT = 5432

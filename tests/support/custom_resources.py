@@ -8,7 +8,7 @@ from holdfast.api import codec
 from holdfast.api.apiextensions.v1 import apiextensions_pb2 as wire
 from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.control.cache.served_kinds import by_resource
-from tests.api.crd.definition import Tree, read
+from tests.support.crds import Tree, read
 from tests.support.registry import RegistryLab
 
 OPEN: Tree = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}

@@ -8,9 +8,9 @@ from functools import partial
 from pathlib import Path
 
 from holdfast.cli.features.machines.layout import KUBECONFIG
-from tests.integration.lifecycle.clusters import FIRST, InstalledCluster
 from tests.machines import packages, sets
 from tests.support.cluster import HOLDFAST, Cluster
+from tests.support.installed_cluster import FIRST, InstalledCluster
 from tests.year import operations
 from tests.year.operations import MayAffect, OperationVariant
 from tests.year.teams import COMMAND_S, YearTeam

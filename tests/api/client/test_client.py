@@ -26,8 +26,8 @@ from holdfast.api.transport import tls_contexts
 from holdfast.control.rpc.server import GrpcListener, serve
 from holdfast.control.store.commands import ANY, Commit, Key, StoreWrite
 from holdfast.control.verbs.watch import REPLAYED_MIN
-from tests.control.rpc.server import site, start_server
 from tests.support.registry import config_map
+from tests.support.rpc_server import site, start_server
 
 
 class EventLog:

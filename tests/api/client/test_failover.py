@@ -19,8 +19,8 @@ from holdfast.control.rpc import cluster, resources
 from holdfast.control.rpc.server import ControlGrpcServer, GrpcListener, serve
 from holdfast.control.verbs.verbs import ApiVerbs
 from tests.api.transport.servers import raw_server, timeout_without_stalls
-from tests.control.rpc.server import Site, authenticate, site
 from tests.support.registry import config_map
+from tests.support.rpc_server import Site, authenticate, site
 
 
 class Follower:

@@ -9,7 +9,7 @@ import pytest
 from holdfast.api import codec
 from holdfast.api.crd.objects import content_of
 from holdfast.control.validation import objects
-from tests.api.crd.definition import OBJECT, kind_of
+from tests.support.crds import OBJECT, kind_of
 
 BOUNDED_INTEGER = {"type": "integer", "minimum": 1, "maximum": 10, "multipleOf": 3}
 PRESERVE = "x-kubernetes-preserve-unknown-fields"

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import json
 
-from tests.features.gateway.controllers.ingress.cluster import ingress, ingress_class
 from tests.support.hollow_cluster import HollowCluster
+from tests.support.ingress_world import ingress, ingress_class
 
 EXPOSE = ("expose", "deployment/web")
 

@@ -12,9 +12,9 @@ from holdfast.api.errors import ApiError
 from holdfast.api.features.storagepool import describe, disks, pools, progress
 from holdfast.api.storagepools.v1.storagepools_pb2 import PoolDisk, StoragePool
 from holdfast.cli.features.storagepool.changes import PoolChange
-from tests.control.rpc.server import site
 from tests.features.storagepool.samples import GI, NODES, failed, healthy, store
 from tests.support.hollow_cluster import HollowCluster
+from tests.support.rpc_server import site
 
 
 def _given(text: str) -> list[PoolDisk]:

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import json
 
-from tests.features.gateway.controllers.ingress.cluster import backend, ingress, path
 from tests.support.hollow_cluster import HollowCluster
+from tests.support.ingress_world import backend, ingress, path
 
 
 def test_an_ingress_is_planned_described_and_explained(web: HollowCluster) -> None:

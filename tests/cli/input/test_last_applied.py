@@ -23,9 +23,9 @@ from holdfast.api.objects.labels import LAST_APPLIED
 from holdfast.cli.input import last_applied
 from holdfast.cli.input.manifests import ObjectManifest
 from tests.api.objects.allocation_kinds import ALLOCATION_OBJECTS
-from tests.control.rpc.server import Site, site
 from tests.support.certificates import certificate_request
 from tests.support.objects import decoded
+from tests.support.rpc_server import Site, site
 
 Tree = dict[str, Any]
 

@@ -22,10 +22,10 @@ from holdfast.control.access.ca import open_ca
 from holdfast.control.access.long_running import AccessMonitor, authorize_continuously
 from holdfast.control.access.revocations import Revocations
 from holdfast.control.access.service_accounts import ISSUER, BoundObject, ServiceAccountTokens
-from tests.control.registry.webhooks import listening
-from tests.control.webhooks.pods import FakeAgent, expose_as_service
 from tests.kubernetes.rest.harness import gateway_of, over_http
 from tests.support.registry import RegistryLab, config_map, pod, registry_lab
+from tests.support.webhook_pods import FakeAgent, expose_as_service
+from tests.support.webhook_servers import listening
 
 
 class MonitoredCluster:

@@ -14,7 +14,7 @@ from typing import Any
 
 from aiohttp import web
 
-from tests.control.registry.webhooks import certificate, server_tls_context
+from tests.support.webhook_servers import certificate, server_tls_context
 
 NAME = "v1.shop.example"
 """The name of the server's APIService."""
@@ -27,7 +27,7 @@ CA_PEM, _KEY = certificate("hook.default.svc")
 def registration(port: int = 443, **spec: Any) -> dict[str, Any]:
     """Return the server's APIService, which points at the Service default/hook.
 
-    `tests.control.webhooks.pods.expose_as_service` creates that Service.
+    `tests.support.webhook_pods.expose_as_service` creates that Service.
     """
     return {
         "apiVersion": "apiregistration.k8s.io/v1",

@@ -30,11 +30,11 @@ from holdfast.control.controllers.namespace import NamespaceController
 from holdfast.control.rest.aggregated.proxy import WAITING_MAX
 from holdfast.control.taskgroup import run_together
 from tests.control.aggregation.shop import CARTS, NAME, ROOT, Shop, registration, tls
-from tests.control.registry.webhooks import listening
-from tests.control.webhooks.pods import FakeAgent, expose_as_service
 from tests.kubernetes.rest.harness import gateway_of, over_http
 from tests.support.controller_runner import running
 from tests.support.registry import RegistryLab, namespace, registry_lab
+from tests.support.webhook_pods import FakeAgent, expose_as_service
+from tests.support.webhook_servers import listening
 
 API_SERVICES_PATH = "/apis/apiregistration.k8s.io/v1/apiservices"
 """The URL path of the APIService collection."""

@@ -15,7 +15,7 @@ from holdfast.control.cache.served_kinds import by_resource
 from holdfast.control.controllers.crd import CrdController
 from holdfast.control.controllers.reconcile import ClusterView, Controller, Decision, ReconcileKey
 from holdfast.control.registry import Intent, IntentVerb
-from tests.api.crd.definition import Tree, read, tree_of
+from tests.support.crds import Tree, read, tree_of
 from tests.support.custom_resources import OPEN
 from tests.support.world import ADMIN, World
 

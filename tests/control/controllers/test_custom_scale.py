@@ -18,9 +18,9 @@ from holdfast.control.cache.served_kinds import by_resource
 from holdfast.control.controllers.crd import CrdController
 from holdfast.control.controllers.disruption import DisruptionController
 from holdfast.control.registry import Intent, IntentVerb
-from tests.api.crd.definition import read, tree_of
 from tests.control.controllers import budgets
 from tests.support.autoscaling import RESOURCE, RecordingHpaController, ScaledDeployment, autoscaler
+from tests.support.crds import read, tree_of
 from tests.support.custom_resources import OPEN
 from tests.support.objects import owned_by, pod
 from tests.support.world import World

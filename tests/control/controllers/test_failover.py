@@ -22,18 +22,13 @@ from holdfast.control.controllers.persistentvolume import ClaimBinder
 from holdfast.control.controllers.statefulset import StatefulSetController
 from holdfast.control.controllers.tainteviction import FAILOVER_S
 from holdfast.control.sessions.drivers import CsiDriverError
-from tests.control.controllers.csi.fake_driver import UNAVAILABLE, FakeCsiDriver, register
 from tests.control.controllers.csi.storage_world import sync_node_finalizers
-from tests.control.controllers.persistentvolume.storage import (
-    claim,
-    mounting,
-    storage_class,
-    volume,
-)
 from tests.support.diagnosis import why
+from tests.support.fake_csi_driver import UNAVAILABLE, FakeCsiDriver, register
 from tests.support.node_failures import lose_node, recover_node, taint
 from tests.support.objects import pod, replica_set
 from tests.support.plans import plan
+from tests.support.volumes import claim, mounting, storage_class, volume
 from tests.support.world import World
 
 FOREVER = {"key": taints.UNREACHABLE, "operator": "Exists", "effect": "NoExecute"}

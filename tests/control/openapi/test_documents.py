@@ -16,7 +16,7 @@ from holdfast.api.codec.special_types import FORMS
 from holdfast.api.objects import field_support
 from holdfast.api.schemas import custom_resources, descriptions
 from holdfast.control import openapi
-from tests.api.crd.definition import kind_of
+from tests.support.crds import kind_of
 
 DOCUMENTS = {root: json.loads(served.data) for root, served in openapi.documents().items()}
 VERSION_2 = json.loads(openapi.version_2().data)

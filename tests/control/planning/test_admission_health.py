@@ -21,10 +21,10 @@ from holdfast.control.registry.admission.webhooks import VALIDATING
 from holdfast.control.webhooks.client import WebhookClient
 from holdfast.control.webhooks.prober import WebhookProber
 from tests.control.registry.webhook_configurations import JANE, MAPS, attempt, ok
-from tests.control.registry.webhooks import serving
 from tests.support.objects import replica_set
 from tests.support.registry import NoNodes, config_map
 from tests.support.survey import SurveyLab
+from tests.support.webhook_servers import serving
 from tests.support.world import World
 
 HOOK, BINDING = f"{VALIDATING}//guard", f"{VALIDATING_BINDINGS}//guard"

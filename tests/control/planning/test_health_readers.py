@@ -15,9 +15,9 @@ from holdfast.cli.checks.objects import ObjectsFact, check_objects
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.readiness.targets import wait_result
 from tests.control.planning.statuses import OBJECTIVE, condition, container, with_object
-from tests.features.gateway.controllers.ingress.cluster import backend, ingress, path
 from tests.features.gateway.explained import ExplainedWorld, populate
 from tests.support.diagnosis import ago, claim, named_manifest, report, why_reply
+from tests.support.ingress_world import backend, ingress, path
 from tests.support.objects import pod, replica_set
 from tests.support.overview import (
     CRASHING,

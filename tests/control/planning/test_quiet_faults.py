@@ -11,9 +11,9 @@ from holdfast.control.planning.diagnosis import signals
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.registry import Intent, IntentVerb
 from tests.features.gateway.controllers.gateway_api.cluster import terminating
-from tests.features.gateway.controllers.ingress.cluster import ingress, key_pair
 from tests.features.gateway.explained import TLS, ExplainedWorld, populate
 from tests.support.diagnosis import ago, named_manifest, report, set_status, why, why_reply
+from tests.support.ingress_world import ingress, key_pair
 from tests.support.objects import named, pod
 from tests.support.overview import (
     CRASHING,

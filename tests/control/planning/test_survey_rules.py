@@ -12,9 +12,7 @@ from holdfast.api.objects.storage.claims import CLAIMS
 from holdfast.control.features.gateway.certificates.secrets import ORDER_ANNOTATION
 from holdfast.control.planning.diagnosis.autoscalers import AUTOSCALERS
 from tests.control.planning.statuses import OBJECTIVE, condition, with_object
-from tests.features.backups.backup_objects import hourly, take
 from tests.features.dependencies import manifests
-from tests.features.gateway.controllers.ingress.cluster import ingress, key_pair
 from tests.features.gateway.explained import (
     ISSUER,
     REFUSAL,
@@ -24,7 +22,9 @@ from tests.features.gateway.explained import (
     populate,
 )
 from tests.features.gateway.objects import annotate, label_node
+from tests.support.backup_objects import hourly, take
 from tests.support.diagnosis import claim, named_manifest, report
+from tests.support.ingress_world import ingress, key_pair
 from tests.support.overview import CRASHING, DEPLOYMENTS, HEALTHY, set_pods, with_web
 from tests.support.placement import cluster
 from tests.support.survey import NO_IMAGE, WEB, SurveyLab

@@ -18,7 +18,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.control.cache.hub import WatchHub
 from holdfast.control.cache.served_kinds import by_resource
 from holdfast.control.registry import Intent, IntentVerb
-from tests.api.crd.definition import tree_of
+from tests.support.crds import tree_of
 from tests.support.custom_resources import SCHEMA, SUBRESOURCES, WIDGETS, define, widget
 from tests.support.registry import RegistryLab, pod, registry_lab
 

@@ -13,8 +13,8 @@ import pytest
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity, for_controller
 from holdfast.control.registry import Intent, IntentVerb, WriteResult
-from tests.api.crd.definition import tree_of
 from tests.control.registry.policies import JANE, message_of
+from tests.support.crds import tree_of
 from tests.support.custom_resources import SCHEMA, SUBRESOURCES, WIDGETS, define, widget
 from tests.support.registry import (
     ADMIN,

@@ -10,8 +10,8 @@ from __future__ import annotations
 import pytest
 
 from tests.control.registry.webhook_configurations import attempt, configure, put
-from tests.control.registry.webhooks import serving
 from tests.support.registry import RegistryLab, config_map
+from tests.support.webhook_servers import serving
 
 
 @pytest.mark.parametrize(

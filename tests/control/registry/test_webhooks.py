@@ -20,9 +20,9 @@ from holdfast.control.registry.admission import bypass
 from holdfast.control.registry.preparation import key_of
 from holdfast.control.verbs.streams import PodStreams
 from tests.control.registry.webhook_configurations import JANE, MAPS, attempt, configure, ok, put
-from tests.control.registry.webhooks import never, patched, serving
-from tests.control.webhooks.pods import expose_as_service
 from tests.support.registry import ADMIN, NoNodes, RegistryLab, config_map, deployment, node, pod
+from tests.support.webhook_pods import expose_as_service
+from tests.support.webhook_servers import never, patched, serving
 
 
 async def test_rejection_carries_the_message_of_the_webhook(env: RegistryLab) -> None:

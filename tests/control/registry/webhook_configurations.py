@@ -7,9 +7,9 @@ from typing import Any
 from holdfast.api import kinds
 from holdfast.api.identity import Identity
 from holdfast.control.registry import Intent, IntentVerb
-from tests.control.registry.webhooks import Answer, Server, patched
 from tests.support.objects import decoded
 from tests.support.registry import RegistryLab
+from tests.support.webhook_servers import Answer, Server, patched
 
 JANE = Identity("jane", ("team-a",))
 MAPS = {

@@ -15,12 +15,12 @@ from typing import Any, NamedTuple
 import pytest
 
 from holdfast.control.rest.handler import ApiServerHandler
-from tests.api.crd.definition import tree_of
-from tests.control.registry.webhooks import Server, serving
 from tests.kubernetes.rest import exchanges
 from tests.kubernetes.rest.harness import answer_of, gateway, over_http
+from tests.support.crds import tree_of
 from tests.support.custom_resources import WIDGETS, define
 from tests.support.registry import RegistryLab
+from tests.support.webhook_servers import Server, serving
 
 Tree = dict[str, Any]
 BASE = "/apis/example.com/{}/namespaces/default/widgets"

@@ -10,7 +10,7 @@ from holdfast.api.meta.v1.custom_pb2 import CustomObject
 from holdfast.control.rest import documents
 from holdfast.control.rest.documents import EncodingCache
 from holdfast.control.rest.negotiation import MediaEncoding
-from tests.api.crd.definition import kind_of
+from tests.support.crds import kind_of
 from tests.support.registry import config_map
 
 

@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 from aiohttp import web
 
-from tests.control.registry.webhooks import certificate, listening, server_tls_context
-from tests.control.webhooks.pods import FakeAgent, expose_as_service
 from tests.kubernetes.rest.harness import gateway, over_http
+from tests.support.webhook_pods import FakeAgent, expose_as_service
+from tests.support.webhook_servers import certificate, listening, server_tls_context
 
 LONG = b"x" * 300_000
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.control.rpc.server import Site, site
+from tests.support.rpc_server import Site, site
 
 
 @pytest.fixture

@@ -22,8 +22,8 @@ from holdfast.api.tls import keys
 from holdfast.control.access.ca import CertificateAuthority, open_ca
 from holdfast.control.features.backups.cluster_service import CONCURRENT_MAX, BackupService
 from holdfast.control.rpc.server import GrpcListener, serve
-from tests.control.rpc.server import authenticate
 from tests.support.registry import START, RegistryLab, config_map, node, registry_lab
+from tests.support.rpc_server import authenticate
 
 
 class Counter:

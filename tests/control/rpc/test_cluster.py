@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from holdfast.api.core.v1 import core_pb2 as core
-from tests.control.rpc.server import site
+from tests.support.rpc_server import site
 
 
 async def test_status_follows_the_nodes_and_their_readiness(tmp_path: Path) -> None:

@@ -15,8 +15,8 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.grpc_status import from_rpc_error
 from holdfast.api.rpc.v1 import resources_pb2
 from holdfast.control.verbs import decoding
-from tests.control.rpc.server import Site
 from tests.support.registry import config_map, pod
+from tests.support.rpc_server import Site
 
 
 def _corrupt(message: core.ConfigMap, old: bytes, new: bytes) -> bytes:

@@ -25,8 +25,8 @@ from holdfast.control.registry.drafts import Draft
 from holdfast.control.rest import statuses
 from holdfast.control.rpc.server import GrpcListener, ListenError, serve
 from holdfast.control.verbs import pagination
-from tests.control.rpc.server import Site
 from tests.support.registry import config_map, deployment, node, pod
+from tests.support.rpc_server import Site
 
 
 async def test_create_get_update_delete(rpc_site: Site) -> None:

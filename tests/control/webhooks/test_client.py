@@ -16,9 +16,9 @@ import pytest
 from holdfast.api.admissionregistration.v1 import admissionregistration_pb2 as api
 from holdfast.control.registry.admission.transport import WebhookCallError
 from holdfast.control.webhooks.client import WebhookClient
-from tests.control.registry.webhooks import Server, serving
-from tests.control.webhooks.pods import FakeAgent, expose_as_service
 from tests.support.registry import RegistryLab, registry_lab, service
+from tests.support.webhook_pods import FakeAgent, expose_as_service
+from tests.support.webhook_servers import Server, serving
 
 BODY = b'{"apiVersion": "v1", "kind": "Review", "request": {"uid": "1"}}'
 

@@ -12,9 +12,9 @@ import pytest
 from holdfast.control.features.alerts.process import start_sender
 from holdfast.control.features.alerts.sender.connections import proxy_for
 from holdfast.control.features.alerts.sender.protocol import AddressPolicy, SendOrder, SendResult
-from tests.control.refusing_proxy import set_proxy
 from tests.features.alerts.samples import FIRING, PUBLIC_ONLY
 from tests.support.alert_sinks import LoopbackProxy, WebhookSink
+from tests.support.refusing_proxy import set_proxy
 
 TEAM = AddressPolicy(["127.0.0.1/32"], [])
 EVERYONE = pytest.mark.parametrize("policy", [None, TEAM], ids=["administrator", "team"])

@@ -15,7 +15,7 @@ from holdfast.api.features.backups.restic.repository import ResticSnapshot
 from holdfast.api.objects.storage import claims
 from holdfast.control.features.backups import archive, catalog, claim_plan, manifest, visibility
 from holdfast.control.features.backups.queue import BackupQueue
-from tests.features.backups.backup_objects import SNAPSHOT, add_claim, backup
+from tests.support.backup_objects import SNAPSHOT, add_claim, backup
 from tests.support.objects import pod
 from tests.support.world import World
 

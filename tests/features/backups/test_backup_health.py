@@ -12,9 +12,9 @@ from holdfast.control.features.backups import coverage_health
 from holdfast.control.features.backups.lifecycle import BackupScheduleController
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.registry import Intent, IntentVerb
-from tests.features.backups.backup_objects import HOUR_S, REPOSITORY, finish, hourly, take, write
 from tests.features.dependencies import manifests
 from tests.features.gateway.objects import annotate
+from tests.support.backup_objects import HOUR_S, REPOSITORY, finish, hourly, take, write
 from tests.support.world import World
 
 CREATE = "holdfast backup create --from-schedule main"

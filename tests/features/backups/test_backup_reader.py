@@ -17,7 +17,7 @@ from holdfast.control.features.backups.service import NAME, RepositoryBackupsSer
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.verbs.flowcontrol.controller import FlowController
 from holdfast.control.verbs.verbs import always_leader
-from tests.features.backups.backup_objects import JANE, REPOSITORY, backup, write
+from tests.support.backup_objects import JANE, REPOSITORY, backup, write
 from tests.support.world import ADMIN, World
 
 

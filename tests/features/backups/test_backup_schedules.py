@@ -18,7 +18,7 @@ from holdfast.control.features.backups.lifecycle import (
 )
 from holdfast.control.features.backups.plan import plan_remarks
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
-from tests.features.backups.backup_objects import (
+from tests.support.backup_objects import (
     HOUR_S,
     JANE,
     backup,

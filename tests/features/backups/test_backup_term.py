@@ -13,7 +13,7 @@ from holdfast.control.features.backups.term import BackupTerm
 from holdfast.control.informer import subscribed, wait_until
 from holdfast.control.recorder import EventRecorder
 from holdfast.control.registry.ids import IdGenerator
-from tests.features.backups.backup_objects import write
+from tests.support.backup_objects import write
 from tests.support.world import World
 
 

@@ -11,7 +11,7 @@ from holdfast.api.backups.v1.backups_pb2 import Backup, BackupRetention, BackupS
 from holdfast.api.features.backups import backup_retention, backups
 from holdfast.cli.features.backups import specs
 from holdfast.control.features.backups import hooks, team_rules
-from tests.features.backups.backup_objects import SNAPSHOT, backup, finish
+from tests.support.backup_objects import SNAPSHOT, backup, finish
 from tests.support.world import World
 
 CHANGED = "files changed while they were read"

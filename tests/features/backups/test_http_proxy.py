@@ -15,7 +15,7 @@ from holdfast.api.features.backups.restic.failures import ResticError
 from holdfast.api.features.backups.restic.repository import Restic
 from holdfast.api.rpc.v1.volume_tasks_pb2 import RepositoryAccess
 from holdfast.control.features.backups.relay.s3 import S3Backend
-from tests.features.backups.backup_objects import LOGIN
+from tests.support.backup_objects import LOGIN
 
 pytestmark = pytest.mark.integration
 

@@ -12,7 +12,7 @@ from holdfast.api.core.v1.core_pb2 import Namespace, Pod
 from holdfast.api.features.backups import backups, host_paths, remedies
 from holdfast.api.objects.application_labels import SERVICE_LABEL
 from holdfast.control.features.backups import omissions, visibility
-from tests.features.backups.backup_objects import backup
+from tests.support.backup_objects import backup
 
 PODS = kinds.by_resource("pods")
 

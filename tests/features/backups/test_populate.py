@@ -17,8 +17,8 @@ from holdfast.control.controllers.reconcile import ReconcileKey
 from holdfast.control.features.backups import populate_helpers, populate_steps
 from holdfast.control.features.backups.populate_steps import FillReport
 from holdfast.control.registry import Intent, IntentVerb
-from tests.control.controllers.csi.fake_driver import NAME, FakeCsiDriver, register
-from tests.control.controllers.persistentvolume.storage import storage_class
+from tests.support.fake_csi_driver import NAME, FakeCsiDriver, register
+from tests.support.volumes import storage_class
 from tests.support.world import World
 
 SIZE = {"storage": "1Gi"}

@@ -11,7 +11,7 @@ from holdfast.api.features.backups.restore import resumption
 from holdfast.api.features.backups.restore.objects import RESTORED_FROM
 from holdfast.api.objects.storage import claims, directories
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, permit_all
-from tests.features.backups.backup_objects import REPOSITORY, SNAPSHOT, backup, finish, write
+from tests.support.backup_objects import REPOSITORY, SNAPSHOT, backup, finish, write
 from tests.support.world import World
 
 RESTORED = {RESTORED_FROM: "night"}

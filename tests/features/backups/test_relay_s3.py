@@ -20,7 +20,7 @@ from holdfast.api.features.backups.restic import failures, layout
 from holdfast.api.features.backups.restic.failures import ResticCause
 from holdfast.api.rpc.v1.volume_tasks_pb2 import RepositoryAccess
 from holdfast.control.features.backups.relay.s3 import S3Backend
-from tests.features.backups.backup_objects import LOGIN
+from tests.support.backup_objects import LOGIN
 
 KEY = ec.derive_private_key(1, ec.SECP256R1())
 

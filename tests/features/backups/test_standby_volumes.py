@@ -17,7 +17,7 @@ from holdfast.control.features.backups.standby import decisions
 from holdfast.control.features.backups.standby.decisions import DATA, INCOMING, OWNER, VolumeSource
 from holdfast.control.features.backups.standby.volumes import StandbyVolumes
 from holdfast.control.features.backups.term import BackupTerm
-from tests.features.backups.backup_objects import REPOSITORY, backup, write
+from tests.support.backup_objects import REPOSITORY, backup, write
 from tests.support.world import World
 
 CLAIM = BulkKey(claims.CLAIMS, "default", "data")

@@ -17,7 +17,7 @@ from holdfast.control.features.backups.lifecycle import BackupScheduleController
 from holdfast.control.features.backups.queue import BackupQueue
 from holdfast.control.features.backups.team_backups import TeamBackups
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, permit_all
-from tests.features.backups.backup_objects import (
+from tests.support.backup_objects import (
     JANE,
     REPOSITORY,
     backup,

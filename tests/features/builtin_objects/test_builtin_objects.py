@@ -22,7 +22,7 @@ from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.registry.bootstrap import required_objects
 from holdfast.control.registry.shipped_crds import install_crds
-from tests.features.backups.backup_objects import JANE
+from tests.support.backup_objects import JANE
 from tests.support.world import ADMIN, World
 
 

@@ -28,11 +28,11 @@ from holdfast.gateway.dataplane import RequestTarget
 from holdfast.gateway.metrics.access_log import AccessLog
 from holdfast.gateway.metrics.aggregator import RequestAggregator
 from tests.features.gateway.controllers.gateway_api.cluster import listener
-from tests.features.gateway.controllers.ingress.cluster import backend, ingress, path
 from tests.features.gateway.explained import URL, ExplainedWorld, populate
 from tests.features.gateway.traffic import TrafficLeader, series
 from tests.features.networkpolicy.denials import DENIED, add_isolated_database, make_unready
 from tests.support.diagnosis import only_default
+from tests.support.ingress_world import backend, ingress, path
 from tests.support.objects import named
 from tests.support.overview import DEPLOYMENTS, VIEWER, OverviewLab, allow_viewer
 from tests.support.plans import dependencies

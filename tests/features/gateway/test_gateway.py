@@ -33,14 +33,6 @@ from tests.features.gateway.controllers.gateway_api.cluster import (
     listener,
     terminating,
 )
-from tests.features.gateway.controllers.ingress.cluster import (
-    backend,
-    ingress,
-    ingress_class,
-    key_pair,
-    path,
-    secret,
-)
 from tests.features.gateway.explained import (
     ISSUER,
     REFUSAL,
@@ -56,6 +48,7 @@ from tests.features.gateway.explained import (
 from tests.features.gateway.objects import CA_PEM, annotate, label_node
 from tests.features.networkpolicy.model import GATEWAY_PEER
 from tests.support.diagnosis import only_default, report
+from tests.support.ingress_world import backend, ingress, ingress_class, key_pair, path, secret
 from tests.support.objects import named
 from tests.support.overview import OverviewLab
 from tests.support.plans import creation, dependencies, plan

@@ -13,11 +13,11 @@ from holdfast.control.features.networkpolicy.connections.explanation import expl
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, permit_all
 from holdfast.control.registry import Intent, IntentVerb
 from tests.control.controllers.writes import create
-from tests.features.gateway.controllers.ingress.cluster import ingress
 from tests.features.gateway.explained import ExplainedWorld, routed, shop
 from tests.features.gateway.objects import route
 from tests.features.gateway.tables import TableUnderTest
 from tests.features.networkpolicy import model
+from tests.support.ingress_world import ingress
 from tests.support.objects import named
 from tests.support.plans import creation, plan
 from tests.support.world import ADMIN

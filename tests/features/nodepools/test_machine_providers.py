@@ -17,9 +17,9 @@ from holdfast.api.features.nodepools.pools import POOLS
 from holdfast.api.nodepools.v1.nodepools_pb2 import NodeBootstrap
 from holdfast.control.features.nodepools import user_data
 from holdfast.control.features.nodepools.providers import MachineProviderError, ProcessProvider
-from tests.control.refusing_proxy import AUTHORIZATION, refusing_proxy
 from tests.features.nodepools.hetzner_server import TOKEN, HetznerApi
 from tests.features.nodepools.simulation import pool_manifest
+from tests.support.refusing_proxy import AUTHORIZATION, refusing_proxy
 from tests.support.world import World
 
 COMMAND = {"name": "cloud", "parameters": {"size": "a b"}}

@@ -6,8 +6,8 @@ from holdfast.api.errors import ApiError
 from holdfast.api.features.backups import backups
 from holdfast.api.features.releases.records import ReleasePhase
 from holdfast.cli.features.applications import data_offers
-from tests.features.backups.backup_objects import REPOSITORY, finish, offer, write
 from tests.features.releases.applications import Shop, services
+from tests.support.backup_objects import REPOSITORY, finish, offer, write
 
 
 @pytest.fixture

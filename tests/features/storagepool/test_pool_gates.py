@@ -13,11 +13,11 @@ from holdfast.api.errors import ApiError
 from holdfast.api.features.enrollment import removal
 from holdfast.api.features.storagepool.disruption import leave_obstacle, stop_obstacle
 from holdfast.api.rpc.v1.enrollment_pb2 import LeaveRequest
-from tests.control.rpc.server import site
 from tests.features.machines.fleet import Fleet
 from tests.features.machines.reboots import advance_to
 from tests.features.storagepool.samples import NODES, failed, healthy, store
 from tests.features.upgrades.simulation import UpgradeSimulation
+from tests.support.rpc_server import site
 
 
 def test_only_the_members_of_a_pool_in_service_are_held() -> None:

@@ -15,7 +15,7 @@ from holdfast.control.controllers.reconcile import ReconcileKey
 from holdfast.control.features.volumes.moves import targets
 from holdfast.control.features.volumes.moves.controller import StepReport, VolumeMoveController
 from holdfast.control.scheduler.placement import create_view
-from tests.control.controllers.persistentvolume import storage
+from tests.support import volumes
 from tests.support.objects import pod
 from tests.support.world import World
 
@@ -44,9 +44,9 @@ class MoveScenario:
             await world.node(name)
             await world.change("nodes", name, equip, "status")
             await world.change("nodes", name, lambda node: node.spec.ClearField("taints"))
-        await world.create(claims.CLASSES, storage.storage_class())
+        await world.create(claims.CLASSES, volumes.storage_class())
         for name in ("data", "wal"):
-            await world.create(claims.CLAIMS, storage.claim(name, storageClassName="local"))
+            await world.create(claims.CLAIMS, volumes.claim(name, storageClassName="local"))
         await self.add_pod("db")
         world.start(ClaimBinder())
         await world.settle()
@@ -55,7 +55,7 @@ class MoveScenario:
         await self.new_leader()
 
     async def add_pod(self, name: str) -> None:
-        spec = storage.mounting("data", "wal", nodeName="n1", automountServiceAccountToken=False)
+        spec = volumes.mounting("data", "wal", nodeName="n1", automountServiceAccountToken=False)
         await self.world.create("pods", pod(name, **spec))
 
     @property
@@ -122,7 +122,7 @@ class MoveScenario:
 
     async def add_clone(self, name: str = "copy", size: str = "1Gi") -> None:
         source = {"kind": "PersistentVolumeClaim", "name": "wal"}
-        tree = storage.claim(name, size, storageClassName="local", dataSource=source)
+        tree = volumes.claim(name, size, storageClassName="local", dataSource=source)
         await self.world.create(claims.CLAIMS, tree)
         self.world.start(ClaimBinder(), self.controller)
         await self.settle()

@@ -5,8 +5,8 @@ from __future__ import annotations
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.objects.storage import claims
 from holdfast.control.features.backups.standby import placement
-from tests.control.controllers.persistentvolume import storage
 from tests.features.volumes.move_scenario import MoveScenario
+from tests.support import volumes
 from tests.support.world import World
 
 PEERS = {"holdfast.dev/colocate-with": "data, wal,absent"}
@@ -26,6 +26,6 @@ def test_a_standby_places_the_peers_with_the_first_pod() -> None:
     wanted = [BulkKey(claims.CLAIMS, "shop", name) for name in ("data", "wal")]
     objects = {
         wanted[0]: {"metadata": {"annotations": PEERS}},
-        BulkKey("pods", "shop", "db"): {"spec": storage.mounting("data")},
+        BulkKey("pods", "shop", "db"): {"spec": volumes.mounting("data")},
     }
     assert [keys for _, keys in placement.future_pods(objects, wanted)] == [wanted]

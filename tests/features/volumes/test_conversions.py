@@ -29,10 +29,10 @@ from holdfast.control.features.volumes.moves.conversion_steps import ConversionS
 from holdfast.control.features.volumes.moves.move_rules import UnmovableError
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, permit_all
 from holdfast.control.registry import Intent, IntentVerb
-from tests.control.controllers.csi.fake_driver import FakeCsiDriver, register
-from tests.control.controllers.persistentvolume import storage
-from tests.features.backups.backup_objects import backup
 from tests.features.volumes.move_scenario import STEPS, MoveScenario
+from tests.support import volumes
+from tests.support.backup_objects import backup
+from tests.support.fake_csi_driver import FakeCsiDriver, register
 from tests.support.objects import pod
 from tests.support.world import World
 
@@ -50,7 +50,7 @@ class ConversionScenario(MoveScenario):
         world.drivers = self.driver = FakeCsiDriver(name=replicated.DRIVER)
         for node in ("n1", "n2"):
             await register(world, node, name=replicated.DRIVER)
-        tree = storage.storage_class(replicated.CLASS, replicated.DRIVER)
+        tree = volumes.storage_class(replicated.CLASS, replicated.DRIVER)
         await world.create(claims.CLASSES, tree | {"volumeBindingMode": "Immediate"})
 
     async def new_leader(self, report: StepReport | None = None) -> None:
@@ -200,7 +200,7 @@ async def test_a_reader_meets_the_rules_and_gives_way(scenario: ConversionScenar
     await scenario.perform(scenario.steps.mount(scenario.status.volumes[0], is_final=False))
     assert [reader.spec.nodeName for reader in scenario.helpers()] == ["n2"]
     await world.change("namespaces", "default", lambda item: item.metadata.labels.clear())
-    await world.create("pods", pod("db", **storage.mounting("data", nodeName="n1")))
+    await world.create("pods", pod("db", **volumes.mounting("data", nodeName="n1")))
     await world.settle()
     assert not scenario.helpers()
 
@@ -261,7 +261,7 @@ async def test_a_reader_frees_a_pod_that_cannot_join_it(scenario: ConversionScen
     await scenario.convert(**TO_POOL)
     await scenario.advance_to("Copy", **TO_NODE)
     await scenario.perform(scenario.steps.mount(scenario.status.volumes[0], is_final=False))
-    await world.create("pods", pod("job", **storage.mounting("data")))
+    await world.create("pods", pod("job", **volumes.mounting("data")))
     await world.change("pods", "job", lambda p: p.status.conditions.add(**unschedulable), "status")
     await scenario.settle()
     assert scenario.helpers()[0].metadata.HasField("deletionTimestamp")

@@ -20,8 +20,8 @@ from holdfast.control.planning.diagnosis.context import DiagnosisContext, permit
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.scheduler import volumebinding
 from holdfast.control.scheduler.placement import create_view
-from tests.features.backups.backup_objects import write
 from tests.features.volumes.move_scenario import STEPS, MoveScenario
+from tests.support.backup_objects import write
 from tests.support.world import World
 
 

@@ -16,8 +16,8 @@ from pathlib import Path
 import pytest
 
 from holdfast.control.features.alerts.courier import TAKEOVER_S
-from tests.integration.store.etcd_servers import EtcdServers
 from tests.support.alert_sinks import MailSink, WebhookSink, declare_receiver
+from tests.support.etcd_servers import EtcdServers
 from tests.support.hollow_cluster import HollowCluster
 from tests.support.ports import free_port
 from tests.support.waiting import until

@@ -16,7 +16,6 @@ from holdfast.api.features.gateway.gateway import ISSUER_ANNOTATION
 from holdfast.api.objects.dependencies import DEPENDS_ON
 from holdfast.control.features.gateway.certificates.issuers import SETTINGS_NAME
 from holdfast.control.features.gateway.certificates.secrets import ORDER_ANNOTATION
-from tests.features.gateway.controllers.ingress.cluster import key_pair
 from tests.integration.observability import failures
 from tests.integration.observability.failures import (
     LOST_NODE,
@@ -28,6 +27,7 @@ from tests.integration.observability.failures import (
 )
 from tests.machines.light.federations import ClusterPair
 from tests.support.cluster import HOLDFAST, Cluster
+from tests.support.ingress_world import key_pair
 from tests.support.objects import manifest, service_manifest
 
 DAY_S = 86400

@@ -9,9 +9,9 @@ from typing import NamedTuple
 import pytest
 
 from tests.integration.ansible.playbooks import play, run_playbook
-from tests.integration.lifecycle.clusters import FIRST, WAIT_S, InstalledCluster
 from tests.integration.lifecycle.traces import traces
 from tests.machines import sets
+from tests.support.installed_cluster import FIRST, WAIT_S, InstalledCluster
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(2400)]

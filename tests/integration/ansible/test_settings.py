@@ -8,8 +8,8 @@ import pytest
 import yaml
 
 from tests.integration.ansible.playbooks import apply_web, play, run_playbook
-from tests.integration.lifecycle.clusters import FIRST, WAIT_S, InstalledCluster
 from tests.machines import packages, sets
+from tests.support.installed_cluster import FIRST, WAIT_S, InstalledCluster
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]

@@ -28,7 +28,7 @@ from holdfast.control.store.engine import Engine, ExpiredError
 from holdfast.control.store.etcd.engine import EtcdEngine
 from holdfast.control.store.etcd.target import parse
 from holdfast.control.store.replicated.loader import InitialState
-from tests.integration.store.etcd_servers import EtcdServers
+from tests.support.etcd_servers import EtcdServers
 from tests.support.registry import registry_lab
 
 pytestmark = pytest.mark.integration

@@ -8,9 +8,9 @@ from typing import Any
 
 from holdfast.control.features.gateway.certificates.dns01 import records
 from tests.features.gateway.certificates.cluster import CertificateWorld
-from tests.features.gateway.controllers.ingress.cluster import secret
 from tests.integration.certificates.servers import ZONE, AcmeServer, NameServer
 from tests.support.async_waiting import until
+from tests.support.ingress_world import secret
 
 WAIT_S = 90
 SHOP = f"shop.{ZONE}"

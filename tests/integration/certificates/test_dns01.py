@@ -16,11 +16,11 @@ from holdfast.control.features.gateway.certificates.dns01.protocol import ZoneCh
 from holdfast.control.features.gateway.certificates.fulfillment import ACCOUNT_KEY, ACCOUNT_PREFIX
 from tests.features.gateway.certificates.cluster import ACME, certificate_world
 from tests.features.gateway.controllers.gateway_api.cluster import terminating
-from tests.features.gateway.controllers.ingress.cluster import ingress, secret
 from tests.integration.certificates import servers
 from tests.integration.certificates.dns_lab import GRANTS, SHOP, WAIT_S, ZONES, DnsLab
 from tests.integration.certificates.servers import ZONE, AcmeServer, NameServer
 from tests.support.async_waiting import until
+from tests.support.ingress_world import ingress, secret
 from tests.support.ports import free_ports
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]

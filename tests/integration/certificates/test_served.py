@@ -20,11 +20,11 @@ import pytest
 from holdfast.api.features.gateway.gateway import ISSUER_ANNOTATION
 from holdfast.control.features.gateway.certificates.federated.sharing import SHARE_ANNOTATION
 from holdfast.control.features.gateway.certificates.issuers import SETTINGS_NAME
-from tests.features.gateway.controllers.ingress.cluster import Tree, ingress, secret, service
 from tests.integration.certificates import servers
 from tests.integration.certificates.servers import ZONE
 from tests.machines.light.federations import ClusterPair, MemberHost, federated_pair
 from tests.support.cluster import HOLDFAST
+from tests.support.ingress_world import Tree, ingress, secret, service
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1500)]

@@ -18,7 +18,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.store.etcd_servers import EtcdServers
 from tests.machines.light.programs import Program
 from tests.support.cluster import Cluster, cluster
 from tests.support.control_nodes import (
@@ -31,6 +30,7 @@ from tests.support.control_nodes import (
     signal_during_writes,
     untouched,
 )
+from tests.support.etcd_servers import EtcdServers
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]

@@ -20,8 +20,8 @@ import pytest
 from holdfast.api.objects.storage import tokens
 from holdfast.api.tls import certificates, token_lifetimes
 from holdfast.cli.features.machines.layout import NODE_DIR
-from tests.integration.lifecycle.clusters import FIRST, WAIT_S, InstalledCluster
 from tests.machines import packages, sets
+from tests.support.installed_cluster import FIRST, WAIT_S, InstalledCluster
 from tests.support.shifted_clocks import ENVIRONMENT, LIBRARY, OFFSET
 from tests.support.waiting import until
 

@@ -13,14 +13,14 @@ from holdfast.api.features.volumes import snapshots
 from holdfast.api.objects.storage import claims, directories
 from holdfast.api.rpc.v1 import volume_tasks_pb2 as tasks
 from holdfast.control.features.volumes.local_driver import RETRY_S, LocalCsiDriver
-from tests.control.controllers.csi.fake_driver import FakeCsiDriver
-from tests.control.controllers.persistentvolume.storage import claim
 from tests.features.volumes.snapshots.cluster import SnapshotWorld
 from tests.integration.data_protection import snapshot_scenarios
 from tests.integration.drivers import binaries
 from tests.integration.node.volume_nodes import SOURCE, Node
 from tests.support.diagnosis import why
+from tests.support.fake_csi_driver import FakeCsiDriver
 from tests.support.node_scenarios import run_scenarios
+from tests.support.volumes import claim
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

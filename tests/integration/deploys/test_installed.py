@@ -9,10 +9,10 @@ import time
 import pytest
 
 from tests.integration.lifecycle import applications
-from tests.integration.lifecycle.clusters import FIRST, WAIT_S, InstalledCluster
 from tests.machines import packages, sets
 from tests.machines.light.layered_images import write_image
 from tests.support.cluster import HOLDFAST
+from tests.support.installed_cluster import FIRST, WAIT_S, InstalledCluster
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(2400)]

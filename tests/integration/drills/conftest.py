@@ -22,7 +22,7 @@ from tests.integration.drills.labs import (
     DrillLabs,
 )
 from tests.integration.drills.results import CaseResults
-from tests.integration.lifecycle.clusters import WAIT_S
+from tests.support.installed_cluster import WAIT_S
 
 _RESULTS = pytest.StashKey[CaseResults]()
 

@@ -16,7 +16,7 @@ from typing import NamedTuple
 from holdfast.api.recovery_steps import RecoveryStep
 from tests.integration.drills.labs import DrillLab
 from tests.integration.drills.observer import ClusterObserver
-from tests.integration.lifecycle.clusters import FIRST, InstalledCluster
+from tests.support.installed_cluster import FIRST, InstalledCluster
 
 REPORT_S = 60.0
 """How long something may be broken before Holdfast must say so."""

@@ -20,7 +20,7 @@ from tests.integration.drills import owned_paths
 from tests.integration.drills.accidents import Accident, NoEffectError
 from tests.integration.drills.drill import Drill, about_machine
 from tests.integration.drills.owned_paths import DATA, VOLUMES
-from tests.integration.lifecycle.clusters import FIRST
+from tests.support.installed_cluster import FIRST
 from tests.support.waiting import until
 
 WORKER = "node-1"

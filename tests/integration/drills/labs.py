@@ -19,9 +19,9 @@ from typing import NamedTuple
 from tests.integration.drills.source_updates import SourceUpdate
 from tests.integration.drills.upstream_dns import UpstreamDns
 from tests.integration.lifecycle import applications
-from tests.integration.lifecycle.clusters import FIRST, InstalledCluster
 from tests.machines import packages, sets
 from tests.machines.sets import Machines
+from tests.support.installed_cluster import FIRST, InstalledCluster
 
 _PROGRAMS = 3
 """About how many programs of a machine are busy at a time."""

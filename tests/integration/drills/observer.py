@@ -21,7 +21,7 @@ import yaml
 
 from tests.integration.drills import upstream_dns, volume_users
 from tests.integration.lifecycle.applications import ApplicationUsers
-from tests.integration.lifecycle.clusters import FIRST, InstalledCluster
+from tests.support.installed_cluster import FIRST, InstalledCluster
 
 POD_S = 25.0
 ROUTE_S = 5.0

@@ -11,9 +11,9 @@ from tests.integration.drills.accidents import Accident, NoEffectError, shell_te
 from tests.integration.drills.drill import Drill, about_machine
 from tests.integration.drills.earlier_copies import DATABASE, WORKER, has_database
 from tests.integration.drills.owned_paths import DATA, VOLUMES
-from tests.integration.lifecycle.clusters import FIRST
 from tests.machines.data_disks import DataDisk
 from tests.machines.inventories import USER
+from tests.support.installed_cluster import FIRST
 
 _IMAGES = f"{DATA}/control/images"
 _MOUNTS = (

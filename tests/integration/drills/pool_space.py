@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.integration.drills.drill import Drill
-from tests.integration.lifecycle.clusters import FIRST, WAIT_S
+from tests.support.installed_cluster import FIRST, WAIT_S
 from tests.support.waiting import until
 
 DISKS = "/var/lib/holdfast/node/storage/disks"

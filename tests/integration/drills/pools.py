@@ -9,8 +9,8 @@ import yaml
 
 from holdfast.api.objects.storage import replicated
 from tests.integration.lifecycle import applications
-from tests.integration.lifecycle.clusters import FIRST, InstalledCluster
 from tests.machines.light import public_images
+from tests.support.installed_cluster import FIRST, InstalledCluster
 
 DISK_SIZE = "2Gi"
 DATABASE_NODE = "node-1"

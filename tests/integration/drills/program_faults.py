@@ -11,7 +11,7 @@ from tests.integration.drills.drill import Drill, about_machine
 from tests.integration.drills.earlier_copies import WORKER
 from tests.integration.drills.observer import DATABASE_POD
 from tests.integration.drills.owned_paths import DATA
-from tests.integration.lifecycle.clusters import FIRST
+from tests.support.installed_cluster import FIRST
 from tests.support.waiting import until
 
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from tests.integration.drills.drill import Drill, DrillOutcome
-from tests.integration.lifecycle.clusters import FIRST
 from tests.support.alert_sinks import WebhookSink
+from tests.support.installed_cluster import FIRST
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]

@@ -10,7 +10,7 @@ import pytest
 
 from tests.integration.ansible.playbooks import run_playbook
 from tests.integration.drills.drill import Drill, DrillOutcome, about_machine
-from tests.integration.lifecycle.clusters import FIRST
+from tests.support.installed_cluster import FIRST
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]

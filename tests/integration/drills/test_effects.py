@@ -9,7 +9,7 @@ import pytest
 
 from holdfast.api.objects.storage import directories
 from tests.integration.drills.drill import EFFECT_S, Drill, DrillOutcome
-from tests.integration.lifecycle.clusters import FIRST, WAIT_S
+from tests.support.installed_cluster import FIRST, WAIT_S
 from tests.support.manifests import NOTES, READ_NOTE, WRITE_NOTE
 from tests.support.waiting import until
 

@@ -23,8 +23,8 @@ from tests.integration.drills.accidents import Accident, NoEffectError, survive
 from tests.integration.drills.drill import Drill, say
 from tests.integration.drills.labs import REPLICATED, WITH_WORKER, ClusterLayout, DrillLabs
 from tests.integration.drills.results import FAILED, NO_EFFECT, CaseResult, CaseResults
-from tests.integration.lifecycle.clusters import FIRST, WAIT_S
 from tests.sampling import sample
+from tests.support.installed_cluster import FIRST, WAIT_S
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]

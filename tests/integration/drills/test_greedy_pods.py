@@ -10,7 +10,7 @@ from holdfast.api import quantity
 from holdfast.node.agent import allocatable, log_rotation
 from holdfast.node.eviction.thresholds import EvictionSettings
 from tests.integration.drills.drill import EFFECT_S, Drill, DrillOutcome, say
-from tests.integration.lifecycle.clusters import FIRST
+from tests.support.installed_cluster import FIRST
 from tests.support.objects import demo_pod_spec, deployment_manifest
 from tests.support.waiting import until
 

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from tests.integration.drills.drill import Drill, DrillOutcome, about_machine
-from tests.integration.lifecycle.clusters import FIRST
 from tests.machines import images, packages
 from tests.machines.data_disks import DataDisk
+from tests.support.installed_cluster import FIRST
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]

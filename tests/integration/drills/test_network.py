@@ -18,7 +18,7 @@ from tests.integration.drills.drill import (
     about_machine,
     say,
 )
-from tests.integration.lifecycle.clusters import FIRST
+from tests.support.installed_cluster import FIRST
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]

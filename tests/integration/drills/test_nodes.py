@@ -8,7 +8,7 @@ from holdfast.api import machine_identity
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.control.registry.deleted_nodes import DELETED_AT
 from tests.integration.drills.drill import EFFECT_S, Drill, DrillOutcome
-from tests.integration.lifecycle.clusters import FIRST, InstalledCluster
+from tests.support.installed_cluster import FIRST, InstalledCluster
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]

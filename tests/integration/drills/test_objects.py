@@ -14,8 +14,8 @@ import pytest
 
 from tests.integration.drills.drill import REPORT_S, Drill, DrillOutcome
 from tests.integration.drills.labs import DrillLabs
-from tests.integration.lifecycle.clusters import FIRST, InstalledCluster
 from tests.machines.light import public_images
+from tests.support.installed_cluster import FIRST, InstalledCluster
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.integration.drills.drill import Drill, DrillOutcome
-from tests.integration.lifecycle.clusters import FIRST, WAIT_S, InstalledCluster
+from tests.support.installed_cluster import FIRST, WAIT_S, InstalledCluster
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(2400)]

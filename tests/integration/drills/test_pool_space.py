@@ -12,7 +12,7 @@ import pytest
 
 from tests.integration.drills.drill import Drill, DrillOutcome
 from tests.integration.drills.pool_space import DISKS, GIB, TEAM, as_team, status, wait_for
-from tests.integration.lifecycle.clusters import FIRST, WAIT_S
+from tests.support.installed_cluster import FIRST, WAIT_S
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(2400)]

@@ -9,8 +9,8 @@ import pytest
 
 from tests.integration.drills.drill import Drill
 from tests.integration.drills.pool_space import DISKS, GIB, TEAM, as_team, wait_for
-from tests.integration.lifecycle.clusters import FIRST
 from tests.machines import packages
+from tests.support.installed_cluster import FIRST
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 

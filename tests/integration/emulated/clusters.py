@@ -14,8 +14,8 @@ from collections.abc import Iterator
 from typing import Any
 
 from tests.integration.ansible.playbooks import bundle, run_playbook
-from tests.integration.lifecycle.clusters import FIRST, InstalledCluster
 from tests.machines import emulated, sets
+from tests.support.installed_cluster import FIRST, InstalledCluster
 
 IMAGE = "localhost/holdfast-demo:1"
 WAIT_S = 300

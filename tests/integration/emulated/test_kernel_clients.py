@@ -21,8 +21,8 @@ from holdfast.storaged.csi.node import POD_UID
 from holdfast.storaged.main import SOCKET
 from tests.integration.ansible.playbooks import bundle
 from tests.integration.emulated import lone_driver
-from tests.integration.lifecycle.clusters import FIRST, InstalledCluster
 from tests.machines import emulated, packages, sets
+from tests.support.installed_cluster import FIRST, InstalledCluster
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]

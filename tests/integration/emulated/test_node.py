@@ -18,7 +18,7 @@ import pytest
 from holdfast.node.specs import slices
 from tests.integration.ansible.playbooks import fetch_by_port_forward
 from tests.integration.emulated.clusters import IMAGE, WAIT_S, MixedCluster, mixed_cluster
-from tests.integration.lifecycle.clusters import FIRST
+from tests.support.installed_cluster import FIRST
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(5400)]

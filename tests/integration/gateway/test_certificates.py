@@ -24,10 +24,10 @@ from cryptography import x509
 from holdfast.api.features.gateway.gateway import GROUP, ISSUER_ANNOTATION
 from holdfast.control.features.gateway.certificates.issuers import SETTINGS_NAME
 from tests.features.gateway.controllers.gateway_api.cluster import listener, terminating
-from tests.features.gateway.controllers.ingress.cluster import Tree, ingress, secret
 from tests.integration.certificates.servers import PEBBLE_ENVIRONMENT, configure_pebble
 from tests.machines.light import traffic
 from tests.support.cluster import Cluster, cluster, node_address
+from tests.support.ingress_world import Tree, ingress, secret
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]

@@ -21,7 +21,10 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.features.gateway.controllers.ingress.cluster import (
+from tests.machines.light import traffic
+from tests.machines.namespaces import ROOT
+from tests.support.cluster import Cluster, cluster, node_address
+from tests.support.ingress_world import (
     Tree,
     backend,
     ingress,
@@ -30,9 +33,6 @@ from tests.features.gateway.controllers.ingress.cluster import (
     path,
     secret,
 )
-from tests.machines.light import traffic
-from tests.machines.namespaces import ROOT
-from tests.support.cluster import Cluster, cluster, node_address
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]

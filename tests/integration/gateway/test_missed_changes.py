@@ -10,10 +10,10 @@ import pytest
 
 from holdfast.api.features.gateway.gateway import INGRESS_SERVICE, SERVICE_LABEL
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
-from tests.features.gateway.controllers.ingress.cluster import backend, ingress
 from tests.machines.light import traffic
 from tests.machines.namespaces import ROOT
 from tests.support.cluster import Cluster, started_cluster
+from tests.support.ingress_world import backend, ingress
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]

@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 
 from tests.integration.guides.transcripts import PROGRAMS, ReaderShell, blocks, imitate_clone
-from tests.integration.lifecycle.clusters import FIRST, InstalledCluster
 from tests.machines import packages, sets
 from tests.machines.light import public_images
 from tests.machines.namespaces import ROOT
 from tests.support.alert_sinks import WebhookSink
 from tests.support.cluster import cluster, node_address
+from tests.support.installed_cluster import FIRST, InstalledCluster
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]

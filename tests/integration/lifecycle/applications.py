@@ -18,8 +18,8 @@ from pathlib import Path
 from string import Template
 
 from tests.integration.gateway.haproxy.harness import certificate
-from tests.integration.lifecycle.clusters import FIRST, WAIT_S, InstalledCluster
 from tests.machines.light import public_images
+from tests.support.installed_cluster import FIRST, WAIT_S, InstalledCluster
 from tests.support.postgres import PostgresSession
 from tests.support.waiting import until
 from tests.year.load import ANSWER_S, WRITE_EVERY, SteadyLoad

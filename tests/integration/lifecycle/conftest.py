@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 
 from tests.integration.lifecycle import applications
-from tests.integration.lifecycle.clusters import InstalledCluster
 from tests.machines import packages, sets
+from tests.support.installed_cluster import InstalledCluster
 
 
 @pytest.fixture(scope="session")

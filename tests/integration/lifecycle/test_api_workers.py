@@ -16,9 +16,9 @@ import pytest
 
 from holdfast.api import package_files, release
 from holdfast.api.identity import Identity
-from tests.integration.lifecycle.clusters import FIRST, WAIT_S, InstalledCluster
 from tests.integration.workers.nodes import MAPS, ControlProcess, binding, named
 from tests.machines import packages, sets
+from tests.support.installed_cluster import FIRST, WAIT_S, InstalledCluster
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]

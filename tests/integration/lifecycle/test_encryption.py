@@ -7,9 +7,9 @@ import json
 import pytest
 
 from holdfast.node.agent.encryption_gate import WAITING
-from tests.integration.lifecycle.clusters import FIRST, WAIT_S, InstalledCluster
 from tests.integration.lifecycle.traces import traces
 from tests.machines import sets
+from tests.support.installed_cluster import FIRST, WAIT_S, InstalledCluster
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]

@@ -14,9 +14,9 @@ from holdfast.api import package_files
 from holdfast.api.tls import tokens
 from tests.integration.ansible.playbooks import assert_no_token_leaked
 from tests.integration.lifecycle import applications
-from tests.integration.lifecycle.clusters import FIRST, InstalledCluster
 from tests.integration.lifecycle.traces import traces
 from tests.machines import packages, sets
+from tests.support.installed_cluster import FIRST, InstalledCluster
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.integration.lifecycle.clusters import FIRST, InstalledCluster
 from tests.support.alert_sinks import TOKEN, MailSink, WebhookSink
+from tests.support.installed_cluster import FIRST, InstalledCluster
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
 

@@ -16,8 +16,8 @@ from typing import Any
 import pytest
 
 from tests.integration.lifecycle.applications import ApplicationUsers, deploy_web
-from tests.integration.lifecycle.clusters import FIRST, WAIT_S, InstalledCluster
 from tests.machines import packages, sets
+from tests.support.installed_cluster import FIRST, WAIT_S, InstalledCluster
 from tests.support.objects import DEMO_IMAGE, deployment_manifest, documents
 from tests.support.waiting import until
 

@@ -14,8 +14,8 @@ from tests.integration.lifecycle.applications import (
     deploy_web,
     under_load,
 )
-from tests.integration.lifecycle.clusters import FIRST, WAIT_S, InstalledCluster
 from tests.machines import sets
+from tests.support.installed_cluster import FIRST, WAIT_S, InstalledCluster
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1500)]

@@ -8,7 +8,7 @@ from holdfast.api.objects.storage import tokens
 from holdfast.api.tls import certificates, token_lifetimes
 from holdfast.cli.features.machines.layout import CONTROL_DIR, KUBECONFIG, NODE_DIR
 from tests.integration.lifecycle.applications import under_load
-from tests.integration.lifecycle.clusters import FIRST, WAIT_S, InstalledCluster
+from tests.support.installed_cluster import FIRST, WAIT_S, InstalledCluster
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]

@@ -20,9 +20,9 @@ from holdfast.api import package_files, release
 from holdfast.api.features.network.cluster_network import CLOSE_COMMAND
 from tests.integration.lifecycle import applications
 from tests.integration.lifecycle.applications import ApplicationUsers, under_load
-from tests.integration.lifecycle.clusters import COMMAND_S, FIRST, InstalledCluster
 from tests.machines import packages, sets
 from tests.released.commits import RELEASES
+from tests.support.installed_cluster import COMMAND_S, FIRST, InstalledCluster
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.integration.lifecycle.clusters import InstalledCluster
+from tests.support.installed_cluster import InstalledCluster
 
 TRACES = """
 ls -d /etc/holdfast /opt/holdfast /var/lib/holdfast/[!l]* /usr/local/bin/holdfast 2>/dev/null

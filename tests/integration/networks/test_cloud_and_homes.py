@@ -12,11 +12,11 @@ import pytest
 
 from holdfast.api import kubeconfig
 from holdfast.api.tls import credentials
-from tests.features.gateway.controllers.ingress.cluster import backend, ingress, path
 from tests.integration.networks import workloads
 from tests.machines.networks import nat, topologies
 from tests.machines.networks.clusters import NetworkCluster
 from tests.support.cluster import HOLDFAST
+from tests.support.ingress_world import backend, ingress, path
 from tests.support.waiting import eventually, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]

@@ -9,7 +9,6 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.features.gateway.controllers.ingress.cluster import key_pair
 from tests.integration.networks import endpoint, flows
 from tests.integration.networks.workloads import (
     NODE_PORT_BASE,
@@ -24,6 +23,7 @@ from tests.integration.upgrades.database import cluster_ip
 from tests.machines.light import journals
 from tests.machines.networks import nat, topologies
 from tests.machines.networks.clusters import NetworkCluster
+from tests.support.ingress_world import key_pair
 from tests.support.waiting import eventually, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]

@@ -8,19 +8,12 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.runtime.images.archive import LayerEntry
-from tests.features.gateway.controllers.ingress.cluster import (
-    Tree,
-    backend,
-    ingress,
-    key_pair,
-    path,
-    secret,
-)
 from tests.integration.networks import endpoint
 from tests.machines.light import public_images
 from tests.machines.networks.clusters import TIMEOUT, NetworkCluster, cluster_on
 from tests.machines.networks.topologies import TOPOLOGIES
 from tests.support.cluster import HOLDFAST, Cluster
+from tests.support.ingress_world import Tree, backend, ingress, key_pair, path, secret
 from tests.support.waiting import eventually
 
 IMAGE = "localhost/network-endpoint:1"

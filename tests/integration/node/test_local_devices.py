@@ -13,9 +13,9 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.node.volumemanager import mounter
 from holdfast.node.volumes import local_devices, mountpoints
 from holdfast.node.volumes.files import VolumeError
-from tests.control.controllers.persistentvolume.storage import volume
 from tests.node.volumemanager.claims import POD, cluster_with_bound_claim, mount
 from tests.support.objects import decoded
+from tests.support.volumes import volume
 
 pytestmark = pytest.mark.integration
 

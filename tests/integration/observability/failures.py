@@ -18,8 +18,8 @@ from typing import Any
 
 import psutil
 
-from tests.features.gateway.controllers.ingress.cluster import key_pair
 from tests.support.cluster import Cluster
+from tests.support.ingress_world import key_pair
 from tests.support.objects import deployment_manifest, manifest, service_manifest
 
 NAMESPACE = "failures"

@@ -19,7 +19,7 @@ from holdfast.control.store.etcd.compactor import LEFT_TO_ETCD
 from holdfast.control.store.etcd.engine import EtcdEngine
 from holdfast.control.store.etcd.target import parse
 from tests.control.store.conformance import PODS, batch, put
-from tests.integration.store.etcd_servers import EtcdServers, build_recent_etcd
+from tests.support.etcd_servers import EtcdServers, build_recent_etcd
 
 pytestmark = pytest.mark.integration
 

@@ -39,7 +39,7 @@ from tests.control.store.conformance import (
     key,
     put,
 )
-from tests.integration.store.etcd_servers import EtcdServers
+from tests.support.etcd_servers import EtcdServers
 
 pytestmark = [pytest.mark.integration, pytest.mark.usefixtures("long_lease")]
 

@@ -36,7 +36,7 @@ from holdfast.control.store.etcd.engine import EtcdEngine, EtcdLeaderState
 from holdfast.control.store.etcd.revisions import CHANGES_MAX
 from holdfast.control.store.etcd.target import parse
 from tests.control.store.conformance import PODS, RecordingListener, batch, drop, put
-from tests.integration.store.etcd_servers import EtcdServers
+from tests.support.etcd_servers import EtcdServers
 
 pytestmark = pytest.mark.integration
 

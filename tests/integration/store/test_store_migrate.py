@@ -25,7 +25,7 @@ from holdfast.control.store.etcd.revisions import GAP
 from holdfast.control.store.etcd.target import parse
 from holdfast.control.store.raft_engine import RaftEngine
 from tests.control.store.conformance import PODS, RecordingListener, batch, drop, key, put
-from tests.integration.store.etcd_servers import EtcdServers
+from tests.support.etcd_servers import EtcdServers
 
 pytestmark = [pytest.mark.integration, pytest.mark.usefixtures("long_lease")]
 

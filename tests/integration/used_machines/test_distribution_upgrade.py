@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from tests.integration.lifecycle.applications import deploy_database, deploy_web, under_load
-from tests.integration.lifecycle.clusters import WAIT_S, InstalledCluster
 from tests.machines import packages, sets
+from tests.support.installed_cluster import WAIT_S, InstalledCluster
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3000)]

@@ -12,8 +12,8 @@ from pathlib import Path
 import psutil
 import pytest
 
-from tests.integration.store.etcd_servers import EtcdServers
 from tests.integration.workers.nodes import MAPS, WAIT_S, Rest, control_node, named
+from tests.support.etcd_servers import EtcdServers
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]

@@ -21,9 +21,9 @@ from pathlib import Path
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
-from tests.integration.store.etcd_servers import EtcdServers
 from tests.kubernetes.rest import exchanges, programs
 from tests.kubernetes.rest.exchanges import HttpRequest, HttpResponse
+from tests.support.etcd_servers import EtcdServers
 from tests.support.ports import free_ports
 
 READY_S = 120

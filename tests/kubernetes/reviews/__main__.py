@@ -12,10 +12,10 @@ import asyncio
 import json
 import time
 
-from tests.control.registry.webhooks import serving
 from tests.kubernetes.rest import __main__ as server
 from tests.kubernetes.rest import exchanges
 from tests.kubernetes.reviews import mutating_policies, scripted_webhooks
+from tests.support.webhook_servers import serving
 
 POLICY_SYNC_S = 5.0
 """How long to wait for kube-apiserver to load new policies."""

@@ -18,7 +18,7 @@ from typing import Any
 
 import yaml
 
-from tests.control.registry.webhooks import Server
+from tests.support.webhook_servers import Server
 
 Tree = dict[str, Any]
 REQUESTS = Path(__file__).with_name("requests.txt")

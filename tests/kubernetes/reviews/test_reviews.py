@@ -10,10 +10,10 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from tests.control.registry.webhooks import serving
 from tests.kubernetes.rest import exchanges
 from tests.kubernetes.rest.harness import answer_of, gateway
 from tests.kubernetes.reviews import mutating_policies, scripted_webhooks
+from tests.support.webhook_servers import serving
 
 
 async def test_mutating_policies_match_kubernetes(tmp_path: Path) -> None:

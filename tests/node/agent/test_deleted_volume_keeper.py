@@ -19,7 +19,7 @@ from holdfast.node.agent.settings import AgentSettings
 from holdfast.node.eviction import thresholds
 from holdfast.node.uplink.volume_auditor import SETTLE_S, VolumeAuditor
 from holdfast.node.volumemanager import deletion_records, pvc
-from tests.control.rpc.server import Site, site
+from tests.support.rpc_server import Site, site
 
 
 def volume_of(name: str) -> core.PersistentVolume:

@@ -13,8 +13,8 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects.storage import claims, directories, forgotten
 from holdfast.node.uplink.volume_auditor import RECORD_EVERY_S, VolumeAuditor
 from holdfast.node.volumemanager import ledger, pvc
-from tests.control.rpc.server import Site, site
 from tests.node.volumemanager.claims import local
+from tests.support.rpc_server import Site, site
 
 NAME = "pvc-u"
 START = 1_800_000_000

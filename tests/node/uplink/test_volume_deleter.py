@@ -8,8 +8,8 @@ from pathlib import Path
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.storage import claims
 from holdfast.node.uplink.volume_deleter import LocalVolumeDeleter
-from tests.control.rpc.server import site
 from tests.node.volumemanager.claims import local
+from tests.support.rpc_server import site
 
 
 async def test_data_is_kept_if_the_policy_becomes_retain_while_its_removal_waits(

@@ -13,8 +13,8 @@ from holdfast.node.machine.pod import PodMachine
 from holdfast.node.timers import SteadyClock, TimerHeap
 from holdfast.node.uplink.recorder import NodeEventRecorder
 from holdfast.node.uplink.writer import StatusWriter
-from tests.control.rpc.server import site
 from tests.support import async_waiting
+from tests.support.rpc_server import site
 
 
 class WriterHarness:

@@ -11,7 +11,6 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.node.volumemanager import mounter, pvc
 from holdfast.node.volumes import mountpoints
 from holdfast.node.volumes.files import VolumeError
-from tests.control.controllers.persistentvolume.storage import claim, volume
 from tests.node.volumemanager.claims import (
     POD,
     FixedObjectCache,
@@ -20,6 +19,7 @@ from tests.node.volumemanager.claims import (
     mount,
 )
 from tests.support.objects import decoded
+from tests.support.volumes import claim, volume
 
 POD["spec"]["automountServiceAccountToken"] = False
 

@@ -15,9 +15,9 @@ from holdfast.control.controllers.csi import (
 )
 from holdfast.control.controllers.persistentvolume import ClaimBinder, VolumeLifecycleController
 from holdfast.control.registry import Intent, IntentVerb
-from tests.control.controllers.csi.fake_driver import NAME, FakeCsiDriver, register
-from tests.control.controllers.persistentvolume.storage import storage_class
 from tests.control.controllers.writes import write
+from tests.support.fake_csi_driver import NAME, FakeCsiDriver, register
+from tests.support.volumes import storage_class
 from tests.support.world import World
 
 CLAIMS, VOLUMES, CLASSES, ATTACHMENTS = (

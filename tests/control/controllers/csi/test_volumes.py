@@ -25,7 +25,6 @@ from holdfast.control.controllers.csi import (
 )
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.sessions.drivers import CsiDriverError
-from tests.control.controllers.csi.fake_driver import NAME, register
 from tests.control.controllers.csi.storage_world import (
     ATTACHMENTS,
     CLAIMS,
@@ -36,9 +35,10 @@ from tests.control.controllers.csi.storage_world import (
     start_controllers,
     sync_node_finalizers,
 )
-from tests.control.controllers.persistentvolume.storage import claim, mounting, storage_class
 from tests.control.controllers.writes import create_intent, write
+from tests.support.fake_csi_driver import NAME, register
 from tests.support.objects import pod
+from tests.support.volumes import claim, mounting, storage_class
 from tests.support.world import World
 
 

@@ -12,12 +12,7 @@ from typing import Any
 
 import pytest
 
-from tests.control.controllers.persistentvolume.storage import (
-    CLAIMS,
-    VOLUMES,
-    provisioned_world,
-    resize_disk,
-)
+from tests.support.volumes import CLAIMS, VOLUMES, provisioned_world, resize_disk
 from tests.support.world import World
 
 DIRECTORY, ACCEPT = "holdfast.dev/directory", "holdfast.dev/accept-data-loss"

@@ -18,14 +18,9 @@ from holdfast.api.objects.storage import claims
 from holdfast.control.controllers.persistentvolume import ClaimBinder, VolumeLifecycleController
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.registry.bootstrap import STORAGE_CLASS
-from tests.control.controllers.persistentvolume.storage import (
-    claim,
-    mounting,
-    storage_class,
-    volume,
-)
 from tests.control.controllers.writes import create_intent, write
 from tests.support.objects import pod
+from tests.support.volumes import claim, mounting, storage_class, volume
 from tests.support.world import World
 
 CLAIMS, VOLUMES, CLASSES = claims.CLAIMS, claims.VOLUMES, claims.CLASSES

@@ -16,7 +16,7 @@ from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.control.validation import objects
 from holdfast.control.validation.crd import crds
 from holdfast.control.validation.crd.cel_rules import evaluation
-from tests.api.crd.definition import Tree, kind_of, read, tree_of
+from tests.support.crds import Tree, kind_of, read, tree_of
 
 
 def schema(*spec_rules: Tree, **properties: Tree) -> Tree:

@@ -9,7 +9,7 @@ import pytest
 
 from holdfast.api import kinds
 from holdfast.control.validation import objects
-from tests.api.crd.definition import OBJECT, Tree, read, tree_of
+from tests.support.crds import OBJECT, Tree, read, tree_of
 
 DEFINITION = kinds.by_word("crd")
 SCHEMA = "spec.versions[0].schema.openAPIV3Schema"

@@ -16,7 +16,7 @@ from holdfast.api.features.gateway.gateway import ISSUER_ANNOTATION
 from holdfast.api.objects.storage import claims
 from holdfast.cli.features.backups import restore_checks, restore_steps
 from holdfast.cli.features.backups.restore_output import source_lines
-from tests.features.backups.backup_objects import backup
+from tests.support.backup_objects import backup
 
 WHOLE = RestoreScope()
 CLAIM = BulkKey(claims.CLAIMS, "shop", "data")

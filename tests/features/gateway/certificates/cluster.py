@@ -29,13 +29,8 @@ from holdfast.control.features.gateway.distributor import RoutingTerm
 from holdfast.control.recorder import EventRecorder
 from holdfast.control.registry import IdGenerator, Intent, IntentVerb
 from tests.features.gateway.controllers.gateway_api.cluster import definition
-from tests.features.gateway.controllers.ingress.cluster import (
-    HOST,
-    IngressWorld,
-    Tree,
-    ingress,
-)
 from tests.support.async_waiting import until
+from tests.support.ingress_world import HOST, IngressWorld, Tree, ingress
 
 ACME = {ISSUER_ANNOTATION: "test"}
 

@@ -27,14 +27,8 @@ from tests.features.gateway.certificates.cluster import (
     problem_of,
 )
 from tests.features.gateway.controllers.gateway_api.cluster import listener, terminating
-from tests.features.gateway.controllers.ingress.cluster import (
-    HOST,
-    Tree,
-    ingress,
-    key_pair,
-    secret,
-)
 from tests.support.async_waiting import until
+from tests.support.ingress_world import HOST, Tree, ingress, key_pair, secret
 
 DAY_S = 86400
 TLS_ACME = {"kubernetes.io/tls-acme": "true"}

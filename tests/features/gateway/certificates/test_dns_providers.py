@@ -11,7 +11,7 @@ from aiohttp import test_utils, web
 
 from holdfast.control.features.gateway.certificates.dns01 import providers, records
 from holdfast.control.features.gateway.certificates.dns01.protocol import ZoneChange
-from tests.control.refusing_proxy import AUTHORIZATION, refusing_proxy, set_proxy
+from tests.support.refusing_proxy import AUTHORIZATION, refusing_proxy, set_proxy
 
 NAME = "_acme-challenge.shop.test"
 KEYS = {"auth_access_key": "KEY", "auth_access_secret": "SECRET"}

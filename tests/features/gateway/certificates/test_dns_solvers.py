@@ -21,7 +21,7 @@ from tests.features.gateway.certificates.cluster import (
     problem_of,
 )
 from tests.features.gateway.controllers.gateway_api.cluster import listener, terminating
-from tests.features.gateway.controllers.ingress.cluster import ingress, secret
+from tests.support.ingress_world import ingress, secret
 
 DIRECTORY = "https://acme.test/"
 WIKI = "wiki.apps.test"

@@ -31,10 +31,10 @@ from holdfast.control.features.gateway.certificates.status import CertificateSta
 from holdfast.control.features.gateway.health.entrances import check_renewal
 from holdfast.control.planning.diagnosis.result import Diagnosis
 from holdfast.control.registry import Intent, IntentVerb
-from tests.control.refusing_proxy import AUTHORIZATION, refusing_proxy, set_proxy
 from tests.features.gateway.certificates.cluster import ACME, CertificateWorld, certificate_world
-from tests.features.gateway.controllers.ingress.cluster import HOST, key_pair
 from tests.support.async_waiting import until
+from tests.support.ingress_world import HOST, key_pair
+from tests.support.refusing_proxy import AUTHORIZATION, refusing_proxy, set_proxy
 
 DAY_S = 86400
 

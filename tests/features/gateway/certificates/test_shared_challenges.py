@@ -14,7 +14,6 @@ from holdfast.control.features.gateway.certificates import orders
 from holdfast.control.features.gateway.certificates.federated import service, sharing
 from holdfast.control.features.gateway.certificates.issuers import CertificateIssuer
 from tests.features.gateway.certificates.cluster import ACME
-from tests.features.gateway.controllers.ingress.cluster import HOST, Tree, ingress, ingress_class
 from tests.sim.federation.clusters import (
     TARGET,
     TEMPLATES,
@@ -22,6 +21,7 @@ from tests.sim.federation.clusters import (
     manifest,
     placement,
 )
+from tests.support.ingress_world import HOST, Tree, ingress, ingress_class
 from tests.support.world import ADMIN
 
 RECORD = placements.placed_name(INGRESSES, TEMPLATES, "web")

@@ -16,8 +16,6 @@ import pytest
 from holdfast.api.features.gateway.routing.keys import backend_key, validation_id
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem
 from holdfast.gateway.haproxy.trust_quota import NAMESPACE_MAX
-from tests.features.gateway.controllers.ingress import cluster
-from tests.features.gateway.controllers.ingress.cluster import HOST, ingress, path
 from tests.integration.gateway.haproxy.harness import (
     Reply,
     backend,
@@ -29,7 +27,9 @@ from tests.integration.gateway.haproxy.harness import (
 from tests.integration.gateway.haproxy.pki import Issued
 from tests.integration.gateway.haproxy.routes import tls_host
 from tests.integration.gateway.haproxy.shared import Site
+from tests.support import ingress_world
 from tests.support.async_waiting import until
+from tests.support.ingress_world import HOST, ingress, path
 
 pytestmark = [pytest.mark.integration, pytest.mark.asyncio(loop_scope="module")]
 
@@ -189,14 +189,14 @@ async def test_a_connection_outlives_a_reload_but_not_its_ca(site: Site, tmp_pat
 async def test_an_ingress_protects_its_whole_host(
     site: Site, annotations: dict[str, str], crl: bytes, statuses: dict[str, int]
 ) -> None:
-    world = await cluster.IngressWorld().boot()
+    world = await ingress_world.IngressWorld().boot()
     data = {
         "tls.crt": SERVER["chain_pem"],
         "tls.key": SERVER["key_pem"],
         "ca.crt": CA.pem,
         "ca.crl": crl,
     }
-    await world.create("secrets", cluster.secret("tls", data))
+    await world.create("secrets", ingress_world.secret("tls", data))
     nginx = {f"auth-tls-{name}": value for name, value in annotations.items()}
     await world.apply(
         ingress("rest", tls=[{"secretName": "tls"}], nginx={"ssl-redirect": "false"}),

@@ -10,12 +10,12 @@ import psutil
 import pytest
 
 from holdfast.api.features.gateway.routing.keys import backend_key
-from tests.features.gateway.controllers.ingress import cluster
-from tests.features.gateway.controllers.ingress.cluster import HOST, Tree, ingress, path
 from tests.integration.gateway.haproxy.harness import backend, route, to
 from tests.integration.gateway.haproxy.raw_http import lenient_server, send
 from tests.integration.gateway.haproxy.shared import Site
+from tests.support import ingress_world
 from tests.support.async_waiting import until
+from tests.support.ingress_world import HOST, Tree, ingress, path
 
 pytestmark = [pytest.mark.integration, pytest.mark.asyncio(loop_scope="module")]
 
@@ -25,9 +25,9 @@ OWN, SERVER = "configuration-snippet", "server-snippet"
 @contextlib.asynccontextmanager
 async def serving(site: Site, *trees: Tree, port: int = 0) -> AsyncIterator[None]:
     """Serve Ingresses, which must have no problems. Their Service leads to the echo server."""
-    world = await cluster.IngressWorld().boot()
+    world = await ingress_world.IngressWorld().boot()
     users = {"auth": b"ann:{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g="}
-    await world.create("secrets", cluster.secret("users", users))
+    await world.create("secrets", ingress_world.secret("users", users))
     await world.apply(*trees)
     assert not any(world.reasons(tree["metadata"]["name"]) for tree in trees)
     routes = [item for item in world.routing_items.values() if item.HasField("route")]

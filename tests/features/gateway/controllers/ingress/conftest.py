@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.features.gateway.controllers.ingress.cluster import IngressWorld
+from tests.support.ingress_world import IngressWorld
 
 
 @pytest.fixture

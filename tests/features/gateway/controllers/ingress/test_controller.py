@@ -20,7 +20,7 @@ from holdfast.control.features.gateway.controllers.endpoints import GatewayEndpo
 from holdfast.control.features.gateway.controllers.ingress import frontends
 from holdfast.control.features.gateway.controllers.ingress.controller import IngressController
 from holdfast.control.registry.intents import Intent, IntentVerb
-from tests.features.gateway.controllers.ingress.cluster import (
+from tests.support.ingress_world import (
     ADDRESS,
     HOST,
     NAMESPACES,

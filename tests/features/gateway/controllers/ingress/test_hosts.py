@@ -11,7 +11,7 @@ from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.api.networking.v1.networking_pb2 import Ingress
 from holdfast.control.features.gateway.controllers.ingress.translation import may_use_host
 from holdfast.control.registry.intents import Intent, IntentVerb
-from tests.features.gateway.controllers.ingress.cluster import (
+from tests.support.ingress_world import (
     HOST,
     NAMESPACES,
     IngressWorld,

@@ -16,7 +16,7 @@ from holdfast.control.features.gateway.unprotected_ingresses import keep_serving
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.diagnosis.result import Diagnosis
 from holdfast.control.registry.intents import Intent
-from tests.features.gateway.controllers.ingress.cluster import IngressWorld, ingress, ingress_class
+from tests.support.ingress_world import IngressWorld, ingress, ingress_class
 
 TRAEFIK = "traefik.ingress.kubernetes.io/router."
 MIDDLEWARES = f"{TRAEFIK}middlewares"

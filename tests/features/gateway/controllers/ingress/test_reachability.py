@@ -7,7 +7,7 @@ import pytest
 from holdfast.api.core.v1.core_pb2 import Pod
 from holdfast.api.objects.network_policy import RESOURCE as POLICIES
 from holdfast.control.registry.intents import Intent, IntentVerb
-from tests.features.gateway.controllers.ingress.cluster import IngressWorld, Tree, ingress, path
+from tests.support.ingress_world import IngressWorld, Tree, ingress, path
 
 AUTH_URL = {"auth-url": "http://web.other.svc/auth"}
 POD_IP = "10.244.0.9"

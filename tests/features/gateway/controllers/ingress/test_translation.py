@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from holdfast.api.rpc.v1.gateways_pb2 import BackendReference, RouteRule, ValueMatch
-from tests.features.gateway.controllers.ingress.cluster import (
+from tests.support.ingress_world import (
     HOST,
     IngressWorld,
     Tree,
