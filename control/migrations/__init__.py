@@ -8,5 +8,9 @@ needs no branch for earlier ones. `store.formats` has the row that holds the clu
 - `schema` migrates each member's SQLite tables.
 - `pod_templates` removes the defaults that format 1 stored in workloads.
 
+Two old records need no migration, because the code for the present ones reads them too: Secrets
+that format 2 stored in plain text (`store.encryption.rotation`), and the ACME accounts of single
+namespaces (`features.gateway.certificates.orders`).
+
 The store and the registry import some of these modules, so this file must import none of them.
 """

@@ -142,12 +142,13 @@ class RaftEngine:
         try:
             self._written_at = int(self.disk.written_at())
             initial = self._initial_state() if self._cluster_id else None
-            store = await open_store(self.disk, initial, self._cluster_id)
+            store = await open_store(
+                self.disk, initial, self._cluster_id, old_stores.check_raft_store
+            )
         except BaseException:
             self.disk.release()
             raise
         try:
-            old_stores.check_raft_store(store)
             await self._notify_loaded(store)
             await self._begin(store)
         except BaseException:

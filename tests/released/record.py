@@ -1,31 +1,31 @@
-"""Record test data with the programs of the first release: `python -m tests.released.record`.
+"""Record a sample with a commit's own programs: `python -m tests.released.record COMMIT...`.
 
-The archive has the data of three control nodes that were killed during writes, so each log is ahead
-of its stored state. Two of them joined later, so their state came from a snapshot. It also has a
-backup, a node's credentials, the administrator's kubeconfig and the expected ConfigMaps. A release
-that changes the data format records its own archive in the same way, under its version.
+`samples` says what a sample holds. Without arguments, this records those that are missing.
 """
 
 from __future__ import annotations
 
 import asyncio
+import itertools
 import json
 import shutil
 import sqlite3
+import sys
 import tarfile
 import tempfile
+from collections.abc import Callable
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 
 from holdfast.api import kubeconfig
 from holdfast.api.client import Client, Write, WriteVerb
+from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.core.v1 import core_pb2 as core
 from tests.integration.versions import builds
 from tests.integration.versions.cluster import Cluster, cluster
+from tests.released import samples
 
-HERE = Path(__file__).parent
-VERSION = "0.1.0"
-ARCHIVE = HERE / f"data-{VERSION}.tar.xz"
 OBJECTS = """
 apiVersion: apps/v1
 kind: Deployment
@@ -49,6 +49,8 @@ kind: Secret
 metadata: {name: password}
 stringData: {value: correct horse}
 """
+WRITERS = 4
+WRITES_BEFORE_KILL = 20
 
 
 def config_map(name: str, text: str) -> core.ConfigMap:
@@ -57,69 +59,93 @@ def config_map(name: str, text: str) -> core.ConfigMap:
     return message
 
 
-async def write(local_cluster: Cluster) -> None:
-    """Write updates, a deletion and a batch, save a backup, then kill the members mid-write."""
-    async with Client.connect(kubeconfig.load((local_cluster.kubeconfig,))) as there:
+async def write_history(path: Path) -> dict[str, str]:
+    """Write updates, a deletion and a batch, and return the ConfigMaps' texts by name."""
+    async with Client.connect(kubeconfig.load((path,))) as client:
         for number in range(6):
-            await there.create("configmaps", config_map(f"single-{number}", "first"))
+            await client.create("configmaps", config_map(f"single-{number}", "first"))
         for number in range(4):
-            changed = await there.get("configmaps", "single-1", "default")
+            changed = await client.get("configmaps", "single-1", "default")
             changed.data["text"] = f"again {number}"
-            await there.update("configmaps", changed)
-        await there.delete("configmaps", "single-2", "default")
+            await client.update("configmaps", changed)
+        await client.delete("configmaps", "single-2", "default")
         many = [config_map(f"batch-{number}", "ü" * number) for number in range(20)]
-        await there.batch([Write(WriteVerb.CREATE, "configmaps", message=one) for one in many])
-        listed = await there.list("configmaps", "default")
-        known = {one.metadata.name: one.data["text"] for one in listed.objects}
-        (local_cluster.kubeconfig.parent / "configmaps.json").write_text(
-            json.dumps(known, indent=1)
-        )
-        local_cluster.holdfast(
-            "backup", "save", str(local_cluster.kubeconfig.parent / "backup.hfb")
-        )
-        writing = [asyncio.create_task(_last(there, number)) for number in range(4)]
-        await asyncio.sleep(0.3)
+        await client.batch([Write(WriteVerb.CREATE, "configmaps", message=one) for one in many])
+        listed = (await client.list("configmaps", "default")).objects
+        return {one.metadata.name: one.data["text"] for one in listed if "text" in one.data}
+
+
+async def kill_during_writes(local_cluster: Cluster, prefix: str) -> dict[str, str]:
+    """Kill all members while ConfigMaps are being created, and return the acknowledged ones."""
+    acknowledged: dict[str, str] = {}
+    names, enough = (f"{prefix}-{number}" for number in itertools.count()), asyncio.Event()
+
+    async def write(client: Client) -> None:
+        for name in names:
+            await client.create("configmaps", config_map(name, prefix))
+            acknowledged[name] = prefix
+            if len(acknowledged) >= WRITES_BEFORE_KILL:
+                enough.set()
+
+    async with Client.connect(kubeconfig.load((local_cluster.kubeconfig,))) as client:
+        writers = [asyncio.create_task(write(client)) for _ in range(WRITERS)]
+        await asyncio.wait_for(enough.wait(), 60)
         for member in local_cluster.members.values():
             member.kill()
-        for task in writing:
-            task.cancel()
-        await asyncio.gather(*writing, return_exceptions=True)
+        await cancel_and_wait(*writers)
+    return acknowledged
 
 
-async def _last(there: Client, writer: int) -> None:
-    for number in range(1_000):
-        await there.create("configmaps", config_map(f"last-{writer}-{number}", "unseen"))
+def copy_store(source: Path, target: Path) -> None:
+    """Copy a killed member's data directory, and fold SQLite's write-ahead log into the copy."""
+    shutil.copytree(source, target, symlinks=True, ignore=_is_bulky_or_special)
+    with closing(sqlite3.connect(target / "store.db")) as connection:
+        connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
 
 
-def pack(directory: Path) -> None:
-    """Create the archive, after checkpointing the SQLite write-ahead logs."""
-    kept = [directory / name for name in ("backup.hfb", "admin.kubeconfig", "configmaps.json")]
-    for name in ("c1", "c2", "c3"):
-        with closing(sqlite3.connect(directory / name / "store.db")) as connection:
-            connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
-        kept.append(directory / name)
-    shutil.copytree(directory / "old0/credentials/old0-0", directory / "node", symlinks=True)
-    with tarfile.open(ARCHIVE, "w:xz") as archive:
-        for path in (*kept, directory / "node"):
-            archive.add(path, path.name)
+def _is_bulky_or_special(directory: str, names: list[str]) -> list[str]:
+    """Return the sockets, and the file that reserves disk space."""
+    return [name for name in names if "reserve" in name or Path(directory, name).is_socket()]
 
 
-def main() -> None:
-    """Record the archive."""
-    with tempfile.TemporaryDirectory() as release:
-        build = builds.released(Path(release), "a09a1d2")
+def fill(sample: Path, local_cluster: Cluster, build: builds.Build) -> None:
+    """Run a cluster of this build, and put what it stores into the directory `sample`."""
+    holdfast: Callable[..., str] = partial(local_cluster.holdfast, build=build)
+    local_cluster.holdfast = holdfast  # type: ignore[method-assign] # Tokens too come from its CLI.
+    first, agent = local_cluster.member(build), local_cluster.agent(build)
+    holdfast("apply", "-f", "-", stdin=OBJECTS)
+    holdfast("rollout", "status", "deployment/web", "--timeout=120s")
+    texts = {"backup": asyncio.run(write_history(local_cluster.kubeconfig))}
+    holdfast("backup", "save", str(sample / "backup.hfb"))
+    shown = holdfast("get", "deployments,services,secrets,pods", "-o", "json")
+    (sample / "objects.json").write_text(shown)
+    agent.kill()
+
+    texts["sole"] = texts["backup"] | asyncio.run(kill_during_writes(local_cluster, "sole"))
+    copy_store(local_cluster.data_dir("c1"), sample / "sole")
+    first.start(build)
+    local_cluster.member(build)
+    texts["members"] = texts["sole"] | asyncio.run(kill_during_writes(local_cluster, "members"))
+    for name in samples.MEMBERS:
+        copy_store(local_cluster.data_dir(name), sample / name)
+
+    (sample / "configmaps.json").write_text(json.dumps(texts, indent=1))
+    shutil.copy(local_cluster.kubeconfig, sample)
+    credentials = local_cluster.kubeconfig.parent / "old0/credentials/old0-0"
+    shutil.copytree(credentials, sample / "node", symlinks=True)
+
+
+def record(commit: str) -> None:
+    """Record the sample of one commit."""
+    with tempfile.TemporaryDirectory() as tree, tempfile.TemporaryDirectory() as sample:
+        build = builds.released(Path(tree), commit)
         with cluster() as local_cluster:
-            for _ in range(3):
-                local_cluster.member(build)
-            agent = local_cluster.agent(build)
-            local_cluster.holdfast("apply", "-f", "-", build=build, stdin=OBJECTS)
-            local_cluster.holdfast(
-                "rollout", "status", "deployment/web", "--timeout=60s", build=build
-            )
-            asyncio.run(write(local_cluster))
-            agent.stop()
-            pack(local_cluster.kubeconfig.parent)
+            fill(Path(sample), local_cluster, build)
+        with tarfile.open(samples.archive(commit), "w:xz", preset=9) as archive:
+            for path in sorted(Path(sample).iterdir()):
+                archive.add(path, path.name)
 
 
 if __name__ == "__main__":
-    main()
+    for each in sys.argv[1:] or [c for c in samples.FORMATS if not samples.archive(c).exists()]:
+        record(each)

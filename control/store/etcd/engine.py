@@ -158,8 +158,8 @@ class EtcdEngine:
 
     def _check_format(self) -> None:
         """Raise FatalStoreError if the store is too old for a cluster of several control nodes."""
-        controls = (*self._replica.controls.known, self._own_record)
-        if len({control.id for control in controls if control}) > 1:
+        own = self._own_record
+        if own and any(control.id != own.id for control in self._replica.controls.known):
             old_stores.check_shared_store(str(self._target), self._replica.state.row)
 
     async def _notify_loaded(self) -> None:

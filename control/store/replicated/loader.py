@@ -11,7 +11,7 @@ and applied later, in the same way as new entries.
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from holdfast.control.migrations import schema
@@ -82,12 +82,18 @@ class OpenStore:
         return self.write_behind.saved_meta.member
 
 
-async def open_store(disk: Disk, initial: InitialState | None, cluster_id: str) -> OpenStore:
+async def open_store(
+    disk: Disk,
+    initial: InitialState | None,
+    cluster_id: str,
+    check: Callable[[OpenStore], None] | None = None,
+) -> OpenStore:
     """Open the store on a locked disk, creating it if there is none.
 
     An existing store must belong to the cluster `cluster_id`; an empty string accepts any cluster.
     Raises StoreError if there is no store and no initial state is given, and FatalStoreError if the
-    store is corrupt or belongs to another cluster.
+    store is corrupt or belongs to another cluster. `check` can reject the loaded store by raising,
+    before anything is written to it.
     """
     if not await disk.holds_store():
         if initial is None:
@@ -100,6 +106,8 @@ async def open_store(disk: Disk, initial: InitialState | None, cluster_id: str) 
         reader = await disk.connect(READER_CACHE_BYTES, reads=True)
         try:
             opened = await _load(disk, writer, reader, cluster_id)
+            if check is not None:
+                check(opened)
             await schema.migrate(writer, disk.name)
         except BaseException:
             await reader.close()

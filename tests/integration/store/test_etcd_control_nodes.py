@@ -18,15 +18,12 @@ from holdfast.api import build_info, release
 from holdfast.control.store import formats
 from holdfast.control.store.commands import ANY, Commit, StoreWrite
 from holdfast.control.store.engine import FatalStoreError, StoreError
-from holdfast.control.store.etcd.connection import EtcdClient
 from holdfast.control.store.etcd.control_nodes import (
     CONTROLS_MAX,
     ControlNodeListError,
     read_cluster,
-    update_list,
 )
 from holdfast.control.store.etcd.engine import EtcdEngine
-from holdfast.control.store.etcd.layout import EtcdLayout
 from holdfast.control.store.etcd.target import parse
 from holdfast.control.store.etcd.values import ControlNodeList, ControlNodeRecord
 from tests.integration.store.etcd_servers import EtcdServers
@@ -103,24 +100,26 @@ async def test_list_changes_reach_every_control_node(address: str) -> None:
     assert (await read_cluster(parse(address))).controls.known == (B, ControlNodeRecord(9, "c", ()))
 
 
-async def test_fields_dropped_by_the_first_release_are_rewritten(address: str) -> None:
-    """Holdfast 0.1.0 writes the list without `releases`, and newer control nodes restore it."""
+async def test_the_list_has_the_releases_and_the_format(address: str) -> None:
     async with start_engine(address, A) as first, start_engine(address, B) as second:
-        target = parse(address)
-        connection = EtcdClient(target)
-        try:
-            await update_list(
-                connection,
-                EtcdLayout(target.prefix),
-                lambda current: ControlNodeList(current.ca_fingerprint, current.known),
-            )
-        finally:
-            await connection.close()
         versions = ((A.id, build_info.current()), (B.id, build_info.current()))
         await wait_for_condition(second, lambda: second.controls.releases == versions)
         assert second.controls.format == release.FIRST
         await first.commit(Commit(b"", (StoreWrite(formats.KEY, b"%d" % release.KNOWN, ANY),)))
         await wait_for_condition(second, lambda: second.controls.format == release.KNOWN)
+
+
+async def test_an_old_format_is_refused_unless_the_control_node_is_alone(address: str) -> None:
+    old = release.OLDEST_FORMAT - 1
+    async with start_engine(address, A) as first:
+        await first.commit(Commit(b"", (StoreWrite(formats.KEY, b"%d" % old, ANY),)))
+    with pytest.raises(FatalStoreError, match=f"has data format {old}, .*upgrade finish"):
+        await new_engine(address, B).start()
+    assert (await read_cluster(parse(address))).controls.known == (A,)
+    async with start_engine(address, A) as first:
+        await first.add_control(B)
+    with pytest.raises(FatalStoreError, match=f"has data format {old}, "):
+        await new_engine(address, A).start()
 
 
 async def test_a_format_that_is_not_known_is_refused(
