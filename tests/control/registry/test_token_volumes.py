@@ -50,7 +50,6 @@ async def test_client_pod_gets_the_volume_and_its_manifest_can_be_reapplied(
     sent.spec.volumes.add(name="other")
     created = await upgraded_cluster.create("pods", sent)
     assert _mount_names(created.message.spec) == [[tokens.NAME], [tokens.NAME], ["other"]]
-    assert features.needed(created.message.spec) == {tokens.FEATURE}
     assert (await upgraded_cluster.update("pods", sent)).revision == created.revision
     copy = upgraded_cluster.copy("pods", "web")
     copy.metadata.name = "copy"

@@ -79,11 +79,10 @@ async def test_nothing_is_enforced_while_all_nodes_are_down() -> None:
     assert await world.follow() == ["11"] * 3
 
 
-async def test_force_passes_an_old_agent_once() -> None:
+async def test_force_passes_a_silent_proxy_once() -> None:
     world = await two_nodes()
-    await world.post_status("b", is_outdated=True)
     await world.configure(encryption="WireGuard", force=True)
-    assert "node b runs a release that cannot encrypt" in world.network.status.waitingFor
+    assert "node b has not reported" in world.network.status.waitingFor[-1]
     assert await world.follow("a", seconds=10) == ["11", "22", "33"]
     assert (world.network.status.phase, world.network.spec.force) == ("Encrypted", False)
 
