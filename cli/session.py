@@ -310,14 +310,6 @@ def announce(target: ClusterTarget, namespace: str, subject: str) -> None:
     click.echo(printable(f"Target: {subject} in namespace {namespace} on {place}"), err=True)
 
 
-def unsupported(client: Client, command: str) -> ApiError:
-    """Return the error for a command that the control node is too old for."""
-    message = (
-        f"the control node at {client.address} runs a release that does not support `{command}`"
-    )
-    return ApiError(Reason.METHOD_NOT_ALLOWED, message)
-
-
 async def call(
     client: Client, method: str, request: Message, reply_type: type[_Reply], command: str
 ) -> _Reply:
@@ -326,7 +318,9 @@ async def call(
         reply: _Reply = await client.unary(method, request, reply_type.FromString)
     except ApiError as error:
         if error.reason is Reason.METHOD_NOT_ALLOWED:
-            raise unsupported(client, command) from None
+            subject = f"the control node at {client.address}"
+            message = f"{subject} runs a release that does not support `{command}`"
+            raise ApiError(error.reason, message) from None
         raise
     return reply
 

@@ -15,7 +15,6 @@ from holdfast.api import grpc_status
 from holdfast.api.errors import ApiError, Reason, from_status
 from holdfast.api.meta.v1 import meta_pb2
 from holdfast.api.rpc.v1 import log_search_pb2, log_search_pb2_grpc, sessions_pb2, sessions_pb2_grpc
-from holdfast.cli import session
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -151,8 +150,6 @@ async def search_logs(
         async for reply in call:
             yield reply
     except grpc.aio.AioRpcError as error:
-        if error.code() is grpc.StatusCode.UNIMPLEMENTED:
-            raise session.unsupported(client, "logs --search") from None
         raise client.refusal(error, address) from None
     finally:
         call.cancel()

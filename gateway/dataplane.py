@@ -6,14 +6,14 @@ has these fields, separated by single spaces, with "-" for an empty one:
     TARGET STATUS MILLISECONDS BYTES CLIENT METHOD HOST TRACE_ID PATH REFERRER USER_AGENT
 
 `DataPlane.target_of` explains TARGET. PATH and REFERRER have no query, which may hold secrets. Only
-USER_AGENT may contain spaces. The last two fields are missing for a TLS connection, in a line that
-was cut, and if an older agent has started the worker.
+USER_AGENT may contain spaces. The last two fields are missing for a TLS connection, and in a line
+that was cut.
 
 STATUS is 0 for a TLS connection, and otherwise "CODE:TERMINATION:STREAM". TERMINATION is HAProxy's
 termination state of two characters. If the response is a stream, STREAM is a sum of milliseconds
 such as "0+1+12": the time until its headers arrived. For the maintenance page, it is "maintenance".
-A worker that an older agent has started sends only CODE. HAProxy 3 adds ":ERRORS:TIMEOUT_MS", where
-ERRORS is "00" unless the client has reset its stream or its connection.
+HAProxy 3 adds ":ERRORS:TIMEOUT_MS", where ERRORS is "00" unless the client has reset its stream or
+its connection.
 
 For a traced request, TRACE_ID is "TRACE_ID+SPAN_IDS+START+SCHEME". SPAN_IDS is the ID of its span,
 followed by the caller's, if there is one, and START is in Unix microseconds.

@@ -54,7 +54,7 @@ class ProxyHooks(NamedTuple):
 
     domains: list[Callable[[], ServiceDomain]]
     peer_sources: dict[str, PeerSource]
-    """By resource. The proxy does not wait for them, because an older control node has none."""
+    """By resource. The proxy does not wait for them, because local traffic does not need them."""
 
 
 @cache

@@ -71,7 +71,7 @@ class ProxyInformer:
     """Keeps a `ProxyState` up to date, and calls `changed` when a sync is needed.
 
     `directory` holds the node's credentials. `synced` is set once every resource has been listed,
-    except for peers and the ClusterNetwork, which an older control node does not serve to nodes.
+    except for peers and the ClusterNetwork, without which the proxy can already serve.
     `writer` then runs with the same client.
 
     `drain_revision` is the latest store revision (resourceVersion) at which the EndpointSlices were

@@ -2,17 +2,15 @@
 
 Each revision is one line on a socket in the shared credentials directory. The agent passes it on to
 the control plane, so that no pod is stopped while a proxy still sends it traffic. Nothing is
-reported if no agent listens, as with older releases.
+reported if no agent listens.
 
-A revision that begins with "+" removes no endpoint, so the agent need not hurry to pass it on. An
-older agent reads it like any other.
+A revision that begins with "+" removes no endpoint, so the agent need not hurry to pass it on.
 
 A line that begins with "!" lists what this proxy could not set up, and the agent shows it on the
-Node. An older agent closes the connection at such a line, so the line is sent after the revision,
-and only to report a problem or to clear one.
+Node. It is sent only to report a problem or to clear one.
 
-A line that begins with "*" lists what this proxy has restored in the kernel, and the agent records
-an Event. It is sent only once, because an older agent closes the connection at it too.
+A line that begins with "*" lists what this proxy has restored in the kernel. It is sent only once,
+because the agent records an Event for it.
 """
 
 from __future__ import annotations

@@ -372,15 +372,9 @@ class Client(Caller):
 
     async def wait(self, request: resources_pb2.WaitRequest) -> resources_pb2.WaitReply:
         """Return the states of objects once all are ready, one has failed, or the time is up."""
-        try:
-            reply: resources_pb2.WaitReply = await self.unary(
-                _SERVICE + "Wait", request, resources_pb2.WaitReply.FromString
-            )
-        except ApiError as error:
-            if error.reason is not Reason.METHOD_NOT_ALLOWED:
-                raise
-            message = f"the control node at {self.address} runs a release that cannot wait"
-            raise ApiError(error.reason, message) from None
+        reply: resources_pb2.WaitReply = await self.unary(
+            _SERVICE + "Wait", request, resources_pb2.WaitReply.FromString
+        )
         return reply
 
     async def _write(

@@ -42,8 +42,8 @@ def is_replaced_by(cluster_id: str, other_id: str) -> bool:
 def from_alternative_names(names: Iterable[tuple[str, str]]) -> str:
     """Return the cluster ID among a certificate's subject alternative names.
 
-    `names` are (type, value) pairs, as the `ssl` module lists them. The result is "" for a control
-    node that runs an earlier Holdfast release, whose certificate has no ID.
+    `names` are (type, value) pairs, as the `ssl` module lists them. The result is "" if the
+    certificate has no ID.
     """
     uris = (value for kind, value in names if kind == "URI" and value.startswith(URI_PREFIX))
     return next(uris, "").removeprefix(URI_PREFIX)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import random
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -70,12 +69,7 @@ async def try_stream(
     except ApiError as error:
         return error
     except grpc.aio.AioRpcError as error:
-        rejection = client.refusal(error, address)  # This follows a redirect to the leader.
-        if error.code() is grpc.StatusCode.UNIMPLEMENTED:
-            # An older control node does not redirect, but the leader may be newer than it.
-            with contextlib.suppress(ApiError):
-                await client.find_leader()
-        return rejection
+        return client.refusal(error, address)  # This follows a redirect to the leader.
     return None
 
 

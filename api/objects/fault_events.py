@@ -106,8 +106,4 @@ def _denial_annotation(event: core.Event, key: str) -> str:
 
 def full_claim(event: core.Event) -> str:
     """Return the name of the claim whose volume an Event reports as full, or ""."""
-    if claim := event.metadata.annotations.get(FULL_CLAIM):
-        return claim
-    # Older agents name the claim only in the message.
-    match = re.search(r'\(claim "([^"]+)"\)', event.message)
-    return match[1] if match else ""
+    return event.metadata.annotations.get(FULL_CLAIM, "")

@@ -40,15 +40,7 @@ async def read_problems(client: Client, resource: str) -> list[ProblemDetail]:
 
     It needs no leader. The client must have made a call, so that its control node responds.
     """
-    try:
-        reply = await problems.first_reply(client, wire.OverviewRequest(resource=resource))
-    except ApiError as error:
-        if error.reason not in (Reason.NOT_LEADER, Reason.METHOD_NOT_ALLOWED):
-            raise
-        reply = wire.ProblemsReply()
-    if not reply.HasField("examined"):
-        message = f"the control node at {client.address} is too old to report on {resource}"
-        raise ApiError(Reason.METHOD_NOT_ALLOWED, message)
+    reply = await problems.first_reply(client, wire.OverviewRequest(resource=resource))
     return [problem for problem in reply.examined.problems if problem.reason != TERMINATING]
 
 

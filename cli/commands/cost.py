@@ -102,7 +102,7 @@ async def _fetch_usage(
     try:
         reply = await client.unary(_LIST_USAGE_METHOD, request, wire.UsageReply.FromString)
     except ApiError as error:
-        if error.reason not in (Reason.FORBIDDEN, Reason.METHOD_NOT_ALLOWED):
+        if error.reason is not Reason.FORBIDDEN:
             raise
         warnings.append(f"no requests of pods count as unused: {error.message}")
         return None

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import math
 import sys
-import time
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
@@ -190,20 +188,10 @@ def _request(pod: Any, container: str, opts: dict[str, Any]) -> sessions_pb2.Log
         previous=opts["previous"],
         timestamps=opts["timestamps"],
         tail_lines=opts["tail"],
-        since_s=_since_s(opts),
+        since_s=max(1, round(float(opts["since"]))) if opts["since"] else None,
         since_time=opts["since_time"],
         limit_bytes=opts["limit_bytes"],
     )
-
-
-def _since_s(opts: dict[str, Any]) -> int | None:
-    """Return --since or --since-time as an age in whole seconds, at least 1.
-
-    Node agents of release 0.1.0 understand only an age, not a time.
-    """
-    if opts["since_time"] is not None:
-        return max(1, math.ceil(time.time() - float(opts["since_time"])))
-    return max(1, round(float(opts["since"]))) if opts["since"] else None
 
 
 async def _print_log(client: Client, pod: Any, container: str, opts: dict[str, Any]) -> None:

@@ -142,17 +142,12 @@ def _delete(manifest: ObjectManifest) -> wire.PlannedWrite:
 async def _request_plan(client: Client, writes: Iterable[wire.PlannedWrite]) -> wire.PlanReply:
     from holdfast.api.rpc.v1 import planning_pb2 as wire
 
-    try:
-        reply: wire.PlanReply = await client.unary(
-            plans.METHOD,
-            wire.PlanRequest(writes=writes),
-            wire.PlanReply.FromString,
-            timeout_s=plans.TIMEOUT_S,
-        )
-    except ApiError as error:
-        if error.reason is not Reason.METHOD_NOT_ALLOWED:
-            raise
-        raise session.unsupported(client, "plan") from None
+    reply: wire.PlanReply = await client.unary(
+        plans.METHOD,
+        wire.PlanRequest(writes=writes),
+        wire.PlanReply.FromString,
+        timeout_s=plans.TIMEOUT_S,
+    )
     return reply
 
 

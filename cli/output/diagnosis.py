@@ -51,12 +51,7 @@ async def request_diagnosis(client: Client, kind: Kind, namespace: str, name: st
     from holdfast.api.rpc.v1 import planning_pb2 as wire
 
     request = wire.WhyRequest(resource=kind.resource, namespace=namespace, name=name)
-    try:
-        reply: wire.WhyReply = await client.unary(_WHY, request, wire.WhyReply.FromString)
-    except ApiError as error:
-        if error.reason is not Reason.METHOD_NOT_ALLOWED or "get" not in kind.verbs:
-            raise
-        raise session.unsupported(client, "why") from None
+    reply: wire.WhyReply = await client.unary(_WHY, request, wire.WhyReply.FromString)
     return reply
 
 

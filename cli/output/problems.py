@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import grpc
 
 from holdfast.api import grpc_status
-from holdfast.api.errors import ApiError, Reason, tolerating
+from holdfast.api.errors import Reason, tolerating
 from holdfast.api.recovery_steps import repair_step
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.api.rpc.v1 import overview_pb2_grpc
@@ -82,12 +82,6 @@ async def first_reply(client: Client, request: wire.OverviewRequest) -> wire.Pro
     try:
         reply = await call.read()
     except grpc.aio.AioRpcError as error:
-        if error.code() is grpc.StatusCode.UNIMPLEMENTED:
-            message = (
-                f"the control node at {client.address} runs a release that cannot list problems: "
-                "name one object, as in `why deployment/web`"
-            )
-            raise ApiError(Reason.METHOD_NOT_ALLOWED, message) from None
         raise grpc_status.from_rpc_error(error) from None
     finally:
         call.cancel()

@@ -36,7 +36,7 @@ class _Record(NamedTuple):
     revision: int = ABSENT
 
     def admits(self, certificate: Certificate) -> bool:
-        # A later one comes from a leader of an older release, or from after a restored backup.
+        # A later one was issued after the backup from which the cluster was restored.
         return _serial(certificate) in self.serials or certificate.issued_at_ms > self.latest_ms
 
 

@@ -346,7 +346,7 @@ class ApiServerHandler:
         return self._objects.handle(resource_request)
 
     async def _write_and_wait(self, resource_request: ResourceRequest) -> RestResponse:
-        """Handle a write with `wait`. Older releases ignore the option, and lack the header."""
+        """Handle a write with `wait`. A header confirms that the object is ready."""
         response = await self._objects.handle(resource_request)
         return dataclasses.replace(response, headers={**response.headers, "Holdfast-Ready": "true"})
 

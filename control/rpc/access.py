@@ -259,7 +259,7 @@ class AccessService:
         return reply
 
     def _issuer_for(self, request: wire.JoinRequest | wire.RenewRequest) -> CertificateAuthority:
-        """Return the CA that signs. An older client accepts only the one that it connected with."""
+        """Return the CA that signs. Without `accepts_bundle`, that is the one the caller trusts."""
         ca = self._deps.ca
         return ca if request.accepts_bundle else ca.only(ca.certificate)
 

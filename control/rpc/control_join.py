@@ -113,6 +113,8 @@ class ControlJoinHandler:
         peer_release = (
             Release(request.version, request.format) if request.format else release.UNREPORTED
         )
+        if obstacle := release.why_too_old("this control node", peer_release.version):
+            raise ApiError(Reason.CONFLICT, obstacle)
         if incompatibility := release.incompatibility(peer_release, self._storage_format()):
             raise ApiError(Reason.CONFLICT, f"this control node cannot join: {incompatibility}")
 

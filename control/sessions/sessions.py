@@ -30,7 +30,7 @@ from holdfast.api.objects import network_policy, readiness
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.api.rpc.v1.usage_pb2 import Followed
 from holdfast.control.cache.entries import CacheEventType, CacheUpdate
-from holdfast.control.sessions import clones, liveness
+from holdfast.control.sessions import clones, liveness, versions
 from holdfast.control.sessions.endpoint_draining import EndpointDrainTracker
 from holdfast.control.sessions.leases import FencingLeases
 from holdfast.control.sessions.metric_subscriptions import MetricSubscription, MetricSubscriptions
@@ -208,7 +208,7 @@ class NodeSessions:
 
         - Forbidden if the caller is not the node that it claims to be.
         - BadRequest or Timeout if there is no Hello.
-        - Conflict if another session of the node takes over, or already has.
+        - Conflict if another session of the node takes over or already has, or if it is too old.
         - AlreadyExists if the node is alive on another machine.
         - Unavailable if that may be so, the node was declared lost, or did not report its status.
         - NotLeader if another control node leads.
@@ -219,6 +219,7 @@ class NodeSessions:
             raise ApiError(
                 Reason.FORBIDDEN, f'"{identity.name}" cannot open the session of node "{node}"'
             )
+        versions.require_supported(node, hello_message.agent_version)
         await self._wait_for_term()
         await self._exclude_clone(hello_message, source_address)
         self.observe_seen_revision(node, hello_message.seen_revision)

@@ -29,9 +29,6 @@ async def fetch(streams: PodStreams, request: wire.NodeMetricsRequest, identity:
         message = f'node "{request.node}" did not send its metrics within {TIMEOUT_S:g} s'
         raise ApiError(Reason.TIMEOUT, message) from None
     except ApiError as error:
-        if error.reason is Reason.NOT_BUILT:
-            message = f'node "{request.node}" runs a release without metrics: upgrade it'
-            raise ApiError(Reason.NOT_BUILT, message) from None
         # The node's own reason could pass for a redirect, or for a rejection of the credentials.
         raise ApiError(Reason.UNAVAILABLE, error.message) from None
     finally:

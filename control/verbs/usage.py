@@ -116,5 +116,5 @@ class _UsageIndex:
         if session is None:
             return f'node "{node}" is not connected'
         if session.usage is None:
-            return f'node "{node}" has not reported its usage (0.1.0 agents never do)'
+            return f'node "{node}" has not reported its usage yet'
         return f'node "{node}" has not measured it yet'

@@ -220,9 +220,7 @@ class PolicyAgent:
         while True:
             self._received_revision = self._applied_revision = 0
             error = await try_stream(client, self._run_stream)
-            # Redirects and control nodes that are too old for policies are not worth logging.
-            expected = Reason.NOT_LEADER, Reason.METHOD_NOT_ALLOWED
-            message = error.message if error and error.reason not in expected else ""
+            message = error.message if error and error.reason is not Reason.NOT_LEADER else ""
             if self._received_revision:
                 await self.reconnection.wait(client)
                 backoff.reset()

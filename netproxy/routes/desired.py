@@ -19,7 +19,6 @@ from holdfast.api import ip_families, node_addresses
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.ip_families import parse_address
 from holdfast.api.objects import readiness
-from holdfast.api.objects.node_network import NODE_FEATURE
 from holdfast.api.objects.topology import TUNNEL_LABEL
 from holdfast.netproxy.config import of_family
 from holdfast.netproxy.forwarding import canonical_cidr
@@ -51,8 +50,6 @@ class RoutedNode(NamedTuple):
     """Whether its TUNNEL_LABEL is "always"."""
     serving: bool = False
     """Whether it is Ready and runs netproxy, which a hollow (simulated) node does not."""
-    release: str = ""
-    """NODE_FEATURE for all the releases that declare it, and otherwise the agent's version."""
     member: str = ""
     """The federated cluster that it belongs to, or "" for this cluster. `name` begins with it."""
 
@@ -110,14 +107,12 @@ def routed_node(node: core.Node) -> RoutedNode:
     """Return what routing needs to know about a Node. Invalid addresses and ranges are left out."""
     # A Node has this condition, whatever its status, once a proxy has connected to its agent.
     has_proxy = any(entry.type == "NetworkUnavailable" for entry in node.status.conditions)
-    measures_paths = NODE_FEATURE in node.status.declaredFeatures
     return RoutedNode(
         node.metadata.name,
         _internal_ips(node),
         tuple(filter(None, map(_canonical_range, node.spec.podCIDRs or [node.spec.podCIDR]))),
         forces_tunnel=node.metadata.labels.get(TUNNEL_LABEL) == "always",
         serving=has_proxy and readiness.node_ready(node),
-        release=NODE_FEATURE if measures_paths else node.status.nodeInfo.kubeletVersion,
     )
 
 

@@ -262,9 +262,7 @@ def _path(
         routes = [KernelRoute(cidr, router_address(cidr), device=device) for cidr in ranges]
     else:
         return None
-    # A peer of an earlier release has no router address, although a direct route to it works.
-    has_router = tunnel or peer.member or peer.release == local_node.release
-    expects_answer = sources and peer.serving and has_router
+    expects_answer = sources and peer.serving
     probes = tuple((sources[is_ipv6(hop)], hop) for hop in hops) if expects_answer else ()
     return PeerPath(kind, address, tuple(routes), tunnel, probes, bool(peer.member))
 

@@ -376,7 +376,7 @@ class PodRouter:
         peer = self.mesh_plan.peers.get(name)
         if peer is None or self.paths[name].kind is not PodPath.WIREGUARD:
             return ""
-        no_key = "netproxy has published no WireGuard key there; upgrade it, or see its log"
+        no_key = "netproxy has published no WireGuard key there; see its log"
         return self.mesh.problem or ("" if peer.keys else no_key)
 
     def reason_for(self, name: str) -> str:

@@ -57,9 +57,6 @@ async def run(client: Client, node: str, registry: CsiDriverRegistry) -> None:
         try:
             await _write(client, node, registry)
         except ApiError as error:
-            if error.reason is Reason.NOT_BUILT:
-                log.info("the control plane does not support CSI drivers")
-                return
             log.warning("failed to update the CSINode", why=error.message)
             await asyncio.sleep(backoff.next_s(random.random()))  # noqa: S311
             continue

@@ -172,7 +172,6 @@ class UplinkSession:
         self._probes = TaskSet()
         self._seen_revision = self._hooks.seen_revision or SeenRevision()
         self._lists_stateful_pods = False
-        self._leader_checks_policies = False
         self._check_number = 0
         self._pending_checks: dict[int, asyncio.Future[sessions_pb2.PolicyCheckResult | None]] = {}
 
@@ -280,8 +279,8 @@ class UplinkSession:
     async def wait_drained(self, uid: str) -> bool:
         """Wait until no proxy sends traffic to a terminating pod, for at most LEAVE_S.
 
-        This returns at once without a session, or if the control node does not support draining.
-        Return whether the pod may have had traffic until now. If no ack arrives, return True.
+        This returns at once without a session. Return whether the pod may have had traffic until
+        now. If no ack arrives, return True.
         """
         if not self.require():
             return True
@@ -291,26 +290,18 @@ class UplinkSession:
     async def lease(self) -> bool:
         """Request the fencing lease, and return whether it is renewed as of this call.
 
-        The node needs that lease to run pods that opted in to self-fencing. Control nodes that run
-        an older Holdfast release do not support leases, so any ack from them counts as a renewal.
+        The node needs that lease to run pods that opted in to self-fencing.
         """
         if not self.require():
             return False
-        reply = await self._request(lease=True)
-        return reply.leased if reply.HasField("leased") else reply.sequence > 0
+        return (await self._request(lease=True)).leased
 
     async def check_policies(
         self, check: sessions_pb2.PolicyCheck
     ) -> sessions_pb2.PolicyCheckResult | None:
-        """Ask the leader whether NetworkPolicy is in force. Return None if no result arrives.
-
-        If the leader runs a Holdfast release without NetworkPolicy support, every check passes.
-        """
+        """Ask the leader whether NetworkPolicy is in force. Return None if no result arrives."""
         if not self.require():
             return None
-        if not self._leader_checks_policies:
-            self._report_policies(sessions_pb2.PolicyStatus(revision=check.revision))
-            return sessions_pb2.PolicyCheckResult()
         message = sessions_pb2.NodeMessage(policy_check=check)
         number = message.policy_check.number = self._check_number = self._check_number + 1
         self._pending_checks[number] = asyncio.get_running_loop().create_future()
@@ -455,7 +446,6 @@ class UplinkSession:
                     if heartbeats is not None:
                         heartbeats.cancel()
                     heartbeats = asyncio.create_task(self._heartbeat_loop(interval_s, stream))
-                    self._leader_checks_policies = message.welcome.HasField("policies")
                     self._report_policies(message.welcome.policies)
                     self._client.answered(address)
                     self._client.learn(message.welcome.endpoints)

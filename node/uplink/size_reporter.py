@@ -24,7 +24,7 @@ LimitSize = Callable[[core.PersistentVolume], SizeLimitState | None]
 """Applies a volume's size. It blocks, returns None without a directory, and can raise OSError."""
 
 _FINAL = (Reason.NOT_FOUND, Reason.FORBIDDEN, Reason.CONFLICT)
-"""After a conflict, the watch brings the new volume. Older control nodes forbid the annotation."""
+"""After a conflict, the watch brings the new volume. One that has moved away is forbidden."""
 
 log = structlog.get_logger()
 

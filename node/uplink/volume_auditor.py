@@ -32,7 +32,7 @@ RECORD_EVERY_S = 55
 SETTLE_S = 15.0
 """How long a directory must be without a volume, so that a deletion or a move is not listed."""
 _LOST_RACES = (Reason.NOT_FOUND, Reason.CONFLICT, Reason.FORBIDDEN)
-"""The volume has changed or moved, or an older control node forbids the annotations."""
+"""The volume is gone, has changed, or has moved to another node."""
 
 log = structlog.get_logger()
 

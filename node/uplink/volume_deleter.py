@@ -77,14 +77,11 @@ class LocalVolumeDeleter:
             await cancel_and_wait(*self._removing.values())
 
     async def _may_have_volumes(self) -> bool:
-        """Return whether the node may already have volumes.
-
-        Control nodes of release 0.1.0 do not support PersistentVolumes, and respond with NOT_BUILT.
-        """
+        """Return whether the node may already have volumes."""
         try:
             listing = await self._client.list(claims.VOLUMES, fields=self._fields, limit=1)
-        except ApiError as error:
-            return error.reason is not Reason.NOT_BUILT
+        except ApiError:
+            return True
         return bool(listing.objects)
 
     def _on_volumes(self, batch: list[Event]) -> None:

@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 
 from holdfast.api import quantity
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.errors import ApiError
 from holdfast.api.objects.labels import COMPOSE_PROJECT
 from holdfast.api.objects.storage import claims, directories, inline_volumes, tokens
 from holdfast.node.csi import layout
@@ -160,10 +160,6 @@ async def _mount_account(pod: core.Pod, directory: Path, volume_sources: VolumeS
     try:
         wanted = await service_accounts.standard_files(pod, path, volume_sources.objects)
     except ApiError as error:
-        # NotFound means that the control node runs an older Holdfast release without the token API.
-        # A missing service account would have raised VolumeError instead.
-        if error.reason is Reason.NOT_FOUND:
-            return
         existing_token = await asyncio.to_thread(atomic_writer.read, path, service_accounts.TOKEN)
         if existing_token and error.reason in UNREACHABLE_REASONS:
             return

@@ -154,13 +154,3 @@ async def test_the_pages_of_two_gateways_are_merged_in_both_directions(tmp_path:
         assert await _read_pass(tail) == times_us[-4300:]
         gateway.add([line()], 1)
         assert [len(await _read_pass(reader)) for reader in (recent, search, tail)] == [1, 1, 1]
-
-
-async def test_an_older_gateway_shows_no_earlier_namespace_and_cannot_search() -> None:
-    async with traffic_leader() as leader:
-        (await leader.connect()).log_times_us = [1, 3_000_000]
-        assert await _read_pass(AccessLogReader(leader.monitor, AccessLogRequest(), 2)) == [
-            3_000_000
-        ]
-        (chunk,) = await AccessLogReader(leader.monitor, AccessLogRequest(pattern="a")).read(0)
-        assert chunk.warnings == ['the gateway of node "n1" runs a release that cannot search']

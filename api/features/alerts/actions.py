@@ -134,15 +134,9 @@ async def configure(
 
 
 async def _test(client: Client, request: TestReceiverRequest) -> str:
-    try:
-        reply: TestReceiverReply = await client.unary(
-            _TEST, request, TestReceiverReply.FromString, timeout_s=_TEST_TIMEOUT_S
-        )
-    except ApiError as error:
-        if error.reason is not Reason.METHOD_NOT_ALLOWED:
-            raise
-        message = f"the control node at {client.address} runs a release without alerts"
-        raise ApiError(error.reason, message) from None
+    reply: TestReceiverReply = await client.unary(
+        _TEST, request, TestReceiverReply.FromString, timeout_s=_TEST_TIMEOUT_S
+    )
     return reply.service
 
 

@@ -13,7 +13,7 @@ import grpc
 
 from holdfast.api.authorization.v1.authorization_pb2 import SelfSubjectAccessReview
 from holdfast.api.backups.v1.backups_pb2 import Backup
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.errors import Reason
 from holdfast.api.rpc.v1 import backups_pb2 as wire
 from holdfast.api.rpc.v1.backups_pb2_grpc import BackupsStub
 
@@ -69,9 +69,6 @@ async def _stream(client: Client, method: str, request: Message) -> AsyncGenerat
                 yield reply
         except grpc.aio.AioRpcError as rpc_error:
             error = client.refusal(rpc_error, address)
-            if error.reason is Reason.METHOD_NOT_ALLOWED:
-                message = f"the control node at {address} runs a release without scheduled backups"
-                raise ApiError(error.reason, message) from None
             if has_replied or error.reason not in _TRANSIENT or attempt == ATTEMPTS_MAX:
                 raise error from None
         else:

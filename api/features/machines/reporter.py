@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.errors import ApiError
 from holdfast.api.rpc.v1.machine_reports_pb2 import MachineReport, MachineReportReply
 
 if TYPE_CHECKING:
@@ -19,8 +19,6 @@ if TYPE_CHECKING:
 SERVICE = "holdfast.api.rpc.v1.Machines"
 INTERVAL_MIN_S = 3.0
 TIMEOUT_S = 5.0
-OLD_LEADER_S = 10.0
-"""The time between attempts while the leader's release has no Machines."""
 
 log = structlog.get_logger()
 
@@ -52,8 +50,6 @@ async def report_forever(
                 await asyncio.to_thread(host.spool.submit, reply.request)
         except ApiError as error:
             log.debug("machine not reported", why=error.message)
-            if error.reason is Reason.METHOD_NOT_ALLOWED:
-                interval_s = OLD_LEADER_S
         except (OSError, UnicodeError) as error:  # A file name may not be UTF-8.
             if str(error) != last_error:
                 log.warning("cannot use the machine's files", why=str(error))

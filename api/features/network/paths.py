@@ -19,7 +19,6 @@ class MeasurementObstacle(StrEnum):
 
     DOWN = "Down"
     NO_PROXY = "NoProxy"
-    OUTDATED = "Outdated"
     PROXY_STOPPED = "ProxyStopped"
     FAILED = "Failed"
 

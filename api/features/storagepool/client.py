@@ -20,8 +20,8 @@ CONFLICTS_MAX = 10
 
 
 async def find_pool(client: Client, *, stale: bool = False) -> StoragePool | None:
-    """Return the pool, or None if there is none or the cluster is too old to know the kind."""
-    with tolerating(Reason.NOT_FOUND, Reason.NOT_BUILT, Reason.BAD_REQUEST):
+    """Return the pool, or None if there is none."""
+    with tolerating(Reason.NOT_FOUND):
         return await client.get(RESOURCE, NAME, stale=stale)
     return None
 

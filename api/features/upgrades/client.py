@@ -22,16 +22,7 @@ _CONFLICTS_MAX = 20
 
 async def latest(client: Client) -> ClusterUpgrade | None:
     """Return the cluster's latest upgrade, or None if it has had none."""
-    try:
-        return upgrades.latest((await client.list(upgrades.RESOURCE)).objects)
-    except ApiError as error:
-        if error.reason not in (Reason.NOT_FOUND, Reason.NOT_BUILT, Reason.BAD_REQUEST):
-            raise
-        message = (
-            f"the control node at {client.address} runs a release that cannot upgrade itself: "
-            "use Ansible, or install the package and run `holdfast init` on each machine in turn"
-        )
-        raise ApiError(Reason.METHOD_NOT_ALLOWED, message) from None
+    return upgrades.latest((await client.list(upgrades.RESOURCE)).objects)
 
 
 async def resume(client: Client, skipped: Collection[str] = ()) -> ClusterUpgrade:

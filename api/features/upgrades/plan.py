@@ -49,6 +49,13 @@ def in_order(spec: ClusterUpgradeSpec, machines: Iterable[Machine], leader: str)
     )
 
 
+def why_unsupported(version: str, storage_format: int) -> str:
+    """Return why this program cannot upgrade a cluster of this version and data format, or ""."""
+    if obstacle := release.why_too_old("the cluster", version):
+        return f"{obstacle}, using its own `holdfast` command or playbooks"
+    return release.why_format_too_old(storage_format)
+
+
 def why_unable(spec: ClusterUpgradeSpec, machine: Machine) -> str:
     """Return why a machine cannot move to the release by itself, or ""."""
     name, status = machine.metadata.name, machine.status
@@ -56,6 +63,9 @@ def why_unable(spec: ClusterUpgradeSpec, machine: Machine) -> str:
         return f"machine {name} cannot upgrade itself: {_ADOPT}"
     if not checksum_for(spec, machine):
         return f"machine {name} needs the package for {status.architecture}: name that one too"
+    for version in sorted(releases_of(machine)):
+        if obstacle := release.why_too_old(f"machine {name}", version):
+            return obstacle
     if release.exceeds_skew(status.currentRelease, spec.release):
         return (
             f"machine {name} runs {status.currentRelease}, which is too far from {spec.release}: "

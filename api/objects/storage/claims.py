@@ -24,10 +24,7 @@ WAIT = "WaitForFirstConsumer"
 """The `volumeBindingMode` that delays binding until a pod uses the claim."""
 
 CLAIMS_FEATURE = "PersistentVolumeClaims"
-"""The `status.declaredFeatures` entry of nodes that can mount claims.
-
-Node agents of Holdfast 0.1.0 cannot.
-"""
+"""The `status.declaredFeatures` entry of nodes that can mount claims."""
 
 CLAIM_PROTECTION = "kubernetes.io/pvc-protection"
 VOLUME_PROTECTION = "kubernetes.io/pv-protection"

@@ -155,7 +155,7 @@ def _node(node: core.Node, problems: Sequence[ProblemDetail]) -> facts.NodeFact:
     reported = {"NodeCondition", *(condition.type for condition in node.status.conditions)}
     faults = (item for item in problems if item.state != NOTICE or item.reason in reported)
     runtime = node.status.nodeInfo.containerRuntimeVersion
-    # An older control node reports no problems, so only the condition shows an unready node.
+    # The problems may be missing or lag behind, so the condition counts too.
     is_ready = conditions.is_true(node.status.conditions, "Ready")
     return facts.NodeFact(
         node.metadata.name,

@@ -66,7 +66,7 @@ async def collect_backup(scope: CheckScope) -> BackupFact | None:
         backup_time, problems = await survey(client, namespace)
         age_matters = not backups.are_waived(namespace)
         unsaved: tuple[str, ...] = ()
-        with tolerating(Reason.NOT_FOUND, Reason.NOT_BUILT, Reason.FORBIDDEN):
+        with tolerating(Reason.FORBIDDEN):
             schedules = (await client.list(backups.SCHEDULES, stale=True)).objects
             age_matters &= all(item.spec.suspend or backups.team_of(item) for item in schedules)
             if not backups.are_waived(namespace):
@@ -104,8 +104,8 @@ async def survey(
     listed: dict[str, list[Any]] = {}
     for resource in (backups.REPOSITORIES, backups.SCHEDULES, backups.BACKUPS):
         listed[resource] = []
-        # The control node may be too old, or the user may only see the time of `backup save`.
-        with tolerating(Reason.NOT_FOUND, Reason.NOT_BUILT, Reason.FORBIDDEN):
+        # The user may only see the time of `backup save`.
+        with tolerating(Reason.FORBIDDEN):
             listed[resource] = (await client.list(resource, stale=True)).objects
     good = {item.metadata.name: item for item in listed[backups.BACKUPS] if backups.is_usable(item)}
     problems: dict[str, str] = {}

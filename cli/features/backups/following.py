@@ -30,16 +30,10 @@ async def until_finished(client: Client, backup: Backup) -> Backup:
 
 async def until_gone(client: Client, backup: Backup) -> None:
     """Wait for the end of a deletion. Raises ApiError if an attempt has failed."""
-    latest = await _follow(client, backup, _has_deletion_failed)
+    latest = await _follow(client, backup, lambda item: _has_reason(item, backups.DELETION_FAILED))
     if latest is not None:
         message = f'backup "{backup.metadata.name}": {latest.status.message}'
         raise ApiError(Reason.UNAVAILABLE, f"{message}; the cluster keeps trying")
-
-
-def _has_deletion_failed(backup: Backup) -> bool:
-    # Control nodes before 0.3.0 report it only with this message.
-    is_old_report = backup.status.message.startswith("cannot delete its data")
-    return is_old_report or _has_reason(backup, backups.DELETION_FAILED)
 
 
 def _has_reason(backup: Backup, *reasons: str) -> bool:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api.errors import ApiError, Reason, tolerating
+from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.federation.federation import RESOURCE, local_member
 from holdfast.cli import session
 from holdfast.cli.session import ClusterTarget
@@ -253,6 +253,4 @@ async def list_(client: Client, _target: ClusterTarget, wide: bool) -> None:
 
 
 async def _members(client: Client) -> list[FederationMember]:
-    with tolerating(Reason.NOT_FOUND, Reason.NOT_BUILT):
-        return (await client.list(RESOURCE)).objects
-    raise session.unsupported(client, "federation")
+    return (await client.list(RESOURCE)).objects

@@ -58,9 +58,6 @@ async def print_log(client: Client, route: RouteOwner, opts: dict[str, Any]) -> 
     is_empty, is_incomplete = True, False
     try:
         async for chunk in call:
-            if chunk.lines and request.pattern and not chunk.is_filtered:
-                message = f"the control node at {client.address} is too old to search access logs"
-                raise ApiError(Reason.METHOD_NOT_ALLOWED, message)
             is_empty = is_empty and not chunk.lines
             for warning in chunk.warnings:
                 click.echo(f"Warning: {warning}", err=True)
@@ -71,9 +68,6 @@ async def print_log(client: Client, route: RouteOwner, opts: dict[str, Any]) -> 
             if not bytes_left:
                 return
     except grpc.aio.AioRpcError as error:
-        if error.code() is grpc.StatusCode.UNIMPLEMENTED:
-            message = f"the control node at {client.address} runs a release without access logs"
-            raise ApiError(Reason.METHOD_NOT_ALLOWED, message) from None
         raise grpc_status.from_rpc_error(error) from None
     finally:
         call.cancel()

@@ -156,7 +156,7 @@ def _notify_cluster(request: LeaveRequest, *, delete_cluster: bool) -> bool:
     except ApiError as error:
         if error.reason is Reason.UNAUTHORIZED:
             return False
-        if error.reason in (*quorum.TRANSIENT_REASONS, Reason.METHOD_NOT_ALLOWED):
+        if error.reason in quorum.TRANSIENT_REASONS:
             error.message += "; to erase this machine without telling the cluster, add --local"
         raise
     return True

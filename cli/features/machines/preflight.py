@@ -179,7 +179,10 @@ def check_cluster(
     """Compare the machine with the cluster's description, which arrived at this Unix time."""
     yield NamedCheckResult("clocks", _compare_clocks(received_at - cluster.clock_ms / 1000))
     needed_format = cluster.format if MachineRole.CONTROL in new_roles else release.FIRST
-    yield NamedCheckResult("versions", _compare_releases(own, cluster.version, needed_format))
+    result = _compare_releases(own, cluster.version, needed_format)
+    if MachineRole.CONTROL in new_roles and cluster.format < release.OLDEST_FORMAT:
+        result = failure(release.why_format_too_old(cluster.format), "then join again")
+    yield NamedCheckResult("versions", result)
     result = ok(f"{name} is free")
     if cluster.has_member or (cluster.has_node and MachineRole.NODE in new_roles):
         fix = f"choose another --name, or run `holdfast leave --dead {name}` on a control node"
@@ -199,6 +202,8 @@ def _compare_clocks(ahead_s: float) -> CheckResult:
 def _compare_releases(own: release.Release, version: str, needed_format: int) -> CheckResult:
     if own.version == version:
         return ok(f"the cluster also runs {version}")
+    if obstacle := release.why_too_old("the cluster", version):
+        return failure(obstacle, "or install the cluster's package here")
     is_usable = own.format >= needed_format and not release.exceeds_skew(own.version, version)
     message = f"this is holdfast {own.version}, but the cluster runs {version}"
     return (warning if is_usable else failure)(message, "install the cluster's package here")

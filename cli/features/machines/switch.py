@@ -52,7 +52,7 @@ _DROP_DNS_ERRORS = (
     "icmpv6 type destination-unreachable icmpv6 code 4 @th,400,16 53 drop; }; }"
 )
 """Makes resolvers repeat a query instead of failing while nothing listens. It is for the restart of
-a netproxy that is too old to leave its sockets with systemd."""
+a netproxy whose unit does not leave its sockets with systemd."""
 
 
 class SwitchError(ReleaseError):

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 
 import click
 
-from holdfast.api.errors import ApiError, Reason
 from holdfast.api.escapes import printable
 from holdfast.cli import completers, session
 from holdfast.cli.progress import StatusLine
@@ -60,15 +59,10 @@ async def _measure(client: Client, nodes: tuple[str, ...]) -> MeasureNetworkRepl
     from holdfast.api.rpc.v1.network_pb2 import MeasureNetworkReply, MeasureNetworkRequest
 
     request = MeasureNetworkRequest(nodes=[name.removeprefix("node/") for name in nodes])
-    try:
-        async with StatusLine("measuring"):
-            reply: MeasureNetworkReply = await client.unary(
-                f"/{SERVICE}/Measure", request, MeasureNetworkReply.FromString, timeout_s=TIMEOUT_S
-            )
-    except ApiError as error:
-        if error.reason is Reason.METHOD_NOT_ALLOWED:
-            raise session.unsupported(client, "check network") from None
-        raise
+    async with StatusLine("measuring"):
+        reply: MeasureNetworkReply = await client.unary(
+            f"/{SERVICE}/Measure", request, MeasureNetworkReply.FromString, timeout_s=TIMEOUT_S
+        )
     return reply
 
 

@@ -29,7 +29,6 @@ LOSS_PERCENT_MAX = 5
 _OBSTACLES: Mapping[str, CheckResult] = {
     MeasurementObstacle.DOWN: warning("the node does not answer", "`holdfast why -A`"),
     MeasurementObstacle.NO_PROXY: skipped("the node is simulated, or does not use netproxy"),
-    MeasurementObstacle.OUTDATED: skipped("the node runs an earlier release"),
     MeasurementObstacle.PROXY_STOPPED: warning(
         "netproxy is stopped, or does not manage the routes", "run `holdfast check` on the machine"
     ),

@@ -164,8 +164,6 @@ async def rotate_keys(client: Client, _target: ClusterTarget, timeout: float) ->
         return [] if is_done else [shown.message or "the leader has not seen the change yet"]
 
     _, new = await pool_client.edit_pool(client, edit)
-    if not new.spec.keyGeneration:
-        raise ApiError(Reason.NOT_BUILT, "the cluster cannot rotate these keys: upgrade it first")
     await PoolChange(client, wait=True, timeout=timeout).wait(pending)
     click.echo(f"the pool has the keys of generation {new.spec.keyGeneration}")
     attachments = (await client.list(csi.ATTACHMENTS)).objects

@@ -58,9 +58,11 @@ async def start(
 
     If the latest upgrade is open and has the same packages, it goes on instead of a new one.
     """
+    cluster = await client.status()
+    if obstacle := plan.why_unsupported(cluster.version, cluster.format):
+        raise ApiError(Reason.CONFLICT, obstacle)
     latest = await upgrade_client.latest(client)
     found, nodes = await survey(client, spec.skippedMachines)
-    cluster = await client.status()
     spec.clusterID = cluster.cluster_id
     ordered = plan.in_order(spec, found, cluster.leader)
     pending = [machine for machine in ordered if not plan.runs(machine, spec.release)]

@@ -33,13 +33,13 @@ from holdfast.control.features.gateway.controllers.inventory import has_returned
 from holdfast.control.features.gateway.feed import (
     RoutingFeed,
     TablePosition,
-    close_unverified,
-    tailor,
+    add_bridge_addresses,
 )
 from holdfast.control.features.gateway.settings import settings_items
 from holdfast.control.features.gateway.table import RoutingTable
 from holdfast.control.sessions.session import HELLO_TIMEOUT_S, read_first
 from holdfast.control.sessions.sessions import BEGIN_S, SLICES
+from holdfast.control.sessions.versions import require_supported, require_supported_node
 from holdfast.control.taskgroup import run_together
 from holdfast.control.timeslice import Slices
 
@@ -55,10 +55,6 @@ if TYPE_CHECKING:
 
 PROBLEM_CHARACTERS_MAX = 500
 LOOPS_MAX = 32
-_OUTDATED = (
-    "its release does not support the gateway's settings, TCPRoutes, client certificates or "
-    "BackendTLSPolicies; upgrade the node"
-)
 
 
 class _GatewayStream:
@@ -68,10 +64,6 @@ class _GatewayStream:
         self.feed = feed
         self.version_min = 0
         """The table's version when the node last returned. A stream can outlast a partition."""
-        self.serves_path_responses = False
-        self.verifies_certificates = False
-        self.is_outdated = False
-        """Whether the gateway was sent an item that its release cannot serve."""
         self.may_send = asyncio.Event()
         self.ended: asyncio.Future[BaseException | None] = (
             asyncio.get_running_loop().create_future()
@@ -194,6 +186,7 @@ class RoutingTerm:
         """Serve a gateway until it ends its stream. Raises ApiError if the leader ends it."""
         if not is_gateway_node(self._cache.get("nodes", "", node)):
             raise _not_a_gateway_node(node)
+        require_supported_node(self._cache, node)
         if previous := self._streams.get(node):
             previous.end(ApiError(Reason.CONFLICT, f'another gateway of node "{node}" took over'))
         stream = self._streams[node] = _GatewayStream(RoutingFeed(self._table.items))
@@ -231,15 +224,11 @@ class RoutingTerm:
                     continue
                 for message in stream.feed.take_update(self._position):
                     entry = self._cache.get("nodes", "", node)
-                    tailor(message, entry, serves_path_responses=stream.serves_path_responses)
-                    if not stream.verifies_certificates:
-                        stream.is_outdated |= close_unverified(message)
+                    add_bridge_addresses(message, entry)
                     await call.write(message)
                     await asyncio.sleep(0)
 
     def _on_report(self, node: str, stream: _GatewayStream, report: GatewayReport) -> None:
-        stream.serves_path_responses = report.serves_path_responses
-        stream.verifies_certificates = report.verifies_certificates
         applied = stream.feed.applied
         stream.feed.acknowledge(report.applied_sequence)
         self._track_lag(node, stream, has_advanced=stream.feed.applied != applied)
@@ -252,7 +241,6 @@ class RoutingTerm:
         ports, problem = None, self._states.get(node, GatewayState()).problem
         if report.applied_sequence or report.listening_ports or report.problem:
             problem = " ".join(report.problem[:PROBLEM_CHARACTERS_MAX].split())
-            problem = problem or (_OUTDATED if stream.is_outdated else "")
             ports = frozenset(report.listening_ports)
         loops = frozenset(
             (key, address)
@@ -412,7 +400,7 @@ class RoutingDistributor:
         """Serve one gateway until it ends its stream.
 
         Raises ApiError: Forbidden unless the caller is the gateway of a labelled node, Timeout if
-        it sends no first report, Conflict if it opens another stream, and NotLeader.
+        it sends no first report, Conflict if it is too old or opens another stream, and NotLeader.
         """
         if not identity.gateway:
             message = f'"{identity.name}" cannot receive the routing table: only gateways can'
@@ -420,6 +408,8 @@ class RoutingDistributor:
         report = await read_first(call, f"no report within {HELLO_TIMEOUT_S:g} s")
         if not isinstance(report, GatewayReport):
             return
+        if not report.serves_path_responses:  # It would serve the paths that a route denies.
+            require_supported(identity.gateway, "0.3 or earlier")
         await wait_for_event(self._term_started, BEGIN_S)
         if self.term is None or not self._term_started.is_set():
             raise self._not_leader_error()

@@ -12,7 +12,7 @@ from collections import deque
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.objects import network_policy
-from holdfast.api.rpc.v1.gateways_pb2 import GatewaySettings, RoutingItem, RoutingUpdate
+from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem, RoutingUpdate
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
@@ -26,7 +26,6 @@ EXTRA_PENDING_MAX = 1000
 """If the changed keys outnumber the table's by more than this, a complete update replaces them."""
 UNACKNOWLEDGED_MAX = 1024
 """How many updates are remembered until they are applied. An ack of an older one is ignored."""
-_UNAVAILABLE = 503
 
 
 class TablePosition(NamedTuple):
@@ -105,42 +104,10 @@ def _messages(
     yield message
 
 
-def tailor(update: RoutingUpdate, node: CacheEntry | None, *, serves_path_responses: bool) -> None:
-    """Fill in the node's bridge, and fail closed the rules whose denials the gateway would skip."""
+def add_bridge_addresses(update: RoutingUpdate, node: CacheEntry | None) -> None:
+    """Fill in the addresses of the bridge on the gateway's node."""
     bridges = [item.backend.bridge for item in update.items if item.backend.HasField("bridge")]
     if bridges and node is not None:
         addresses = network_policy.gateway_bridge_addresses(node.message)
         for bridge in bridges:
             bridge.addresses.extend(addresses)
-    if serves_path_responses:
-        return
-    for item in update.items:
-        for rule in item.route.rules:
-            if any(response.status for response in rule.path_responses):
-                rule.status = _UNAVAILABLE
-
-
-def close_unverified(update: RoutingUpdate) -> bool:
-    """Fail closed what a gateway without `verifies_certificates` would serve unprotected.
-
-    Return whether the update has anything that such a gateway cannot serve.
-    """
-    is_affected = False
-    for item in update.items:
-        if item.HasField("settings") and item.settings == GatewaySettings(hsts=item.settings.hsts):
-            continue  # Every new cluster has this, and no request fails without it.
-        before = item.SerializeToString(deterministic=True)
-        if item.frontend.tcp or item.HasField("settings") or item.backend.reference.HasField("tls"):
-            item.ClearField("value")
-        if item.tls_host.HasField("client_validation"):
-            item.tls_host.ClearField("certificates")
-        weighted = list(item.tls_host.backends)
-        for rule in item.route.rules:
-            weighted += rule.backends
-            if rule.HasField("client_authentication"):
-                rule.status = _UNAVAILABLE
-        for backend in weighted:
-            if backend.reference.HasField("tls"):
-                backend.ClearField("reference")
-        is_affected = is_affected or item.SerializeToString(deterministic=True) != before
-    return is_affected

@@ -69,9 +69,6 @@ class ClusterLogNodes:
 
     async def open(self, node: str, ticket: sessions_pb2.Ticket) -> DialBackStream:
         """Open a stream. Raises ApiError with a message that names the node."""
-        session = self._sessions.get(node)
-        if session is not None and not session.greeting.searches_logs:
-            raise ApiError(Reason.NOT_BUILT, f'node "{node}" runs a release without log search')
         try:
             return await self._streams.open(node, ticket)
         except ApiError as error:

@@ -181,7 +181,7 @@ def _check_readiness(
     ready = condition(machine.status.conditions, MachineCondition.READY)
     if ready is None or ready.status == "True":
         return
-    # A control node of an older release has never reported.
+    # A control node that has never reported is not known to be down.
     if ready.reason != machines.CONTROL_SILENT or not machine.status.controlRelease:
         diagnosis.note("MachineNotReady", ready.message)
         return

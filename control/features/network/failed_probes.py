@@ -66,8 +66,7 @@ def _by_node(context: DiagnosisContext) -> dict[str, dict[NetworkProbeKind, list
     reports: dict[tuple[str, NetworkProbeKind], dict[str, list[FailedProbe]]] = {}
     for entry in context.cluster.by_index("nodes", NETWORK_REPORT, FAILED_PROBES):
         name, node = entry.key.name, entry.message
-        is_probing = network_probes.FEATURE in node.status.declaredFeatures
-        if is_probing and is_up(node) and not is_proxy_silent(node):
+        if is_up(node) and not is_proxy_silent(node):
             for probe in report_of(node.metadata.annotations).failed:
                 by_reporter = reports.setdefault((probe.peer or name, probe.kind), {})
                 by_reporter.setdefault(name, []).append(probe)
@@ -157,8 +156,6 @@ def diagnose_coverage(context: DiagnosisContext) -> dict[str, Diagnosis]:
 def _obstacle(node: Node) -> str:
     if not has_proxy(node) or not is_up(node):
         return ""
-    if network_probes.FEATURE not in node.status.declaredFeatures:
-        return "it runs an earlier release"
     return report_of(node.metadata.annotations).probe_obstacle
 
 

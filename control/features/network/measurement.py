@@ -38,7 +38,7 @@ NODE_TIMEOUT_S = 20.0
 _OBSTACLES = {
     Reason.UNAVAILABLE: MeasurementObstacle.DOWN,
     Reason.TIMEOUT: MeasurementObstacle.DOWN,
-    Reason.NOT_BUILT: MeasurementObstacle.OUTDATED,
+    Reason.NOT_BUILT: MeasurementObstacle.NO_PROXY,
     Reason.NOT_FOUND: MeasurementObstacle.PROXY_STOPPED,
 }
 

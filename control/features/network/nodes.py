@@ -13,7 +13,7 @@ from holdfast.api.features.federation import federation, peer_nodes
 from holdfast.api.features.network.paths import MeasurementObstacle
 from holdfast.api.objects import node_network
 from holdfast.api.objects.conditions import condition, is_true
-from holdfast.api.objects.node_network import NODE_FEATURE, EncryptionStage, NetworkReport
+from holdfast.api.objects.node_network import EncryptionStage, NetworkReport
 from holdfast.api.rpc.v1.network_pb2 import PathEnd
 
 if TYPE_CHECKING:
@@ -33,8 +33,6 @@ class NodeEncryption(NamedTuple):
     rotation: str = ""
     has_proxy: bool = False
     is_up: bool = False
-    is_outdated: bool = False
-    """Whether its release cannot encrypt."""
     exposure: str = ""
     report: NetworkReport = NetworkReport()
 
@@ -51,7 +49,6 @@ def encryption_of(node: Node) -> NodeEncryption:
         rotation,
         has_proxy=True,
         is_up=is_up(node),
-        is_outdated=NODE_FEATURE not in node.status.declaredFeatures,
         exposure=exposure_of(node),
         report=node_network.report_of(annotations),
     )
@@ -95,8 +92,6 @@ def path_end(view: ClusterView, name: str) -> PathEnd:
         end.obstacle = MeasurementObstacle.DOWN
     elif not has_proxy(node):
         end.obstacle = MeasurementObstacle.NO_PROXY
-    elif NODE_FEATURE not in node.status.declaredFeatures:
-        end.obstacle = MeasurementObstacle.OUTDATED
     return end
 
 

@@ -11,7 +11,7 @@ from contextlib import asynccontextmanager
 from holdfast.api.features.network.cluster_network import KEY, NAME, EncryptionPhase, access_summary
 from holdfast.api.objects.node_network import WIREGUARD_PORT
 from holdfast.control.features.network import nodes, stages
-from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
+from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.simulation.hooks import PlanHooks, SimulatedChange
 
 
@@ -26,8 +26,6 @@ def _remarks(context: DiagnosisContext, written: Collection[tuple[str, str, str]
     status, _ = stages.next_status(network, inventory, context.now)
     if status.phase == EncryptionPhase.ENABLING:
         yield f"{subject} the nodes would change to WireGuard, on UDP port {WIREGUARD_PORT}"
-        if outdated := format_names(name for name, state in states.items() if state.is_outdated):
-            yield f"{subject} these nodes need an upgrade before they can encrypt: {outdated}"
     elif status.phase == EncryptionPhase.DISABLING:
         yield f"{subject} pod traffic between nodes would no longer be encrypted"
     if status.keyRotation.id != network.status.keyRotation.id:

@@ -66,8 +66,6 @@ def stage_for(node: NodeEncryption, stage: EncryptionStage, phase: str) -> Encry
 def obstacle(name: str, node: NodeEncryption, stage: EncryptionStage) -> str:
     """Return why a node is not ready to go up from a stage, or ""."""
     report = node.report
-    if report.stage < stage and node.is_outdated:
-        return f"node {name} runs a release that cannot encrypt"
     if report.stage < stage:
         return _unreported(name, stage)
     if not report.public_key:

@@ -25,6 +25,7 @@ from holdfast.control.registry.intents import Intent
 from holdfast.control.sessions.node_writer import WRITE_NODES_MAX
 from holdfast.control.sessions.session import HELLO_TIMEOUT_S, read_first
 from holdfast.control.sessions.sessions import BEGIN_S
+from holdfast.control.sessions.versions import require_supported_node
 from holdfast.control.store.engine import StoreError
 from holdfast.control.taskgroup import run_together
 from holdfast.control.timeslice import Slices, collect
@@ -42,7 +43,7 @@ ADDRESS_S = 2.0
 CHECK_S = 3.0
 """How long one check waits for the proxies before it reports why the pod cannot start yet."""
 CONNECT_S = 20.0
-"""How long a running proxy has to open its stream before it counts as too old to support policy."""
+"""How long a running proxy has to open its stream before it counts as unable to enforce policy."""
 CONDITIONS_EVERY_S = 2.0
 """The interval between evaluations of the nodes' Ready conditions while policies exist."""
 
@@ -96,12 +97,13 @@ class PolicyDistributor:
         """Serve one proxy until it ends its stream.
 
         Raises ApiError: Forbidden unless the caller is a node, Timeout if it sends no first report,
-        Conflict if the node opens another stream, and NotLeader if another control node leads.
+        Conflict if the node is too old or opens another stream, and NotLeader.
         """
         node = identity.node
         if not node:
             message = f'"{identity.name}" cannot receive NetworkPolicy rules: only nodes can'
             raise ApiError(Reason.FORBIDDEN, message)
+        require_supported_node(self._cache, node)
         report = await read_first(call, f"no report within {HELLO_TIMEOUT_S:g} s")
         if not isinstance(report, wire.PolicyReport):
             return
@@ -179,21 +181,13 @@ class PolicyDistributor:
         """Return why a node cannot enforce policy, "" if it can, or None if that is unknown.
 
         A proxy that is down keeps its rules and its last result. One that has run for `CONNECT_S`,
-        but has not opened its stream since the agent connected, is too old to support policy.
+        but has not opened its stream since the agent connected, cannot enforce policy.
         """
         proxy, session = term.sync.proxy(node), self._sessions.get(node)
         if proxy.stream is not None or session is None or proxy.closed_at >= session.opened_at:
             return proxy.problem
-        running_since = session.proxy_running_since
-        if not session.greeting.waits_for_policies and not self._is_hollow(node):
-            running_since = session.opened_at  # the oldest agents do not report on their proxy
-        now = asyncio.get_running_loop().time()
-        return readiness.TOO_OLD if running_since + CONNECT_S <= now else proxy.problem
-
-    def _is_hollow(self, node: str) -> bool:
-        entry = self._cache.get("nodes", "", node)
-        runtime: str = entry.message.status.nodeInfo.containerRuntimeVersion if entry else ""
-        return runtime.startswith("hollow://")
+        is_overdue = session.proxy_running_since + CONNECT_S <= asyncio.get_running_loop().time()
+        return readiness.NO_STREAM if is_overdue else proxy.problem
 
     async def _maintain_conditions(self, term: _Term) -> None:
         """Update the Ready conditions periodically, and sleep while no policy exists."""

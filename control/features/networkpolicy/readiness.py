@@ -1,9 +1,8 @@
 """Marks a node as not Ready while a policy selects one of its pods and it cannot enforce policy.
 
-The leader writes this condition instead of the agent, because a node whose netproxy is too old to
-support policy has an equally old agent. A Ready condition that is False for another reason is left
-alone. The node lifecycle controller evicts nothing for this reason, and the agent's status updates
-do not clear it.
+The leader writes this condition instead of the agent, because it has the proxies' reports. A Ready
+condition that is False for another reason is left alone. The node lifecycle controller evicts
+nothing for this reason, and the agent's status updates do not clear it.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -14,7 +13,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import conditions, readiness
 
-TOO_OLD = "netproxy does not request NetworkPolicy rules, and may need an upgrade"
+NO_STREAM = "netproxy does not request NetworkPolicy rules"
 
 
 def desired_status(node: core.Node, problem: str | None, now: float) -> core.Node | None:

@@ -32,8 +32,6 @@ if TYPE_CHECKING:
 
 POLL_S = 1.0
 """The pause between two rounds, which run only while there is evidence or pods are held."""
-OLD_AGENT_S = 60.0
-"""How long an agent that does not list its pods is given to stop the forgotten ones."""
 _SOURCE = events.EventSource("rewind-tracker", "")
 
 log = structlog.get_logger()
@@ -72,8 +70,6 @@ class RewindTracker:
             return False
         if session.greeting.is_hollow:
             return True
-        if not session.greeting.HasField("seen_revision"):
-            return asyncio.get_running_loop().time() >= session.opened_at + OLD_AGENT_S
         if session.stateful_pods is None:
             return False
         known = self._manager.cache.by_index("pods", NODE, node)

@@ -38,7 +38,7 @@ _WAITS = {
     ),
     RotationWaitReason.NODES: (
         "these nodes have not replaced their credentials",
-        "start those that are down, upgrade older agents, and delete nodes that are gone",
+        "start those that are down, and delete nodes that are gone",
     ),
     RotationWaitReason.PODS: (
         "these pods may call the API, and may have read their credentials only when they started",
@@ -58,7 +58,7 @@ _WAITS = {
     ),
     RotationWaitReason.FEDERATION: (
         "these members of the federation have not learned of the change",
-        "bring back those that are silent, and upgrade those of an older release",
+        "bring back those that are silent",
     ),
 }
 

@@ -79,8 +79,6 @@ class NodeRefresher:
                     pending.append(name)  # It reconnects after a renewal or an election.
                 else:
                     unable.append(f"{name} (down)")
-            elif not session.greeting.refreshes_credentials:
-                unable.append(f"{name} (older release)")
             elif session.refreshed.get(request.certificate) == request.revision:
                 self._confirmed.add(name)
             else:

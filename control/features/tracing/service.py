@@ -96,7 +96,7 @@ class TracesService:
         if silent_nodes:
             reply.warnings.append(
                 f"no steps were reported by {', '.join(sorted(silent_nodes))}: "
-                "a node that is simulated, or runs a release without traces, reports none"
+                "a simulated node reports none"
             )
         return reply
 

@@ -81,7 +81,6 @@ async def ask_nodes(
 
 
 _PROBLEMS = {
-    Reason.NOT_BUILT: "the agent runs a release without usage history",
     Reason.UNAVAILABLE: "the agent is not connected",
     Reason.TIMEOUT: _NO_ANSWER,
     Reason.TOO_MANY_REQUESTS: "too many streams are being opened",

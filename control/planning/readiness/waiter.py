@@ -43,7 +43,7 @@ POLL_S_PER_WAITER = 0.005
 IDLE_FACTOR = 5
 """A waiter sleeps at least this many times as long as its evaluation took."""
 SILENT_PROXY_S = 10.0
-"""After this time, a change counts as programmed. Older proxies do not confirm new endpoints."""
+"""After this time, a change counts as programmed. A stuck proxy must not block a wait."""
 COMPILE_S = 0.5
 """The time that the controllers get to put a changed route into the routing table."""
 GATEWAY_ACK_S = 0.5

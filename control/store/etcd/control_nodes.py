@@ -3,10 +3,7 @@
 Each control node adds itself by compare-and-swap before it follows or leads, so no leader is
 needed. The list prevents two nodes with the same name, or with different CAs, from using one store.
 
-The list also records each node's Holdfast release and the cluster's storage format. Holdfast's
-first release knows neither field. When a node of that release writes the list, it drops the other
-nodes' releases, and those nodes register them again. Once the cluster moves to a newer format, the
-list records that format, and a node of the first release refuses to start when it reads the list.
+The list also records each node's Holdfast release and the cluster's storage format.
 """
 
 from __future__ import annotations

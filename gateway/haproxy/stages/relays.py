@@ -54,8 +54,6 @@ def binds(port: int, private: str) -> str:
     """Return the router's sockets for relayed requests."""
     return f"""\
     bind unix@relayed{port}.sock {private} accept-proxy name relayed
-    # For the workers of older releases, which pass on headers that only we may set.
-    bind unix@relay{port}.sock,unix@guarded{port}.sock {private} accept-proxy
 """
 
 

@@ -1,7 +1,7 @@
 """Obtains the certificate of this node's gateway. Writing it starts the gateway.
 
 A gateway is needed while the Node has the gateway label and any Service has `SERVICE_LABEL`. Only a
-labelled node watches for such Services, and a cluster of an older release has none.
+labelled node watches for such Services.
 
 A keeper lives for as long as the node uses one certificate, and requests a new gateway certificate
 with the same lifetime. The gateway's is therefore renewed with the node's, and never expires first.

@@ -1,4 +1,4 @@
-"""Test how a wait treats an unavailable or older control node."""
+"""Test how a wait treats a control node that is unavailable or fails."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ async def test_a_wait_continues_after_an_election() -> None:
     assert await waits.after_write(call, TARGET, 600) == b"pod"
 
 
-async def test_an_older_control_node_never_means_ready() -> None:
+async def test_a_failed_wait_never_means_ready() -> None:
     async def call(_request: wire.WaitRequest) -> wire.WaitReply:
         raise ApiError(Reason.METHOD_NOT_ALLOWED, "it cannot wait")
 

@@ -41,11 +41,11 @@ GIB, DAY_S, NOW = 1 << 30, 86400.0, 1_800_000_000.0
 FAILURE, WARNING = CheckStatus.FAILURE, CheckStatus.WARNING
 
 MEMBERS = tuple(
-    facts.MemberFact(f"control-{n}", is_leader=n == 1, version="0.2.0", matched=1.0, ahead_s=0.1)
+    facts.MemberFact(f"control-{n}", is_leader=n == 1, version="0.5.0", matched=1.0, ahead_s=0.1)
     for n in (1, 2, 3)
 )
-NODE = facts.NodeFact("node-1", agent="v0.2.0", runtime="1.6.20~ds1", ahead_s=-1)
-CLUSTER = facts.ClusterFact(MEMBERS, (NODE,), client_version="0.2.0")
+NODE = facts.NodeFact("node-1", agent="v0.5.0", runtime="1.6.20~ds1", ahead_s=-1)
+CLUSTER = facts.ClusterFact(MEMBERS, (NODE,), client_version="0.5.0")
 DISK = facts.DiskFact("/var", 100 * GIB, 50 * GIB)
 RUNTIME = facts.RuntimeFact("/run/c.sock", "1.6.20", networks=("00-holdfast.conflist", "10-x.conf"))
 KEY = facts.FileFact("/d/ca.key", 0o600, 0o600)
@@ -368,10 +368,10 @@ PROBLEMS = [
     ),
     Problem(
         "versions",
-        _with_member(replace(MEMBERS[1], version="0.1.0")),
+        _with_member(replace(MEMBERS[1], version="0.4.0")),
         WARNING,
-        "control-2 has 0.1.0",
-        "to 0.2.0",
+        "control-2 has 0.4.0",
+        "to 0.5.0",
     ),
     Problem(
         "versions",
@@ -381,14 +381,14 @@ PROBLEMS = [
         "one release at",
     ),
     Problem(
-        "versions", replace(CLUSTER, client_version="0.4.0"), WARNING, "this command is", "install"
+        "versions", replace(CLUSTER, client_version="0.7.0"), WARNING, "this command is", "install"
     ),
     Problem(
         "versions",
-        replace(CLUSTER, nodes=(replace(NODE, agent="v0.1.9"),)),
+        replace(CLUSTER, nodes=(replace(NODE, agent="v0.4.9"),)),
         WARNING,
         "node-1",
-        "0.2.0",
+        "0.5.0",
     ),
     Problem(
         "versions",

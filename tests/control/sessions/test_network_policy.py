@@ -251,10 +251,10 @@ async def test_a_node_is_not_ready_while_its_proxy_reports_a_problem(cluster):
     await until(lambda: readiness.node_ready(control.node("n1")))
 
 
-async def test_a_node_is_not_ready_while_its_proxy_is_too_old(cluster, monkeypatch):
+async def test_a_node_is_not_ready_while_its_proxy_asks_for_no_rules(cluster, monkeypatch):
     monkeypatch.setattr(distributor, "CONNECT_S", 0.0)
     await cluster.isolate_db()
-    # The agent reports a running proxy. One that opens no policy stream counts as too old.
+    # The agent reports a running proxy. One that opens no policy stream cannot enforce policy.
     (await cluster.agent("n1")).session.applied(1)
     await until(lambda: readiness.cannot_enforce_policy(cluster.control.node("n1")))
     await cluster.proxy("n1")

@@ -71,7 +71,7 @@ async def test_usage_lasts_as_long_as_the_session_and_covers_only_own_pods(
         await call.write(hello("n1"))
         await call.read()
         [node1, node2] = await _list(admin, "nodes")
-        assert node1.unknown == 'node "n1" has not reported its usage (0.1.0 agents never do)'
+        assert node1.unknown == 'node "n1" has not reported its usage yet'
         assert node2.unknown == 'node "n2" is not connected'
         report = _usage_report(own_uid)
         report.usage.pods.add(uid=foreign_uid).amounts.cpu_micros = 1  # another node's pod

@@ -151,7 +151,7 @@ async def test_problems_are_explained_and_announced() -> None:
     assert not cluster.problem()
     cluster.world.now += STARTUP_S + 1
     cluster.receive(Followed())
-    assert 'pod "a": the agent of node "n1" does not support' in cluster.problem()
+    assert 'pod "a": it has not been scraped yet' in cluster.problem()
     changes = [len(list(cluster.collector.take_changes(cluster.world.now))) for _ in range(2)]
     assert changes == [1, 0]
     cluster.scrape("a", text(1))

@@ -90,7 +90,7 @@ class RoutingLeader:
 
     async def connect(self, caller: str = "gateway n1", **report: Any) -> Any:
         call = GatewaysStub(self.channel).Serve(metadata=[("authorization", caller)])
-        await call.write(GatewayReport(**report))
+        await call.write(GatewayReport(**{"serves_path_responses": True} | report))
         return call
 
     async def stop(self) -> None:
@@ -299,7 +299,7 @@ async def test_only_the_gateway_of_a_labelled_node_is_served(
     stub = GatewaysStub(leader.channel)
     call = stub.Serve(metadata=[("authorization", caller)])
     if caller.startswith("gateway"):  # Any other caller is rejected before its first report.
-        await call.write(GatewayReport())
+        await call.write(GatewayReport(serves_path_responses=True))
     assert error in await _error(call)
 
 
@@ -345,17 +345,19 @@ async def test_gateways_are_on_standby_while_any_service_has_the_label(
 
 async def test_settings_follow_the_annotations_and_the_nodes(leader: RoutingLeader) -> None:
     leader.term.mark_synced()
-    old = await leader.connect()
-    await old.read()
     await annotate(leader.world, TRUSTED_PROXIES, "192.0.2.2/31")
-    await old.write(GatewayReport(applied_sequence=(await old.read()).sequence))
-    await until(lambda: "upgrade the node" in leader.term.gateways["n1"].problem)
-    call = await leader.connect(verifies_certificates=True)
+    call = await leader.connect()
     assert (await call.read()).items[0].settings.trusted_sources == ["192.0.2.2/31"]
     await add_gateway_node(leader.world, "n2", "192.0.2.2")
     assert (await call.read()).items[0].settings.trusted_sources == ["192.0.2.3/32"]
     await annotate(leader.world, TRUSTED_PROXIES, "")
     assert (await call.read()).removed == ["settings"]
+
+
+async def test_a_gateway_that_would_serve_denied_paths_is_refused(leader: RoutingLeader) -> None:
+    call = await leader.connect(serves_path_responses=False)
+    with pytest.raises(grpc.aio.AioRpcError, match="no longer supported: upgrade it"):
+        await call.read()
 
 
 async def test_a_connected_gateway_is_known_to_be_behind_or_diverged(leader: RoutingLeader) -> None:

@@ -9,11 +9,9 @@ import pytest
 
 from holdfast.api.errors import ApiError
 from holdfast.api.objects.gateway_settings import HEADER_SIZE, HSTS, PROXY_PROTOCOL, TRUSTED_PROXIES
-from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem, RoutingUpdate
-from holdfast.control.features.gateway.feed import close_unverified
 from holdfast.control.features.gateway.settings import settings_items
 from tests.control.controllers.world import World
-from tests.features.gateway.objects import add_gateway_node, annotate, route
+from tests.features.gateway.objects import add_gateway_node, annotate
 
 
 @pytest.mark.parametrize(
@@ -48,22 +46,6 @@ async def test_nodes_and_pods_are_proxies_only_if_a_range_means_them(
 async def test_an_invalid_setting_is_rejected(name: str, text: str) -> None:
     with pytest.raises(ApiError, match=re.escape(name)):
         await annotate(await World().boot(), name, text)
-
-
-def test_an_older_gateway_serves_nothing_unverified() -> None:
-    assert not close_unverified(RoutingUpdate(items=[route("plain", "web")]))
-    backends = [{"reference": {"tls": {"hostname": "a"}}, "weight": 1}]
-    update = RoutingUpdate(
-        items=[
-            RoutingItem(tls_host={"certificates": [{}], "client_validation": {}}),
-            RoutingItem(route={"rules": [{"client_authentication": {}}, {"backends": backends}]}),
-            RoutingItem(frontend={"tcp": True}),
-        ]
-    )
-    assert close_unverified(update)
-    host, rules, tcp = update.items[0].tls_host, update.items[1].route.rules, update.items[2]
-    assert (list(host.certificates), rules[0].status, tcp) == ([], 503, RoutingItem())
-    assert not rules[1].backends[0].HasField("reference")
 
 
 async def test_only_a_new_cluster_gets_hsts() -> None:

@@ -33,7 +33,7 @@ def rows(table: SeriesTable, now: float, namespace: str = "", *, wide: bool = Fa
 
 def test_usage_sums_gateways_and_controllers_over_the_window() -> None:
     table = SeriesTable()
-    failing = series(2, by_status_class={5: 2}, by_duration_ms={900: 2}, in_flight=3)
+    failing = series(2, by_status_class={5: 2}, failed=2, by_duration_ms={900: 2}, in_flight=3)
     for second in range(1, 21):
         reports = {"n1": series(18, controller="ReplicaSet/a"), "n2": failing}
         for node, item in reports.items():
@@ -129,18 +129,12 @@ async def test_logs_are_merged_and_a_missing_gateway_is_named() -> None:
         assert leader.monitor.incomplete(leader.world.now + 60).endswith('"n3" is not connected')
 
 
-async def test_reports_of_new_and_old_gateways_are_delivered_as_finished_requests() -> None:
+async def test_reports_are_delivered_as_finished_requests() -> None:
     async with traffic_leader() as leader:
         gateway = await leader.connect()
         exact = series(3, revision="r2", succeeded_by_latency_ms={125: 2}, failed=1)
-        old = series(
-            0, by_status_class={1: 1, 2: 5, 5: 1}, by_duration_ms={20: 4, 130: 2, 90_000: 1}
-        )
-        await gateway.report(exact, old, series(0, in_flight=1, failed=0), series(1, service=""))
+        await gateway.report(exact, series(0, in_flight=1, failed=0), series(1, service=""))
         assert [
             (item.labels.revision, item.succeeded, item.failed) for item in leader.finished
-        ] == [
-            ("r2", {125: 2}, 1),
-            ("", {20: 4, 130: 1}, 1),
-        ]
+        ] == [("r2", {125: 2}, 1)]
         assert len(leader.monitor.table.series) == 2  # Revisions add no series to the metrics.

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from types import SimpleNamespace
 
 import pytest
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import log_search_pb2 as wire
-from holdfast.api.rpc.v1.sessions_pb2 import Frame, Hello, Ticket
-from holdfast.control.features.log_search.handler import ClusterLogNodes
+from holdfast.api.rpc.v1.sessions_pb2 import Frame
 from holdfast.control.features.log_search.merge import LogMerge
 
 
@@ -121,9 +119,3 @@ async def test_following_resumes_a_broken_stream_and_asks_new_nodes():
         later = {await anext(received) for _ in range(3)}
         assert later == {'node "a" did not answer: it broke', 3, 4}
     assert dict(nodes["a"].queries[1].resume_after_ns) == {"p/c": 2}
-
-
-async def test_an_older_agent_is_named_without_being_asked():
-    sessions = {"old": SimpleNamespace(greeting=Hello(node_name="old"))}
-    with pytest.raises(ApiError, match='node "old" runs a release without log search'):
-        await ClusterLogNodes(None, sessions, None).open("old", Ticket())

@@ -96,11 +96,11 @@ async def test_a_gateway_is_blamed_once_both_observers_agree(shop: ShopWorld) ->
 async def test_what_was_not_measured_is_unknown(shop: ShopWorld) -> None:
     await shop.publish("n1", failed=(gateway_probe(shop),))
     await set_unavailable(shop, "n1", "Unknown", PROXY_SILENT)
-    await shop.post_status("n2", "10.0.0.2", is_outdated=True)
+    await shop.publish("n2", probe_obstacle="it has no bridge")
     assert blamed(shop) == {"n1": "NetworkNotMeasured"}
     assert "it is unknown whether clients reach node n1" in (await shop.ask()).splitlines()[0]
     coverage = diagnose_coverage(DiagnosisContext(shop.cache, shop.now))["network"]
-    assert coverage.unmeasured.endswith("on n2 (it runs an earlier release)")
+    assert coverage.unmeasured.endswith("on n2 (it has no bridge)")
 
 
 async def test_the_observers_of_a_node_that_is_cut_off_are_not_blamed(shop: ShopWorld) -> None:

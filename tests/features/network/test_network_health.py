@@ -116,13 +116,12 @@ async def test_an_exposed_node_with_a_peer_should_encrypt() -> None:
     assert f"not encrypted, although node a has the public address {PUBLIC}" in problems(world, KEY)
 
 
-async def test_an_old_agent_is_a_problem_before_and_after_force() -> None:
+async def test_a_silent_proxy_is_a_problem_before_and_after_force() -> None:
     world = await two_nodes()
-    await world.post_status("b", is_outdated=True)
     await world.configure(encryption="WireGuard")
     assert not problems(world, KEY)
     await world.follow("a", seconds=30)
-    assert "Preparing, but node b runs a release that cannot encrypt" in problems(world, KEY)
+    assert "Preparing, but netproxy on node b has not reported" in problems(world, KEY)
     await world.configure(force=True)
     await world.follow("a", seconds=30)
     assert "accept only encrypted pod traffic" in problems(world, ("nodes", "", "b"))

@@ -105,11 +105,11 @@ async def test_both_ends_give_one_result(
 )
 async def test_nodes_that_cannot_measure_are_named(answer: bytes) -> None:
     world = await two_nodes()
-    await world.join("c", is_outdated=True)
+    await world.join("c", is_hollow=True)
     reply = await measure(world, a=GOOD | {"delay_us": 1500}, b=answer)
     assert [result.message for result in measurements.check_coverage(reply)] == [
         "not measured from b: netproxy gave no usable answer in time",
-        "not measured from c: the node runs an earlier release",
+        "not measured from c: the node is simulated, or does not use netproxy",
     ]
     assert " ".join(measurements.format_paths(reply)[1].split()) == "a b wireguard 1420 1.5ms 0%"
     assert measurements.to_json(reply)["paths"][0]["delayMs"] == 1.5

@@ -84,14 +84,13 @@ class NetworkWorld(World):
         ready: str = "True",
         *,
         is_hollow: bool = False,
-        is_outdated: bool = False,
     ) -> None:
         node = Node()
         node.status.addresses.add(type="InternalIP", address=address)
         node.status.conditions.add(type="Ready", status=ready)
         if not is_hollow:
             node.status.conditions.add(type="NetworkUnavailable", status="False")
-            node.status.declaredFeatures.extend([] if is_outdated else [NODE_FEATURE, FEATURE])
+            node.status.declaredFeatures.extend([NODE_FEATURE, FEATURE])
         await self.send(
             Intent(IntentVerb.UPDATE, "nodes", "", name, node, "status"), for_node(name)
         )

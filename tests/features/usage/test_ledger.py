@@ -53,8 +53,6 @@ async def test_nodes_without_data_are_named():
     answered = []
 
     async def ask(node, _request):
-        if node == "old":
-            raise ApiError(Reason.NOT_BUILT, "this node does not support this request")
         if node.startswith("lost"):
             raise ApiError(Reason.UNAVAILABLE, "not connected")
         return NodeHistoryReply(disabled=node == "off")
@@ -62,12 +60,11 @@ async def test_nodes_without_data_are_named():
     async def on_reply(node, _reply):
         answered.append(node)
 
-    nodes = ["good", "off", "old", *(f"lost{number}" for number in range(7))]
+    nodes = ["good", "off", *(f"lost{number}" for number in range(7))]
     requests = {node: NodeHistoryRequest() for node in nodes}
     assert await ask_nodes(ask, requests, on_reply, lambda: START) == [
         'no data from nodes "lost0", "lost1", "lost2", "lost3", "lost4" and 2 more: '
         "the agent is not connected",
         'no data from node "off": the agent runs with --no-usage-history',
-        'no data from node "old": the agent runs a release without usage history',
     ]
     assert answered == ["good"]

@@ -1,4 +1,4 @@
-"""Rotations with killed leaders, API workers, an older agent, etcd and a federation."""
+"""Rotations with killed leaders, API workers, a stopped agent, etcd and a federation."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ SECRET = Secret(metadata={"name": "kept", "namespace": "default"}, data={"a": b"
 
 
 def test_it_outlasts_leaders_and_waits_for_every_machine(tmp_path: Path) -> None:
-    older = builds.released(tmp_path, "5b574466")  # The last release without rotations.
+    older = builds.released(tmp_path)
     with cluster() as lab:
 
         def waits_for(text: str) -> None:
@@ -62,15 +62,15 @@ def test_it_outlasts_leaders_and_waits_for_every_machine(tmp_path: Path) -> None
         lab.holdfast("create", "secret", "generic", "kept", "--from-literal=a=b")
         laptop = shutil.copy(lab.kubeconfig, tmp_path / "laptop")
         old_ca = kubeconfig.load((laptop,)).ca_pem
+        agent.stop()
         lab.holdfast("cluster", "rotate-ca", "--no-wait", "--overlap=1h")
-        waits_for("old0-0 (older release)")
+        waits_for("old0-0 (down)")
         lab.member(CURRENT)  # It joins in the middle.
         lab.holdfast("member", "wait")
         killed = kill_leader()
         waits_for(f"have not confirmed the change: {killed}")
-        agent.stop()
         lab.members[killed].start(CURRENT)
-        agent.start(CURRENT, "node")
+        agent.start(older, "node")
         waits_for("Overlapping")
         lab.members[kill_leader()].start(CURRENT)
 

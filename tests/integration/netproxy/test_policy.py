@@ -20,7 +20,6 @@ from pathlib import Path
 from subprocess import PIPE
 from typing import Any
 
-import grpc
 import pytest
 
 from holdfast.api.rpc.v1 import policies_pb2_grpc
@@ -362,21 +361,13 @@ async def test_replacing_tables_rejects_no_allowed_connection(lab: PolicyLab) ->
 
 
 class FakePoliciesService(policies_pb2_grpc.PoliciesServicer):
-    """A leader that sends what the test puts into `updates`, where None ends the stream.
-
-    It rejects the first call as UNIMPLEMENTED, like a control node of an older release.
-    """
+    """A leader that sends what the test puts into `updates`, where None ends the stream."""
 
     def __init__(self) -> None:
         self.updates: asyncio.Queue[PolicyUpdate | None] = asyncio.Queue()
         self.reports: list[PolicyReport] = []
-        self._is_upgraded = False
 
     async def Enforce(self, reports: Any, context: Any) -> AsyncIterator[PolicyUpdate]:  # noqa: N802
-        if not self._is_upgraded:
-            self._is_upgraded = True
-            await context.abort(grpc.StatusCode.UNIMPLEMENTED, "Method not found!")
-
         async def record() -> None:
             async for report in reports:
                 self.reports.append(report)

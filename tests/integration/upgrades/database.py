@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import json
 import re
-from pathlib import Path
 from typing import Any
 
 from tests.machines.light.clusters import Cluster
@@ -39,23 +38,18 @@ class WrittenDatabase:
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
-        self._workload = self._address = ""
+        self._address = ""
 
-    def create(self, host_path: Path | None) -> None:
-        """Create a StatefulSet with a claim, or a Deployment that keeps its data in `host_path`."""
+    def create(self) -> None:
+        """Create a StatefulSet with a claim, and a pod that writes to it."""
         labels, pod = {"app": "db"}, _pod_spec("node-1", _SERVER)
         pod["containers"][0]["volumeMounts"] = [{"name": "data", "mountPath": "/data"}]
         pod["containers"][0]["readinessProbe"] = {"tcpSocket": {"port": 5432}, "periodSeconds": 1}
         template = {"metadata": {"labels": labels}, "spec": pod}
         spec: dict[str, Any] = {"selector": {"matchLabels": labels}, "template": template}
-        if host_path:
-            source = {"path": str(host_path), "type": "DirectoryOrCreate"}
-            pod["volumes"] = [{"name": "data", "hostPath": source}]
-        else:
-            claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1G"}}}
-            spec["volumeClaimTemplates"] = [{"metadata": {"name": "data"}, "spec": claim}]
-        self._workload = "Deployment" if host_path else "StatefulSet"
-        self._apply("apps/v1", self._workload, "db", spec)
+        claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1G"}}}
+        spec["volumeClaimTemplates"] = [{"metadata": {"name": "data"}, "spec": claim}]
+        self._apply("apps/v1", "StatefulSet", "db", spec)
         self._apply("v1", "Service", "db", {"selector": labels, "ports": [{"port": 5432}]})
         # The writer needs no DNS, which is unavailable while netproxy restarts.
         self._address = cluster_ip(self._cluster, "db")
@@ -63,7 +57,7 @@ class WrittenDatabase:
 
     def replace_server(self) -> None:
         """Start a new server pod after the old one has gone."""
-        workload = f"{self._workload.lower()}/db"
+        workload = "statefulset/db"
         self._cluster.holdfast("scale", workload, "--replicas=0")
         until(lambda: not self._cluster.holdfast("get", "pods", "-lapp=db", "-oname"), "no server")
         self._cluster.holdfast("scale", workload, "--replicas=1")

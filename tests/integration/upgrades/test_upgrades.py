@@ -20,7 +20,6 @@ from tests.integration.upgrades.installation import CONTROL_NODES, NODES, Upgrad
 from tests.integration.versions import builds
 from tests.machines.light import public_images, traffic
 from tests.machines.light.clusters import HOLDFAST, cluster, node_address
-from tests.released import commits
 from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
@@ -88,7 +87,7 @@ def loaded(tmp_path: Path) -> Iterator[LoadedCluster]:
         yield LoadedCluster(UpgradableCluster(local, tmp_path), clients)
 
 
-def restart_programs(loaded: LoadedCluster, *, has_gateway: bool) -> None:
+def restart_programs(loaded: LoadedCluster) -> None:
     lab = loaded.lab
     for name in CONTROL_NODES:
         lab.holdfast("member", "wait", "--spare", name)
@@ -96,36 +95,32 @@ def restart_programs(loaded: LoadedCluster, *, has_gateway: bool) -> None:
         lab.holdfast("member", "wait", name)
         loaded.assert_serving(f"after the upgrade of {name}")
     for node, pod in zip(NODES, ("service/db", "writer"), strict=True):
-        for program in ("node", "netproxy", "gateway") if has_gateway else ("node", "netproxy"):
+        for program in ("node", "netproxy", "gateway"):
             lab.restart(program, node)
             loaded.assert_serving(f"after the upgrade of {node}'s {program}")
         lab.wait_for_success(HOLDFAST, "exec", pod, "--", "true")
 
 
-@pytest.mark.parametrize("commit", commits.RELEASES)
+@pytest.mark.parametrize("commit", [builds.RELEASED])
 def test_an_upgrade_loses_no_row_and_no_request(
     commit: str, loaded: LoadedCluster, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     lab, old = loaded.lab, builds.released(tmp_path_factory.mktemp("release"), commit)
-    has_gateway, has_claims = (old.tree / "gateway").exists(), commit != builds.RELEASED
     lab.install(old)
     assert str(old.tree) in lab.run(sys.executable, "-c", "import holdfast; print(holdfast)")
     lab.up()
     lab.import_image(public_images.archive(database.IMAGE))
-    loaded.database.create(None if has_claims else tmp_path_factory.mktemp("database"))
+    loaded.database.create()
     loaded.serve_web(old.tree / "examples/web.yaml")
-    if has_gateway:
-        loaded.serve_ingress()
+    loaded.serve_ingress()
     loaded.assert_serving("before the upgrade")
     containers = loaded.containers()
 
     lab.install(builds.IMPATIENT)
-    restart_programs(loaded, has_gateway=has_gateway)
+    restart_programs(loaded)
     newest = f"(format {release.KNOWN})"
     until(lambda: newest in lab.holdfast("cluster", "status"), newest, poll_s=1)
     lab.restart_supervisor()
-    if not has_gateway:
-        loaded.serve_ingress()
     loaded.assert_serving("after the upgrade")
     assert loaded.containers() == containers
     assert not loaded.database.logged("failed")

@@ -1,4 +1,4 @@
-"""Builds of Holdfast for mixed-version tests: this tree and the released commits.
+"""Builds of Holdfast for mixed-version tests: this tree and the latest release.
 
 A release is built from the Git history in about three seconds. In a shallow clone or an archive,
 the tests that need it are skipped.
@@ -16,8 +16,8 @@ from pathlib import Path
 from tests.released import commits
 
 ROOT = Path(__file__).parents[3]
-RELEASED = commits.RELEASES[0]
-"""The commit of the first release, whose data, messages and programs must keep working."""
+RELEASED = commits.RELEASES[-1]
+"""The commit of the latest release, whose programs must work with this tree's."""
 GENERATE = "import hatch_build; hatch_build.generate()"
 
 
@@ -52,9 +52,9 @@ IMPATIENT = Build("impatient", ROOT, _QUICK_FORMAT_UPGRADE)
 """This tree, with a leader that upgrades the store's data format without the usual delay."""
 _NEXT = f"""{_QUICK_FORMAT_UPGRADE}
 from holdfast.api import release
-from holdfast.control.store import migrations
+from holdfast.control.migrations import schema
 release.KNOWN += 1
-migrations.MIGRATIONS[release.KNOWN] = lambda db: db.execute("CREATE TABLE extra (id INTEGER)")
+schema.MIGRATIONS[release.KNOWN] = lambda db: db.execute("CREATE TABLE extra (id INTEGER)")
 """
 NEXT = Build("next", ROOT, _NEXT)
 """A simulated next release with a newer data format."""

@@ -27,19 +27,23 @@ class Program:
 
     def __init__(self, home: Namespace, log: Path, *flags: str) -> None:
         self._home = home
-        self._log = log
+        self.log = log
         self._flags = flags
         self._process: programs.Program | None = None
+
+    def launch(self, build: Build, program: str) -> programs.Program:
+        """Start the program without waiting until it is ready."""
+        argv = build.argv(program, *self._flags)
+        self._process = programs.Program(self._home, argv, self.log, announces=True)
+        self._process.start(build.environment)
+        return self._process
 
     def start(self, build: Build, program: str = "control") -> None:
         """Start the program and wait until it is ready.
 
         On failure, raise AssertionError with its log.
         """
-        argv = build.argv(program, *self._flags)
-        self._process = programs.Program(self._home, argv, self._log, announces=True)
-        self._process.start(build.environment)
-        self._process.wait_ready()
+        self.launch(build, program).wait_ready()
 
     def stop(self) -> None:
         """Stop the process gracefully, if it is running."""
@@ -91,14 +95,18 @@ class Cluster:
         The agent's NAME is the build's name followed by the agent's index. The nodes are called
         "NAME-0" and so on.
         """
-        name = f"{build.name}{len(self.agents)}"
+        program = self.new_agent(f"{build.name}{len(self.agents)}", count)
+        program.start(build, "node")
+        return program
+
+    def new_agent(self, name: str, count: int = 1) -> Program:
+        """Return an agent with `count` hollow nodes without starting it."""
         token = self._token(name, self.holdfast("token", "create").strip())
         flags = ["--hollow", str(count), "--name", name, "--hollow-speed", "20"]
         flags += ["--dir", str(self._directory / name), "--join-file", str(token)]
         flags += ["--server", f"{HOST}:{PORT + 1}"]
         program = Program(self._home, self._directory / f"{name}.log", *flags)
         self.agents.append(program)
-        program.start(build, "node")
         return program
 
     def _token(self, name: str, text: str) -> Path:

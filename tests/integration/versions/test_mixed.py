@@ -1,6 +1,6 @@
-"""Test clusters that mix control nodes and agents of Holdfast's first release and this checkout.
+"""Test clusters that mix control nodes and agents of Holdfast's last release and this checkout.
 
-A cluster that runs the first release is upgraded one process at a time while clients write. Each
+A cluster that runs the last release is upgraded one process at a time while clients write. Each
 version becomes the leader and reads what the other one wrote. No write is lost, and no pod is
 replaced.
 
@@ -13,7 +13,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import re
 from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -24,6 +26,7 @@ from holdfast.api.client import Client
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
 from holdfast.cli import members
+from tests import waiting
 from tests.async_waiting import until
 from tests.integration.versions import builds
 from tests.integration.versions.builds import CURRENT, IMPATIENT, NEXT, Build
@@ -32,11 +35,13 @@ from tests.integration.versions.cluster import Cluster, cluster
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 
 SETS, DEPLOYMENTS = "replicasets.apps", "deployments.apps"
+UNSUPPORTED = "ae7da7db"
+"""The last commit that was released as 0.3.0."""
 
 
 @pytest.fixture(scope="module")
 def old(tmp_path_factory: pytest.TempPathFactory) -> Build:
-    """Return a build of the first release."""
+    """Return a build of the last release."""
     return builds.released(tmp_path_factory.mktemp("released"))
 
 
@@ -53,11 +58,7 @@ async def client(local_cluster: Cluster) -> AsyncIterator[Client]:
 
 
 def deployment(name: str) -> apps.Deployment:
-    """Return a Deployment with limits but no requests.
-
-    Release 0.1.0 adds requests to such a template. After an upgrade, that difference must not be
-    mistaken for a new template.
-    """
+    """Return a Deployment with limits but no requests, whose template must not change."""
     container = {"name": "c", "image": "web", "resources": {"limits": {"cpu": "10m"}}}
     labels = {"app": name}
     template = {"metadata": {"labels": labels}, "spec": {"containers": [container]}}
@@ -138,7 +139,7 @@ async def test_a_cluster_is_upgraded_one_by_one(old: Build, local_cluster: Clust
             await api.create(DEPLOYMENTS, deployment(f"by-{name}"))
             await scale(api, "before", 3 + number)
             if name != "c3":
-                await make_leader(api, "c3")  # The leader runs the first release.
+                await make_leader(api, "c3")  # The leader runs the last release.
                 await scale(api, f"by-{name}", 3)
         await asyncio.to_thread(agent.stop)
         await asyncio.to_thread(agent.start, CURRENT, "node")
@@ -157,10 +158,10 @@ async def test_format_is_raised_and_older_releases_are_rejected(
     async with client(local_cluster) as api:
         await api.create("secrets", secret)
     first.stop()
-    for build, older_build, data_format in (
-        (IMPATIENT, old, release.KNOWN),
-        (NEXT, CURRENT, release.KNOWN + 1),
-    ):
+    steps = [(IMPATIENT, old, release.KNOWN), (NEXT, CURRENT, release.KNOWN + 1)]
+    for build, older_build, data_format in steps:
+        if data_format == release.OLDEST_FORMAT:
+            continue  # The last release writes this format too.
         first.start(build)
         async with client(local_cluster) as api:
 
@@ -180,3 +181,25 @@ async def test_format_is_raised_and_older_releases_are_rejected(
             AssertionError, match=r"store\.db (is of version|has format) \d+, .*newer"
         ):
             first.start(older_build)
+
+
+def test_an_unsupported_agent_is_told_what_to_do(
+    old: Build, local_cluster: Cluster, tmp_path: Path
+) -> None:
+    unsupported = builds.released(tmp_path, UNSUPPORTED)
+    local_cluster.member(CURRENT)
+    local_cluster.agent(old)
+    refused = local_cluster.new_agent("refused")
+    refused.launch(unsupported, "node")
+    sentence = re.compile(
+        r"refused-0\S* runs holdfast 0\.3\.0\S*, which is no longer supported: "
+        r"upgrade it to 0\.4\.0 first"
+    )
+    waiting.until(lambda: sentence.search(refused.log.read_text()), "the agent logs the refusal")
+    local_cluster.holdfast("wait", "node/old0-0", "--for=condition=Ready", "--timeout=60s")
+
+    refused.kill()
+    refused.start(old, "node")
+    local_cluster.holdfast("wait", "node/refused-0", "--for=condition=Ready", "--timeout=60s")
+    with pytest.raises(AssertionError, match=r"this control node runs holdfast 0\.3\.0.* first"):
+        local_cluster.newcomer().start(unsupported)

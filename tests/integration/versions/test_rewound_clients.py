@@ -1,4 +1,4 @@
-"""Clients that know nothing of epochs follow a control node that has gone back in time."""
+"""A released agent and client-go follow a control node that has gone back in time."""
 
 from __future__ import annotations
 
@@ -11,12 +11,9 @@ import pytest
 from tests.clients import kubectl
 from tests.integration.versions import builds
 from tests.integration.versions.cluster import Cluster, cluster
-from tests.released.commits import RELEASES
 from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
-
-LAST_WITHOUT_EPOCHS = "ae7da7db"
 
 
 def take_snapshot(lab: Cluster, snapshot: Path) -> None:
@@ -37,9 +34,8 @@ def deploy(lab: Cluster, name: str, replicas: int) -> None:
     lab.holdfast("rollout", "status", f"deployment/{name}", "--timeout=90s")
 
 
-@pytest.mark.parametrize("commit", [RELEASES[0], LAST_WITHOUT_EPOCHS])
-def test_an_old_agent_starts_new_pods(tmp_path: Path, commit: str) -> None:
-    old = builds.released(tmp_path, commit)
+def test_an_old_agent_starts_new_pods(tmp_path: Path) -> None:
+    old = builds.released(tmp_path)
     with cluster() as lab:
         lab.member(builds.CURRENT)
         lab.agent(old)

@@ -97,8 +97,7 @@ def test_a_duplicate_pod_range_goes_to_the_first_node_by_name() -> None:
     [
         (NEAR, True),
         (NEAR._replace(serving=False), False),
-        (NEAR._replace(release="other"), False),
-        (FAR._replace(release="other"), True),
+        (FAR, True),
     ],
 )
 def test_only_peers_that_can_answer_are_probed(peer: RoutedNode, probed: bool) -> None:

@@ -264,16 +264,6 @@ async def test_revision_applied_by_proxies_is_reported_immediately(tmp_path, mon
                 await asyncio.sleep(0.005)
 
 
-async def test_policy_checks_pass_with_an_older_control_node(tmp_path):
-    """The fake leader announces no support for NetworkPolicy checks, like an older release."""
-    statuses = []
-    async with session(tmp_path, SessionHooks(policies=statuses.append)) as harness:
-        result = await harness.session.check_policies(wire.PolicyCheck(revision=7))
-    assert result == wire.PolicyCheckResult()
-    assert statuses[-1] == wire.PolicyStatus(revision=7)
-    assert not any(message.HasField("policy_check") for message in harness.service.received)
-
-
 async def test_no_report_is_sent_before_the_welcome(tmp_path):
     async with session(tmp_path) as env:
         env.service.may_welcome.clear()

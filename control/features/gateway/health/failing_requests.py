@@ -111,7 +111,7 @@ def _last_samples(group: Sequence[RequestSeries], now: float) -> list[RequestSam
 
 
 def _evaluate(samples: Sequence[RequestSample]) -> RequestFailure | None:
-    failing = [sample for sample in samples if _failed(sample.report) or sample.report.hanging]
+    failing = [sample for sample in samples if sample.report.failed or sample.report.hanging]
     if not failing:
         return None
     succeeded = sum(_succeeded(sample.report) for sample in samples)
@@ -148,9 +148,9 @@ def _symptoms(report: SeriesReport, *, counts_timeouts: bool) -> Counter[Request
     Its timeout can come a minute after the application has recovered, so that counts only with
     `counts_timeouts`. A response that is cut off has never stalled, so it counts however late.
     """
-    delivered = _failed(report) - report.unreached - report.refused
+    delivered = report.failed - report.unreached - report.refused
     classes = report.by_status_class
-    unexplained = _failed(report) - classes.get(_SERVER_ERROR, 0) - report.abandoned
+    unexplained = report.failed - classes.get(_SERVER_ERROR, 0) - report.abandoned
     cut_off = max(0, min(unexplained, delivered - report.abandoned, classes.get(_SUCCESS, 0)))
     delivered -= cut_off
     slow = _stalled(report.by_duration_ms) - _stalled(report.succeeded_by_latency_ms)
@@ -172,14 +172,8 @@ def _stalled(by_duration_ms: Mapping[int, int]) -> int:
     return sum(count for ms, count in by_duration_ms.items() if ms >= _SEEN_STALLED_MS)
 
 
-def _failed(report: SeriesReport) -> int:
-    if not report.HasField("failed"):  # An older gateway reports only statuses.
-        return report.by_status_class.get(_SERVER_ERROR, 0)
-    return report.failed
-
-
 def _succeeded(report: SeriesReport) -> int:
-    return sum(report.by_status_class.values()) - _failed(report) - report.cancelled
+    return sum(report.by_status_class.values()) - report.failed - report.cancelled
 
 
 def register(rules: HealthRules) -> None:

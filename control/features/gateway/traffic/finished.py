@@ -21,8 +21,6 @@ if TYPE_CHECKING:
     from holdfast.api.rpc.v1.traffic_pb2 import SeriesReport, TrafficReport
     from holdfast.control.controllers.reconcile import ClusterView
 
-_NO_STATUS, _UPGRADE, _SERVER_ERROR = 0, 1, 5
-
 
 def finished_requests(
     report: TrafficReport, now: float, gateway: str = ""
@@ -30,10 +28,7 @@ def finished_requests(
     """Yield the requests for Services in a report that arrived at `now`, in Unix seconds."""
     start = now - max(report.period_ms, 1) / 1000
     for item in report.series:
-        if item.HasField("failed"):
-            succeeded, failed = dict(item.succeeded_by_latency_ms), item.failed
-        else:
-            succeeded, failed = _estimate(item)
+        succeeded, failed = dict(item.succeeded_by_latency_ms), item.failed
         if item.service and (succeeded or failed or item.stalled or item.hanging):
             route = item.route
             backend = (item.service_namespace, item.service, item.controller, item.revision)
@@ -51,22 +46,6 @@ def finished_requests(
                 hanging=item.hanging,
                 gateway=gateway,
             )
-
-
-def _estimate(item: SeriesReport) -> tuple[dict[int, int], int]:
-    """Return the successes and errors of a gateway that reports all durations together.
-
-    Errors, WebSockets and TLS connections are taken to be the slowest, so that no request is bad
-    twice and no stream is slow.
-    """
-    classes = item.by_status_class
-    excluded = sum(classes.get(code, 0) for code in (_NO_STATUS, _UPGRADE, _SERVER_ERROR))
-    succeeded = {}
-    for duration_ms, count in sorted(item.by_duration_ms.items(), reverse=True):
-        if count > excluded:
-            succeeded[duration_ms] = count - excluded
-        excluded = max(excluded - count, 0)
-    return succeeded, classes.get(_SERVER_ERROR, 0)
 
 
 def excuse_denied(view: ClusterView, node: str, report: TrafficReport) -> None:

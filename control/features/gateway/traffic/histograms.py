@@ -119,11 +119,6 @@ class HistogramCollector:
     def add_report(self, node: str, report: Followed, now: float) -> Iterator[FinishedRequests]:
         """Yield the requests that a node's pods have finished since their previous totals."""
         uids = self._pods_by_node.get(node, ())
-        if not report.scrapes_histograms:
-            for uid in uids:
-                for objective in self._by_pod[uid].values():
-                    error = f'the agent of node "{node}" does not support histograms; upgrade it'
-                    objective.pods[uid].error = error
         if not uids:
             return
         for pod in report.pods:

@@ -103,11 +103,6 @@ class AccessLogReader:
         if page.resume_us:  # A line beyond it would never be merged, and the pass would not end.
             is_forward = self._tail is None
             lines = [line for line in lines if (line.time_us <= page.resume_us) == is_forward]
-        if not page.HasField("resume_us"):
-            if request.pattern:
-                self._warn(node, "runs a release that cannot search")
-                lines = []
-            lines = [line for line in lines if line.time_us >= (not_before or 0) * 1e6]
         if page.problem:
             self._warn(node, page.problem)
         for line in lines:

@@ -28,7 +28,6 @@ REPORT_DELAY_S = 1.0
 BOUNDS_MS = (5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000, 10_000)
 """The upper bounds of the histogram of all durations. Rounding moves no request across one."""
 _SAMPLE_S = WINDOW_S + REPORT_DELAY_S
-_SERVER_ERROR = 5
 
 
 class RequestSample(NamedTuple):
@@ -77,7 +76,7 @@ class RequestSeries:
         for duration_ms, count in sample.report.by_duration_ms.items():
             self.buckets[bisect_left(BOUNDS_MS, duration_ms)] += count
         self.duration_sum_ms += sample.report.duration_sum_ms
-        self.failed += _visible_failures(sample.report)
+        self.failed += sample.report.failed - sample.report.abandoned
 
     def drop_samples(self, now: float) -> None:
         """Drop the samples that have left the window."""
@@ -207,18 +206,11 @@ def _summarize(labels: SeriesLabels, group: list[RequestSeries], now: float) -> 
     for series in group:
         for sample in series.recent(now):
             durations.update(sample.report.by_duration_ms)
-            errors += _visible_failures(sample.report)
+            errors += sample.report.failed - sample.report.abandoned
     if total := durations.total():
         usage.error_ratio = errors / total
         usage.p50_ms, usage.p99_ms = _percentile(durations, 50), _percentile(durations, 99)
     return usage
-
-
-def _visible_failures(report: SeriesReport) -> int:
-    """Count the server errors and cut-off responses. Old gateways know only the first."""
-    if report.HasField("failed"):
-        return report.failed - report.abandoned
-    return report.by_status_class.get(_SERVER_ERROR, 0)
 
 
 def _percentile(durations: Counter[int], percent: int) -> int:

@@ -11,7 +11,7 @@ import contextlib
 from typing import TYPE_CHECKING
 
 from holdfast.api.concurrency import in_background, wait_for_event
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.errors import ApiError
 from holdfast.api.features.federation.federation import MEMBERS_MAX
 from holdfast.api.rpc.v1.challenges_pb2 import PresentChallengesReply, PresentChallengesRequest
 from holdfast.control.features.federation.links import printable
@@ -67,8 +67,6 @@ class _MemberRequest:
                 timeout_s=CALL_TIMEOUT_S,
             )
         except ApiError as error:
-            if error.reason is Reason.METHOD_NOT_ALLOWED:
-                return "it needs a newer release of Holdfast", False
             return printable(error.message), True
         return printable(reply.problem), True
 

@@ -1,12 +1,10 @@
-"""Tests for the class "nginx", and for snippets on a gateway of an older release."""
+"""Tests for the class "nginx", and for annotations that fail closed."""
 
 from __future__ import annotations
 
 import pytest
 
 from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, INGRESSES
-from holdfast.api.rpc.v1.gateways_pb2 import RoutingUpdate
-from holdfast.control.features.gateway.feed import tailor
 from tests.control.controllers.world import ADMIN
 from tests.features.gateway.controllers.ingress.cluster import (
     IngressWorld,
@@ -52,16 +50,6 @@ async def test_a_denial_for_one_host_of_a_wildcard_fails_closed(world: IngressWo
     await world.apply(ingress("shop", host="*.b.test", nginx=snippet))
     assert world.reasons("shop") == ["FailedClosed"]
     assert world.rules("shop", "*.b.test")[0].path_responses[0].status == 503
-
-
-@pytest.mark.parametrize(("is_current", "status"), [(True, 0), (False, 503)])
-async def test_an_older_gateway_does_not_publish_a_denied_path(
-    world: IngressWorld, is_current: bool, status: int
-) -> None:
-    await world.apply(ingress("shop", nginx={"configuration-snippet": "location /a { deny all; }"}))
-    update = RoutingUpdate(items=world.routing_items.values())
-    tailor(update, None, serves_path_responses=is_current)
-    assert [rule.status for item in update.items for rule in item.route.rules] == [status]
 
 
 @pytest.mark.parametrize("mistake", ["no Secret", "ca.crt", "ca.crl", "no TLS", "annotation"])
