@@ -13,14 +13,11 @@ from dataclasses import dataclass, field, replace
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.network_probes import PROXY_SILENT
 from holdfast.api.objects.node_network import DIVERGED, NETPROXY_DOWN
-from holdfast.api.objects.pods import ephemeral, features, resize
+from holdfast.api.objects.pods import features
 from holdfast.api.objects.storage import deleted
 
-FEATURES = (*features.DECLARED, ephemeral.FEATURE, resize.FEATURE, deleted.FEATURE)
-"""The features that this agent declares, and that agents of older Holdfast releases may lack.
-
-A pod that needs one of them is scheduled only to a node that declares it.
-"""
+FEATURES = (*features.DECLARED, deleted.FEATURE)
+"""The features that every agent declares, also a hollow one."""
 
 _NO_PRESSURE = {
     "MemoryPressure": ("KubeletHasSufficientMemory", "kubelet has sufficient memory available"),

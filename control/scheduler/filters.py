@@ -29,15 +29,13 @@ UNSCHEDULABLE = "node(s) were unschedulable"
 AFFINITY = "node(s) didn't match Pod's node affinity/selector"
 PORTS = "node(s) didn't have free ports for the requested pod ports"
 TOO_MANY_PODS = "Too many pods"
-OLD_AGENT = "node(s) had an agent too old for {}"
-"""The reason for a node whose agent does not declare a feature that the pod needs."""
 CORDON = core.Taint(key=taints.UNSCHEDULABLE, effect=taints.NO_SCHEDULE)
 """The taint that a cordoned node is treated as having, so that pods can tolerate it."""
 
 
 def static_reason(shape: PodShape, node: core.Node, labels: dict[str, str]) -> str:
     """Return why the node's own state excludes pods of this shape, or "" if it does not."""
-    reason = class_reason(shape, node)
+    reason = taint_reason(shape, node)
     if (
         not reason
         and shape.selects_nodes
@@ -51,17 +49,6 @@ def volume_reason(constraint: NodeConstraint, labels: dict[str, str], name: str)
     """Return the constraint's reason if the node does not satisfy it, and "" otherwise."""
     matches = any(affinity.term_matches(term, labels, name) for term in constraint.terms)
     return "" if matches else constraint.reason
-
-
-def class_reason(shape: PodShape, node: core.Node) -> str:
-    """Return the part of `static_reason` that depends only on cordon, taints and features.
-
-    Nodes that agree on those form a node class, so the scheduler calls this once for each class.
-    """
-    if reason := taint_reason(shape, node):
-        return reason
-    missing = sorted(shape.features.difference(node.status.declaredFeatures))
-    return OLD_AGENT.format(missing[0]) if missing else ""
 
 
 def taint_reason(shape: PodShape, node: core.Node) -> str:

@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, NamedTuple, TypeVar
 from holdfast.api import names
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects import requests, taints
-from holdfast.api.objects.pods import features
 from holdfast.api.objects.storage import claims, inline_volumes
 from holdfast.control.scheduler import affinity_terms
 from holdfast.control.scheduler.affinity_terms import PodTraits
@@ -68,8 +67,6 @@ class PodShape:
     """The claims that they use. Pods with other claims have another shape."""
     drivers: tuple[str, ...] = ()
     """The CSI drivers of the volumes that have no claim."""
-    features: frozenset[str] = frozenset()
-    """The features that the node's agent must declare."""
     has_pod_affinity: bool = False
     """Whether the pods have pod affinity, anti-affinity or topology spread constraints."""
     traits: PodTraits | None = None
@@ -103,7 +100,7 @@ class ShapeCache:
 
     def __init__(self) -> None:
         self._by_spec: OrderedDict[tuple[str, bytes], PodShape] = OrderedDict()
-        self._by_requirements: OrderedDict[tuple[str, frozenset[str], bytes], PodShape] = (
+        self._by_requirements: OrderedDict[tuple[str, bytes], PodShape] = (
             OrderedDict()
         )
         self._by_claims: OrderedDict[tuple[PodShape, tuple[ClaimKey, ...]], PodShape] = (
@@ -161,11 +158,9 @@ class ShapeCache:
 
     def _read(self, pod: core.Pod, owner: str) -> PodShape:
         """Parse a pod's spec, and return the interned shape for its requirements."""
-        trimmed, needed_features = _scheduling_spec(pod.spec), features.needed(pod.spec)
-        key = (owner, needed_features, trimmed.SerializeToString(deterministic=True))
-        shape = self._by_requirements.pop(key, None) or _build_shape(
-            pod, trimmed, owner, needed_features
-        )
+        trimmed = _scheduling_spec(pod.spec)
+        key = (owner, trimmed.SerializeToString(deterministic=True))
+        shape = self._by_requirements.pop(key, None) or _build_shape(pod, trimmed, owner)
         _remember(self._by_requirements, key, shape)
         return shape
 
@@ -223,9 +218,7 @@ def _copy_container(trimmed: core.Container, container: core.Container, *, ports
             trimmed.ports.add(protocol=port.protocol, hostPort=port.hostPort, hostIP=port.hostIP)
 
 
-def _build_shape(
-    pod: core.Pod, trimmed: core.PodSpec, owner: str, needed_features: frozenset[str]
-) -> PodShape:
+def _build_shape(pod: core.Pod, trimmed: core.PodSpec, owner: str) -> PodShape:
     requested = {name: amount for name, amount in requests.of_pod(pod).items() if amount}
     ports = tuple(
         SchedulerHostPort(port.protocol or "TCP", port.hostPort, port.hostIP or EVERY_ADDRESS)
@@ -245,7 +238,6 @@ def _build_shape(
         owner,
         mounts,
         drivers=tuple(drivers),
-        features=needed_features,
         has_pod_affinity=affinity_terms.has_pod_affinity(trimmed),
     )
 

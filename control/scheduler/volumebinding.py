@@ -21,12 +21,10 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 from holdfast.api import multimaps, quantity
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.kinds.columns.storage import class_of, node_of
-from holdfast.api.objects.pods import features
 from holdfast.api.objects.storage import claims, colocation, csi, csi_migration, matching
 from holdfast.api.objects.storage.claims import holding_move
 from holdfast.control.cache.indexes import CLAIM, FREE
 from holdfast.control.registry.intents import Intent
-from holdfast.control.scheduler.filters import OLD_AGENT
 
 if TYPE_CHECKING:
     from holdfast.api.meta.v1 import meta_pb2 as meta
@@ -107,8 +105,6 @@ def compute_constraints(
             unbound.append(key)
         if volume is not None:
             constraints += _affinity_constraints(claim, volume)
-            if volume.spec.persistentVolumeSource.HasField("nfs"):
-                constraints += _feature_constraints(view, features.NFS)
             source = volume.spec.persistentVolumeSource.csi
             drivers.setdefault(source.driver, set()).add(volume.metadata.name)
         elif _can_provision(view, claim):
@@ -289,14 +285,6 @@ def _affinity_constraints(
         location = f' (the data of claim "{claim.metadata.name}" is on {node})' if node else ""
         terms = tuple(volume.spec.nodeAffinity.required.nodeSelectorTerms)
         yield NodeConstraint(terms, NODE_AFFINITY_CONFLICT + location)
-
-
-def _feature_constraints(view: StorageView, feature: str) -> Iterable[NodeConstraint]:
-    """Yield the constraint that a node's agent has the feature, unless all of them have it."""
-    nodes = view.list("nodes")
-    capable = [node.key.name for node in nodes if feature in node.message.status.declaredFeatures]
-    if len(capable) < len(nodes):
-        yield NodeConstraint(_terms_for_nodes(capable), OLD_AGENT.format(feature))
 
 
 def _can_provision(view: StorageView, claim: core.PersistentVolumeClaim) -> bool:

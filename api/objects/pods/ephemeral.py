@@ -18,12 +18,6 @@ from holdfast.api.objects.pods import containers, security
 if TYPE_CHECKING:
     from holdfast.api.objects.field_errors import FieldErrors
 
-FEATURE = "EphemeralContainers"
-"""The `status.declaredFeatures` entry of nodes that run ephemeral containers.
-
-Older agents silently ignore such containers.
-"""
-
 _FORBIDDEN = (
     "lifecycle", "livenessProbe", "ports", "readinessProbe", "resizePolicy", "resources",
     "restartPolicy", "restartPolicyRules", "startupProbe",

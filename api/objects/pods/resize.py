@@ -16,11 +16,6 @@ if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.api.objects.field_errors import FieldErrors
 
-FEATURE = "InPlacePodVerticalScaling"
-"""The `status.declaredFeatures` entry of nodes that can resize pods.
-
-Node agents that do not declare it ignore a resize, and leave the containers unchanged.
-"""
 RESOURCES = ("cpu", "memory")
 POLICIES = ("NotRequired", "RestartContainer")
 LISTS = ("initContainers", "containers")

@@ -87,7 +87,6 @@ def _explain_misfits(status: NodePoolStatus, diagnosis: Diagnosis) -> None:
     faults = [
         *(f"no {name}" for name in shortfall.resources),
         *(f"no CSI driver {name}" for name in shortfall.drivers),
-        *(f"no support for {name}" for name in shortfall.features),
         *(f"the taint {taint.key}" for taint in shortfall.taints),
     ]
     if faults:

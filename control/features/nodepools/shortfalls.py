@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING
 from holdfast.api.messages import copy_of
 from holdfast.api.nodepools.v1.nodepools_pb2 import NodeShortfall
 from holdfast.api.objects import readiness
-from holdfast.api.objects.pods import features
 from holdfast.api.objects.storage import csi
 from holdfast.control.features.network.nodes import is_up
 from holdfast.control.features.nodepools.holds import pods_to_move
@@ -90,7 +89,6 @@ def _observe(view: ClusterView, inventory: PoolInventory, model: Node) -> NodeSh
     found = NodeShortfall(
         resources=sorted(set(spec.allocatable) - _resources(model)),
         drivers=sorted(all_drivers(view).keys() - drivers),
-        features=sorted(set(features.DECLARED).difference(model.status.declaredFeatures)),
     )
     if not pods_to_move(view, name):
         found.taints.extend(taint for taint in model.spec.taints if taint not in spec.taints)

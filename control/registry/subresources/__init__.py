@@ -25,7 +25,7 @@ from holdfast.api.crd.kind import CustomKind
 from holdfast.api.errors import ApiError, Cause, CauseReason, Reason, conflict, invalid, not_found
 from holdfast.api.kinds import Kind
 from holdfast.api.objects.field_errors import FieldErrors
-from holdfast.api.objects.pods import ephemeral, features, mirrors, resize
+from holdfast.api.objects.pods import ephemeral, mirrors, resize
 from holdfast.api.objects.rules.certificate_requests import RESOURCE
 from holdfast.control.registry.drafts import Draft, RequestContext, unchanged
 from holdfast.control.registry.intents import Intent
@@ -160,7 +160,6 @@ def _update_ephemeral_containers(intent: Intent, kind: Kind, context: RequestCon
     errors = FieldErrors()
     if mirrors.is_mirror(old):
         errors.forbidden("spec.ephemeralContainers", "static pods do not support them")
-    _require_node_feature(old, ephemeral.FEATURE, "spec.ephemeralContainers", context, errors)
     ephemeral.validate_update(old.spec, new.spec, errors)
     return _draft_changed_spec(target, new, intent, kind, context, errors)
 
@@ -180,24 +179,11 @@ def _resize(intent: Intent, kind: Kind, context: RequestContext) -> Draft:
         return unchanged(target.entry)
     if mirrors.is_mirror(old):
         errors.forbidden("spec", "static pods cannot be resized")
-    _require_node_feature(old, resize.FEATURE, "spec", context, errors)
-    if new.spec.HasField("resources"):
-        _require_node_feature(old, features.POD_LEVEL_RESOURCES, "spec.resources", context, errors)
     if not errors:
         resize.validate_update(old, new, errors)
     draft = _draft_changed_spec(target, new, intent, kind, context, errors)
     limit_ranges.check(new, ranges)
     return draft
-
-
-def _require_node_feature(
-    pod: Any, feature: str, path: str, context: RequestContext, errors: FieldErrors
-) -> None:
-    """Reject a change that the pod's node agent does not support, and would silently ignore."""
-    node = context.view.get("nodes", "", pod.spec.nodeName) if pod.spec.nodeName else None
-    if node is not None and feature not in node.message.status.declaredFeatures:
-        message = f'the agent of node "{pod.spec.nodeName}" is too old: it does not declare '
-        errors.forbidden(path, message + feature)
 
 
 def _draft_changed_spec(

@@ -3,7 +3,8 @@
 Each control node adds itself by compare-and-swap before it follows or leads, so no leader is
 needed. The list prevents two nodes with the same name, or with different CAs, from using one store.
 
-The list also records each node's Holdfast release and the cluster's storage format.
+The list also records each node's Holdfast release and the cluster's storage format. A release
+that does not support that format refuses to start when it reads the list.
 """
 
 from __future__ import annotations
@@ -173,7 +174,7 @@ class ControlNodeRegistration:
         return await self._write(control, node_release)
 
     def check(self) -> None:
-        """Schedule an update if a change of the list or the cluster's format requires one.
+        """Schedule an update if the list has an older format than the cluster.
 
         Raises FatalStoreError if this release does not support the format.
         """
@@ -185,7 +186,7 @@ class ControlNodeRegistration:
         formats.check("the cluster", cluster_format)
         if own_record is None or all(control.id != own_record.id for control in controls.known):
             return
-        if own_record.id not in dict(controls.releases) or controls.format < cluster_format:
+        if controls.format < cluster_format:
             self._outdated.set()
 
     async def run(self) -> None:

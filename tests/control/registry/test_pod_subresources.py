@@ -10,22 +10,18 @@ from typing import Any
 import pytest
 
 from holdfast.api.errors import ApiError
-from holdfast.api.objects.pods import ephemeral, resize
 from tests.support.registry import RegistryLab, node, pod
 
 
-async def bound_pod(cluster: RegistryLab, *features: str) -> Any:
-    """Return a pod on a node whose agent declares `features`."""
+async def bound_pod(cluster: RegistryLab) -> Any:
+    """Return a pod that is bound to a node."""
     await cluster.create("nodes", node())
-    stored_node = cluster.copy("nodes", "n1", "")
-    stored_node.status.declaredFeatures.extend(features)
-    await cluster.update("nodes", stored_node, "status")
     await cluster.create("pods", pod("web", "n1"))
     return cluster.copy("pods", "web")
 
 
 async def test_ephemeral_containers_are_added_through_their_subresource(env: RegistryLab) -> None:
-    wanted = await bound_pod(env, ephemeral.FEATURE)
+    wanted = await bound_pod(env)
     wanted.spec.containers[0].image = "not looked at"
     debugger = wanted.spec.ephemeralContainers.add().ephemeralContainerCommon
     debugger.name, debugger.image = "debugger", "busybox"
@@ -46,16 +42,8 @@ async def test_a_new_pod_has_no_ephemeral_containers(env: RegistryLab) -> None:
         await env.create("pods", new)
 
 
-async def test_ephemeral_containers_are_rejected_for_an_old_agent(env: RegistryLab) -> None:
-    wanted = await bound_pod(env)
-    debugger = wanted.spec.ephemeralContainers.add().ephemeralContainerCommon
-    debugger.name, debugger.image = "debugger", "busybox"
-    with pytest.raises(ApiError, match='the agent of node "n1" is too old:'):
-        await env.update("pods", wanted, "ephemeralcontainers")
-
-
 async def test_resources_are_changed_through_the_resize_subresource(env: RegistryLab) -> None:
-    wanted = await bound_pod(env, resize.FEATURE)
+    wanted = await bound_pod(env)
     main = wanted.spec.containers[0]
     main.image = "not looked at"
     main.resources.requests.get_or_create("cpu").string = "1"
@@ -65,11 +53,4 @@ async def test_resources_are_changed_through_the_resize_subresource(env: Registr
     assert (await env.update("pods", wanted, "resize")).message.metadata.generation == 1
     wanted.spec.containers.add(name="more", image="busybox")
     with pytest.raises(ApiError, match=r"spec.containers: Forbidden: containers may not be added"):
-        await env.update("pods", wanted, "resize")
-
-
-async def test_resize_is_rejected_for_an_old_agent(env: RegistryLab) -> None:
-    wanted = await bound_pod(env)
-    wanted.spec.containers[0].resources.requests.get_or_create("cpu").string = "1"
-    with pytest.raises(ApiError, match="does not declare InPlacePodVerticalScaling"):
         await env.update("pods", wanted, "resize")

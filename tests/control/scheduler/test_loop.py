@@ -13,7 +13,6 @@ from typing import Any
 import pytest
 
 from holdfast.api.objects import readiness
-from holdfast.api.objects.pods import features
 from holdfast.control import informer
 from holdfast.control.cache import CacheUpdate
 from holdfast.control.registry import Intent, IntentVerb
@@ -158,26 +157,6 @@ async def test_a_pod_waits_for_its_gates() -> None:
         await world.delete("pods", "free", grace_period_s=0)
         await world.change("pods", "held", lambda pod: pod.spec.schedulingGates.pop())
         await until(world, lambda: node_of(world, "held") == "n1")
-
-
-async def test_pod_needs_an_agent_that_declares_its_features() -> None:
-    world = await World().boot()
-    await create_node(world, "n1")
-    pod_with_features = pod_requesting(
-        "a", "1", readinessGates=[{"conditionType": "example.com/ok"}]
-    )
-    pod_with_features["spec"]["containers"][0]["lifecycle"] = {"stopSignal": "SIGINT"}
-    pod_with_features["spec"]["containers"][0]["terminationMessagePolicy"] = "FallbackToLogsOnError"
-    pod_with_features["spec"]["os"] = {"name": "linux"}
-    async with run_scheduler(world) as (_, _):
-        await world.create("pods", pod_with_features)
-        await until(world, lambda: world.get("pods", "a").status.conditions)
-        (condition,) = world.get("pods", "a").status.conditions
-        assert "1 node(s) had an agent too old for ContainerStopSignals" in condition.message
-        await world.change(
-            "nodes", "n1", lambda n: n.status.declaredFeatures.extend(features.DECLARED), "status"
-        )
-        await until(world, lambda: node_of(world, "a") == "n1")
 
 
 async def test_rejected_binding_releases_the_reserved_resources() -> None:

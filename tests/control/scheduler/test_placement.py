@@ -140,17 +140,6 @@ def test_memory_pressure_excludes_only_best_effort_pods() -> None:
     assert "disk-pressure" in failure_message(place(cluster, [pending(pod(memory="1Mi"))], rng()))
 
 
-def test_huge_page_emptydir_needs_an_agent_that_declares_it() -> None:
-    message = pod()
-    message.spec.volumes.add(name="v").volumeSource.emptyDir.medium = "HugePages-2Mi"
-    old, new = node("n1"), node("n2")
-    assert "too old for HugePagesVolumes" in failure_message(
-        place(view(old), [pending(message)], rng())
-    )
-    new.status.declaredFeatures.append("HugePagesVolumes")
-    assert pods_per_node(place(view(old, new), [pending(message)], rng())) == {"n2": 1}
-
-
 def test_a_device_that_no_node_offers_is_insufficient() -> None:
     cluster = view(node("n1"))
     message = pod(**{"example.com/gpu": "1"})

@@ -15,7 +15,6 @@ from typing import Any
 import pytest
 
 from holdfast.api.objects import readiness
-from holdfast.api.objects.pods import features
 from holdfast.api.objects.storage import claims, csi
 from holdfast.control.controllers.csi import CsiCapacityController, CsiTopologyLabeler
 from holdfast.control.controllers.persistentvolume import ClaimBinder, VolumeLifecycleController
@@ -43,18 +42,9 @@ SPREAD = {"maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "ScheduleAny
 async def _world(*nodes: str) -> World:
     world = await World().boot()
     for name in nodes:
-        await create_storage_node(world, name)
+        await create_node(world, name)
     world.start(ClaimBinder(), VolumeLifecycleController())
     return world
-
-
-async def create_storage_node(world: World, name: str, *extra_features: str) -> None:
-    """Create a node whose agent declares support for claims, and `extra_features`."""
-    await create_node(world, name)
-    features = [claims.CLAIMS_FEATURE, *extra_features]
-    await world.change(
-        "nodes", name, lambda node: node.status.declaredFeatures.extend(features), "status"
-    )
 
 
 async def until(world: World, predicate: Callable[[], Any]) -> None:
@@ -125,33 +115,6 @@ async def test_existing_volumes_must_satisfy_all_claims_of_a_pod() -> None:
         await world.create("pods", pod_requesting("other", "1", **mounting("more")))
         text = "2 node(s) didn't find available persistent volumes to bind"
         await until(world, lambda: text in scheduling_message(world, "other"))
-
-
-async def test_agent_of_the_previous_release_gets_no_pod_with_a_claim() -> None:
-    world = await _world()
-    await create_node(world, "old")
-    await world.create(CLAIMS, claim())
-    async with run_scheduler(world):
-        await world.create("pods", pod_requesting("plain", "1"))
-        await world.create("pods", pod_requesting("db", "1", **mounting("data")))
-        await until(world, lambda: "too old for" in scheduling_message(world, "db"))
-        assert node_of(world, "plain") == "old"
-        await create_storage_node(world, "new")
-        await until(world, lambda: node_of(world, "db") == "new")
-
-
-async def test_agent_without_nfs_support_gets_no_pod_with_an_nfs_claim() -> None:
-    world = await _world("old")
-    source = {"hostPath": None, "nfs": {"server": "files", "path": "/srv"}}
-    await world.create(VOLUMES, volume(**source))
-    await world.create(CLAIMS, claim(storageClassName=""))
-    async with run_scheduler(world):
-        await world.create("pods", pod_requesting("db", "1", **mounting("data")))
-        await until(
-            world, lambda: "had an agent too old for NFSVolumes" in scheduling_message(world, "db")
-        )
-        await create_storage_node(world, "new", features.NFS)
-        await until(world, lambda: node_of(world, "db") == "new")
 
 
 async def test_read_write_once_pod_claim_admits_one_pod() -> None:
@@ -330,7 +293,7 @@ async def test_pod_leaves_its_selected_node_for_a_driver_that_registers_later() 
     async with run_scheduler(world):
         await world.create("pods", pod_requesting("db", "1", **mounting("data")))
         await until(world, lambda: _selected_node(world) == "n1")
-        await create_storage_node(world, "n2")
+        await create_node(world, "n2")
         await register(world, "n2")
         source = {"hostPath": None, "csi": {"driver": NAME, "volumeHandle": "1"}}
         await world.create(VOLUMES, volume(storageClassName="disks", **source))

@@ -9,9 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from holdfast.api.objects.node_network import NODE_FEATURE
 from holdfast.netproxy.reporter import PROBLEM_CHARACTERS_MAX
-from holdfast.netproxy.routes.desired import RoutedNode, routed_node
+from holdfast.netproxy.routes.desired import RoutedNode
 from holdfast.netproxy.routes.paths import HostUplink, PeerPath, plan_paths
 from holdfast.netproxy.routes.reachability import (
     DIRECT_FAILURES_MAX,
@@ -21,7 +20,6 @@ from holdfast.netproxy.routes.reachability import (
     TUNNEL_FAILURES_MAX,
     PodReachability,
 )
-from tests.netproxy.builders import node
 
 OWN = RoutedNode("n0", ("192.168.7.254",), ("10.244.0.0/24",))
 
@@ -122,13 +120,3 @@ def test_only_a_live_peer_whose_route_keeps_failing_moves_to_the_tunnel_and_back
     assert reachability.needs_tunnel("n1") and not reachability.has_untested_paths
     fail_with_notices(reachability, TUNNEL_FAILURES_MAX)
     assert not reachability.needs_tunnel("n1")
-
-
-def test_direct_routes_are_probed_during_an_upgrade() -> None:
-    nodes = [node(f"n{n}", f"10.244.{n}.0/24", f"192.168.7.{n}") for n in (1, 2)]
-    for entry, version in zip(nodes, ("0.3.0", "0.4.0"), strict=True):
-        entry.status.nodeInfo.kubeletVersion = version
-        entry.status.declaredFeatures.append(NODE_FEATURE)
-    own, peer = (routed_node(entry)._replace(serving=True) for entry in nodes)
-    plan = plan_paths(own, "192.168.7.1", [peer], HostUplink(1500, ("192.168.7.0/24",)), ())
-    assert list(reachability_for(dict(plan.peers)).next_round()) == ["n2"]

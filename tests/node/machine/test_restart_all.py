@@ -8,7 +8,6 @@ and the sandbox that a restarted agent finds in the runtime.
 from __future__ import annotations
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects.pods import features
 from holdfast.node.machine import adoption, events
 from holdfast.runtime.interface import ContainerState, RuntimeContainer
 from tests.node.machine.adoption import found, sandbox
@@ -122,8 +121,3 @@ def test_restarted_agent_continues_with_the_init_containers() -> None:
     driver.started("setup", 1)
     second_setup = found("setup", 1)._replace(started_at=995.0)
     assert restart_agent(driver, *containers, second_setup) == []
-
-
-def test_rule_needs_an_agent_that_declares_it() -> None:
-    assert features.RESTART_ALL_CONTAINERS in features.needed(pod_with_rule("setup").spec)
-    assert features.RESTART_ALL_CONTAINERS not in features.needed(pod().spec)
