@@ -61,8 +61,7 @@ def take_over(directory: str) -> int:
             holder_pid = os.pread(lock, 32, 0).decode()
             # The holder may not have written its PID yet, so check that this one is a watchdog.
             arguments = _text(f"/proc/{holder_pid}/cmdline").split("\0")
-            # RELEASED_PROGRAM is the watchdog's module name in earlier Holdfast releases.
-            if protocol.PROGRAM in arguments or protocol.RELEASED_PROGRAM in arguments:
+            if protocol.PROGRAM in arguments:
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(int(holder_pid), signal.SIGTERM)
             time.sleep(0.01)

@@ -288,13 +288,9 @@ class FencingManager:
 
 
 def start_watchdog(directory: Path) -> subprocess.Popen[bytes]:
-    """Start the watchdog in a session of its own, so that it outlives the agent. Raises OSError.
-
-    `RELEASED_PROGRAM` is an unused argument. Watchdogs of earlier Holdfast releases look for it in
-    the command line to recognize a running watchdog.
-    """
+    """Start the watchdog in a session of its own, so that it outlives the agent. Raises OSError."""
     process = subprocess.Popen(
-        [sys.executable, "-m", protocol.PROGRAM, protocol.RELEASED_PROGRAM, str(directory)],
+        [sys.executable, "-m", protocol.PROGRAM, str(directory)],
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         start_new_session=True,

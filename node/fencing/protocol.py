@@ -18,13 +18,6 @@ The name is kept for compatibility with earlier Holdfast releases.
 """
 PROGRAM = __name__.rpartition(".")[0]
 """The module that runs the watchdog."""
-RELEASED_PROGRAM = "holdfast.node.leash"
-"""The watchdog's module name in earlier Holdfast releases.
-
-A watchdog from such a release recognises a running watchdog by this name in its command line. The
-agent therefore passes the name as an unused argument, so that an old watchdog can take over after
-a downgrade.
-"""
 HELD = "held"
 """The name of the file that lists the pods to stop when the lease expires."""
 UNTIL = "until"

@@ -27,11 +27,7 @@ if TYPE_CHECKING:
 ANNOTATION = "holdfast.dev/self-fencing"
 """Set to "true" on a pod to opt in. It is immutable, so the node and the leader always agree."""
 FEATURE = "SelfFencing"
-"""The `status.declaredFeatures` entry of nodes that fence the pods that opt in.
-
-Node agents of earlier Holdfast releases declared the feature under a different name. Do not reuse
-that name: control nodes of those releases take it to mean that the agent fences every stateful pod.
-"""
+"""The `status.declaredFeatures` entry of nodes that fence the pods that opt in."""
 LEASE_S = 15.0
 """How long a lease lasts, from the moment at which the node sent the heartbeat that renewed it."""
 FENCED_AFTER_S = 29.0

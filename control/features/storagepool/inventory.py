@@ -84,9 +84,8 @@ class InventoryTracker:
             self._erased &= handles
         adopted = [] if self._node else self.deleted.adopted(view)
         observers = reports.observed_at.keys() & reports.by_node.keys()
-        able = [name for name in observers if reports.by_node[name].HasField("keys")]
-        if able and (adopted or now >= self._due_at or self._node not in ("", *able)):
-            self._node, self._due_at = max(able), math.inf
+        if observers and (adopted or now >= self._due_at or self._node not in ("", *observers)):
+            self._node, self._due_at = max(observers), math.inf
             self._request = PoolInventoryRequest(
                 id=self._request.id + 1,
                 handles=handles,
@@ -95,8 +94,6 @@ class InventoryTracker:
                 adopted=deleted.encode(deleted.within_limits(adopted)),
             )
             self.deleted.begin_inventory()
-        elif observers and not able and reports.is_complete:
-            self._message = ""  # The daemons of earlier releases make no inventory.
 
     def _take_answer(self, view: ClusterView, reports: StorageReports, now: float) -> None:
         report = reports.by_node.get(self._node)

@@ -44,7 +44,7 @@ class PoolUsageMeter:
         """Start a measurement if one is due. Return False if no node can make it."""
         if now < self.ended_at + max(pause_s, PAUSE_FACTOR * self._took_s):
             return True
-        # The daemons of earlier releases report no version, and do not measure.
+        # A daemon cannot measure before it has found an installed Ceph.
         observers = reports.observed_at.keys() & reports.by_node.keys()
         able = [name for name in observers if reports.by_node[name].installed_version]
         if self.node not in able:

@@ -39,8 +39,8 @@ def resolve(
     # A headless Service without a selector only names addresses that are managed elsewhere, so it
     # may have any family.
     is_unmanaged = spec.clusterIP == HEADLESS and not spec.selector
-    # An IPv4-only cluster does not default these Services to dual stack, because control nodes of
-    # earlier Holdfast releases reject a Service with the IPv6 family.
+    # An IPv4-only cluster does not default these Services to dual stack, because it could not
+    # serve their IPv6 addresses.
     has_ipv6 = ip_families.IPV6 in configured
     if not spec.HasField("ipFamilyPolicy"):
         default = REQUIRE_DUAL_STACK if is_unmanaged and has_ipv6 else SINGLE_STACK

@@ -43,17 +43,14 @@ def test_new_watchdog_takes_over_and_exits_with_the_last_pod(tmp_path: Path) -> 
     assert third.wait(60) == 0
 
 
-def test_the_watchdog_of_a_released_version_is_replaced(tmp_path: Path) -> None:
-    """A script imitates the watchdog of an earlier Holdfast release, which holds the lock file.
-
-    Its command line contains `protocol.RELEASED_PROGRAM`, the watchdog's former module name.
-    """
+def test_a_running_watchdog_is_replaced(tmp_path: Path) -> None:
+    """A script imitates a watchdog: it holds the lock file, and names the module as an argument."""
     code = (
         "import fcntl, os, sys, time; lock = os.open(sys.argv[2], os.O_RDWR | os.O_CREAT);"
         " fcntl.flock(lock, fcntl.LOCK_EX); os.write(lock, b'%d' % os.getpid());"
         " print(flush=True); time.sleep(60)"
     )
-    command = [sys.executable, "-c", code, protocol.RELEASED_PROGRAM, str(tmp_path / protocol.LOCK)]
+    command = [sys.executable, "-c", code, protocol.PROGRAM, str(tmp_path / protocol.LOCK)]
     with subprocess.Popen(command, stdout=subprocess.PIPE) as old_watchdog:
         old_watchdog.stdout.readline()
         os.close(program.take_over(str(tmp_path)))
