@@ -100,9 +100,7 @@ class ShapeCache:
 
     def __init__(self) -> None:
         self._by_spec: OrderedDict[tuple[str, bytes], PodShape] = OrderedDict()
-        self._by_requirements: OrderedDict[tuple[str, bytes], PodShape] = (
-            OrderedDict()
-        )
+        self._by_requirements: OrderedDict[tuple[str, bytes], PodShape] = OrderedDict()
         self._by_claims: OrderedDict[tuple[PodShape, tuple[ClaimKey, ...]], PodShape] = (
             OrderedDict()
         )

@@ -73,12 +73,12 @@ class Cluster:
         self.members[f"c{len(self.members) + 1}"] = program
         return program
 
-    def newcomer(self) -> Program:
+    def newcomer(self, *more_flags: str) -> Program:
         """Return the next control node without starting it."""
         name, port = f"c{len(self.members) + 1}", PORT + PORTS * len(self.members)
         directory = self.data_dir(name)
         flags = ["--data-dir", str(directory), "--port", str(port), "--name", name]
-        flags += ["--kubeconfig", str(self.kubeconfig)]
+        flags += ["--kubeconfig", str(self.kubeconfig), *more_flags]
         if self.members:
             command = self.holdfast("member", "add").split()
             token = self._token(name, command[command.index("--join") + 1].partition("@")[0])
