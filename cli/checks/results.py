@@ -89,7 +89,8 @@ class HealthCheck(Generic[Fact]):
     name: str
     description: str
     """A short description of what the check covers."""
-    fact: type[Fact]
+    fact: type[Fact] | str
+    """The key of the fact: its type, or a name if several facts have that type."""
     evaluate: Callable[[Fact], Sequence[CheckResult]]
 
 
@@ -100,8 +101,9 @@ class UnknownFact(NamedTuple):
     """The reason as a full clause, such as "only root may read …"."""
 
 
-Facts = Mapping[type, Any]
-"""The facts or their placeholders, by type. A type that is absent does not apply here."""
+FactKey = type | str
+Facts = Mapping[FactKey, Any]
+"""The facts or their placeholders, by `HealthCheck.fact`. An absent one does not apply here."""
 
 
 class NamedCheckResult(NamedTuple):

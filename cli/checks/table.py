@@ -18,7 +18,8 @@ from holdfast.api.feature_table import register_features
 from holdfast.cli.checks import facts, objects
 from holdfast.cli.checks.collectors.runner import Collector
 from holdfast.cli.checks.evaluators import cluster, machine, security, versions
-from holdfast.cli.checks.results import HealthCheck
+from holdfast.cli.checks.kinds import KindCheck
+from holdfast.cli.checks.results import FactKey, HealthCheck
 from holdfast.runtime import traits
 
 _CORE: tuple[HealthCheck[Any], ...] = (
@@ -111,8 +112,8 @@ class CheckRegistry:
 
     def __init__(self) -> None:
         self.checks = list(_CORE)
-        self.collectors: dict[type, Collector] = {}
-        """The collectors of the added checks, by the type of their fact."""
+        self.collectors: dict[FactKey, Collector] = {}
+        """The collectors of the added checks, by the key of their fact."""
         self.covered = set[str]()
         """The resources and reason codes that the check `objects` leaves out.
 
@@ -124,6 +125,11 @@ class CheckRegistry:
         names = [known.name for known in self.checks]
         self.checks.insert(names.index(after) + 1 if after in names else len(names), check)
         self.collectors[check.fact] = collector
+
+    def add_kind(self, check: KindCheck, after: str = "") -> None:
+        """Like `add`, for a check of the objects of a kind."""
+        entry = HealthCheck(check.name, check.description, check.name, check.evaluate)
+        self.add(entry, check.collect, after)
 
 
 @cache

@@ -15,7 +15,7 @@ from typing import Any, TypeVar
 from holdfast.api import _subprocesses
 from holdfast.api.errors import ApiError
 from holdfast.cli.checks.collectors.scope import CheckScope
-from holdfast.cli.checks.results import UnknownFact
+from holdfast.cli.checks.results import FactKey, UnknownFact
 
 LIMIT_S = 20.0
 """The time limit of a collector. A busy machine can take seconds to start a Holdfast program."""
@@ -28,17 +28,13 @@ COMMAND_S = LIMIT_S * 0.8
 
 
 async def run_collectors(
-    collectors: Mapping[type, Collector], scope: CheckScope
-) -> dict[type, Any]:
-    """Run the collectors and return their facts by type."""
+    collectors: Mapping[FactKey, Collector], scope: CheckScope
+) -> dict[FactKey, Any]:
+    """Run the collectors and return their facts by key."""
     values = await asyncio.gather(
         *(_run_collector(collector, scope) for collector in collectors.values())
     )
-    return {
-        fact_type: value
-        for fact_type, value in zip(collectors, values, strict=True)
-        if value is not None
-    }
+    return {key: value for key, value in zip(collectors, values, strict=True) if value is not None}
 
 
 async def _run_collector(collector: Collector, scope: CheckScope) -> Any:

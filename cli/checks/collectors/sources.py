@@ -13,10 +13,10 @@ from holdfast.cli.checks.collectors import cluster, files, local, machine
 from holdfast.cli.checks.collectors.runner import Collector, run_collectors
 from holdfast.cli.checks.collectors.scope import CheckScope
 from holdfast.cli.checks.objects import PATIENT_TIMEOUT_S
-from holdfast.cli.checks.results import UnknownFact
+from holdfast.cli.checks.results import FactKey, UnknownFact
 from holdfast.cli.checks.table import check_registry
 
-MACHINE: dict[type, Collector] = {
+MACHINE: dict[FactKey, Collector] = {
     facts.PythonFact: machine.collect_python,
     facts.MemoryFact: machine.collect_memory,
     facts.KernelFact: machine.collect_kernel,
@@ -32,7 +32,7 @@ MACHINE: dict[type, Collector] = {
     facts.KernelRulesFact: local.collect_kernel_rules,
 }
 """Collectors for a machine that is, or will be, part of a cluster."""
-_CLUSTER: dict[type, Collector] = {
+_CLUSTER: dict[FactKey, Collector] = {
     facts.FilesFact: files.collect_files,
     facts.CertificatesFact: files.collect_certificates,
     facts.ClusterFact: cluster.collect_cluster,
@@ -45,12 +45,12 @@ On such a machine, the first two check the kubeconfig's permissions and certific
 """
 
 
-def cluster_collectors() -> dict[type, Collector]:
+def cluster_collectors() -> dict[FactKey, Collector]:
     """Return the collectors that always run, including those of the features."""
     return _CLUSTER | check_registry().collectors
 
 
-async def collect_all(scope: CheckScope) -> dict[type, Any]:
+async def collect_all(scope: CheckScope) -> dict[FactKey, Any]:
     """Collect all facts that apply to the scope."""
     always = cluster_collectors()
     if scope.access_error:

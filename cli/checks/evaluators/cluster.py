@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from holdfast.api.features.machines import clocks
 from holdfast.api.member_rules import VoterCount, member_steps, new_cluster_step
 from holdfast.api.recovery_steps import Precondition, RecoveryStep, applicable
 from holdfast.cli.checks import facts
@@ -140,42 +141,27 @@ def check_ports(fact: facts.ClusterFact) -> list[CheckResult]:
 
 def check_clock_offsets(fact: facts.ClusterFact) -> list[CheckResult]:
     """Check the offsets between the machines' clocks, on which certificates and tokens depend."""
-    clock_offsets_s = {
-        machine.name: machine.ahead_s for machine in fact.members if machine.ahead_s is not None
-    }
-    reference_offset_s = next(
-        (machine.ahead_s for machine in fact.members if machine.is_leader), None
-    )
-    reference = "the leader's"
-    if reference_offset_s is None:
-        first_name, reference_offset_s = next(iter(clock_offsets_s.items()), ("", 0.0))
-        reference = f"that of {first_name}" if first_name else reference
-    member_offsets_s = {
-        name: ahead_s - reference_offset_s for name, ahead_s in clock_offsets_s.items()
-    }
-    # `nodes` holds each worker node's clock offset in seconds, by name.
-    nodes = {machine.name: machine.ahead_s for machine in fact.nodes if machine.ahead_s is not None}
-    if not member_offsets_s and not nodes:
+    members = {each.name: each.ahead_s for each in fact.members if each.ahead_s is not None}
+    nodes = {each.name: each.ahead_s for each in fact.nodes if each.ahead_s is not None}
+    if not members and not nodes:
         return []
-    # If most machines differ from the leader in one direction, the leader's clock is the wrong one.
-    ordered = sorted((nodes | member_offsets_s).values())
-    median_s = min(ordered[len(ordered) // 2], ordered[(len(ordered) - 1) // 2], key=abs)
-    if member_offsets_s and abs(median_s) >= NODE_SKEW_WARNING_S:
+    leader = next((each.name for each in fact.members if each.is_leader), "")
+    base = leader if leader in members else next(iter(members), leader)
+    reference = "the leader's" if base == leader else f"that of {base}"
+    members = {name: ahead_s - members[base] for name, ahead_s in members.items()}
+    samples = [clocks.ClockSample(each, False) for each in (nodes | members).values()]
+    cluster_s = clocks.cluster_offset_s(samples)
+    if members and abs(cluster_s) > clocks.RIGHT_S:
         reference = "most machines'"
-        member_offsets_s = {name: each - median_s for name, each in member_offsets_s.items()}
-        nodes = {name: round(each - median_s) for name, each in nodes.items()}
-    skewed = [
-        (name, offset_s)
-        for name, offset_s in member_offsets_s.items()
-        if abs(offset_s) >= SKEW_WARNING_S
-    ]
-    skewed += [
-        (name, offset_s) for name, offset_s in nodes.items() if abs(offset_s) >= NODE_SKEW_WARNING_S
-    ]
-    ok_message = f"{len(member_offsets_s.keys() | nodes.keys())} agree with {reference}"
-    return problems_or(
-        ok_message, (_skew_result(name, offset_s, reference) for name, offset_s in skewed)
+    else:
+        cluster_s = 0
+    problems = (
+        _skew_result(name, offset_s - cluster_s, reference)
+        for offsets_s, limit_s in ((members, SKEW_WARNING_S), (nodes, NODE_SKEW_WARNING_S))
+        for name, offset_s in offsets_s.items()
+        if abs(offset_s - cluster_s) >= limit_s
     )
+    return problems_or(f"{len(samples)} agree with {reference}", problems)
 
 
 def _skew_result(name: str, offset_s: float, reference: str) -> CheckResult:

@@ -15,8 +15,16 @@ from holdfast.api.kinds.cells import duration
 from holdfast.api.objects import conditions, load_balancer_pool
 from holdfast.api.objects.storage import claims
 from holdfast.cli.checks.collectors.scope import CheckScope
-from holdfast.cli.checks.objects import NOTICE, read_health, read_problems
-from holdfast.cli.checks.results import CheckResult, HealthCheck, failure, ok, problems_or, warning
+from holdfast.cli.checks.kinds import CheckedObject, KindCheck, problem_rows
+from holdfast.cli.checks.objects import NOTICE, read_problems
+from holdfast.cli.checks.results import (
+    CheckResult,
+    CheckStatus,
+    HealthCheck,
+    ok,
+    problems_or,
+    warning,
+)
 from holdfast.cli.features.backups import last_backup
 
 if TYPE_CHECKING:
@@ -25,20 +33,29 @@ if TYPE_CHECKING:
     from holdfast.cli.checks.table import CheckRegistry
 
 NAMED_MAX = 5
-DAY_S = backups.FIRST_S
-BACKUP_OLD_S = backups.OLD_S
 
 
 def register(checks: CheckRegistry) -> None:
     """Add the feature's checks."""
     backup = HealthCheck("backup", "age of the last backup", BackupFact, check_backup)
     checks.add(backup, collect_backup, after="tokens")
-    restore = HealthCheck(
-        "restores", "claims that are filled from backups", RestoresFact, check_restores
+    restore = KindCheck(
+        "restores",
+        "claims that are filled from backups",
+        {"pvc": claims.CLAIMS},
+        _check_restores,
+        reason="RestoreFailed",
+        absent=(),
     )
-    checks.add(restore, collect_restores, after="volume moves")
-    standby = HealthCheck("standby", "the backups that standbys hold", StandbysFact, check_standbys)
-    checks.add(standby, collect_standbys)
+    checks.add_kind(restore, after="volume moves")
+    standby = KindCheck(
+        "standby",
+        "the backups that standbys hold",
+        {"standby": standbys.RESOURCE},
+        _check_standbys,
+        absent=(Reason.NOT_FOUND,),
+    )
+    checks.add_kind(standby)
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,76 +161,30 @@ def check_backup(fact: BackupFact) -> list[CheckResult]:
         return [warning(f"the data in {names} is in no recent good backup", fix)]
     fix = "`holdfast backup schedule`, or `holdfast backup save FILE` daily to another machine"
     if fact.age_s is None:
-        if fact.cluster_age_s < DAY_S:
+        if fact.cluster_age_s < backups.FIRST_S:
             return [ok("no backup yet, but the cluster is new")]
         if not fact.age_matters:
             return [ok("there is no backup, and none is due")]
         age = duration(fact.cluster_age_s)
         return [warning(f"there is no backup, and the cluster is {age} old", fix)]
     newest = f"the newest is {duration(fact.age_s)} old"
-    is_old = fact.age_matters and fact.age_s > BACKUP_OLD_S
+    is_old = fact.age_matters and fact.age_s > backups.OLD_S
     return [warning(newest, fix)] if is_old else [ok(newest)]
 
 
-@dataclass(frozen=True, slots=True)
-class RestoresFact:
-    """The claims that do not have their data yet."""
+def _check_restores(objects: Sequence[CheckedObject]) -> list[CheckResult]:
+    def text(claim: CheckedObject) -> str:
+        status = conditions.condition(claim.message.status.conditions, restores.CONDITION)
+        cause = status.message if status else claim.problem
+        return f"claim {claim.namespace}/{claim.name} cannot be restored: {cause}"
 
-    incomplete: int
-    failures: tuple[tuple[str, str, str], ...]
-    """The namespace, name and error of those whose last attempt failed."""
-
-
-async def collect_restores(scope: CheckScope) -> RestoresFact | None:
-    """Collect the incomplete claims of all namespaces."""
-    if scope.endpoint is None:
-        return None
-    listed = await read_health(scope, claims.CLAIMS, "RestoreFailed", absent=())
-    failures = tuple(
-        (claim.metadata.namespace, claim.metadata.name, status.message)
-        for claim, problem in listed
-        if problem and (status := conditions.condition(claim.status.conditions, restores.CONDITION))
-    )
-    return RestoresFact(sum(restores.is_incomplete(claim) for claim, _ in listed), failures)
+    incomplete = sum(restores.is_incomplete(claim.message) for claim in objects)
+    problems = problem_rows(objects, text, CheckStatus.FAILURE)
+    return problems_or(f"{incomplete} in progress" if incomplete else "none pending", problems)
 
 
-def check_restores(fact: RestoresFact) -> list[CheckResult]:
-    """Check that no restore of a claim is failing."""
-    results = [
-        failure(
-            f"claim {namespace}/{name} cannot be restored: {error}",
-            f"`holdfast why pvc/{name} -n {namespace}`",
-        )
-        for namespace, name, error in fact.failures[:NAMED_MAX]
-    ]
-    return results or [ok(f"{fact.incomplete} in progress" if fact.incomplete else "none pending")]
-
-
-@dataclass(frozen=True, slots=True)
-class StandbysFact:
-    """What the cluster's standbys hold."""
-
-    states: tuple[tuple[str, str, str], ...]
-    """The name, summary and problem of each. The problem may be empty."""
-
-
-async def collect_standbys(scope: CheckScope) -> StandbysFact | None:
-    """Collect the backup and the problem of each standby."""
-    states = tuple(
-        (standby.metadata.name, standbys.summary(standby, time.time()), problem)
-        for standby, problem in await read_health(
-            scope, standbys.RESOURCE, absent=[Reason.NOT_FOUND]
-        )
-    )
-    return StandbysFact(states) if scope.endpoint else None
-
-
-def check_standbys(fact: StandbysFact) -> list[CheckResult]:
-    """Check that each standby holds a recent backup."""
-    results = [
-        failure(f"standby {name}: {problem}", f"`holdfast why standby/{name}`")
-        if problem
-        else ok(f"{name}: {summary}")
-        for name, summary, problem in fact.states
-    ]
-    return results or [ok("none")]
+def _check_standbys(objects: Sequence[CheckedObject]) -> list[CheckResult]:
+    rows = problem_rows(objects, lambda it: f"standby {it.name}: {it.problem}", CheckStatus.FAILURE)
+    healthy = (standby for standby in objects if not standby.problem)
+    rows += (ok(f"{it.name}: {standbys.summary(it.message, time.time())}") for it in healthy)
+    return rows or [ok("none")]

@@ -13,13 +13,12 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api import identity
 from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.machines import machines
+from holdfast.api.features.machines import clocks, machines
 from holdfast.api.features.machines.machines import CONTROL, NODE, RESOURCE
 from holdfast.api.features.machines.reporter import INTERVAL_MIN_S
 from holdfast.api.machines.v1.machines_pb2 import Machine
 from holdfast.api.objects import readiness
 from holdfast.api.rpc.v1.machine_reports_pb2 import MachineReport, MachineReportReply
-from holdfast.control.features.machines import clocks
 from holdfast.control.features.machines.status import MachineEvidence, derive_status
 from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.store.replicated.members import MemberRole, MemberStatus

@@ -4,24 +4,23 @@ from __future__ import annotations
 
 from typing import Any
 
+from holdfast.api import kinds
+from holdfast.api.meta.v1.custom_pb2 import CustomObject
 from holdfast.api.storagepools.v1.storagepools_pb2 import StoragePool
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.facts import CertificateSubject
+from holdfast.cli.checks.kinds import CheckedObject
 from holdfast.cli.checks.objects import ObjectsFact
 from holdfast.cli.checks.results import CheckResult, evaluate_checks
 from holdfast.cli.checks.table import check_registry
-from holdfast.cli.features.backups.checks import BackupFact, RestoresFact, StandbysFact
+from holdfast.cli.features.backups.checks import BackupFact
 from holdfast.cli.features.federation.checks import (
-    FederationFact,
-    PeerNodesFact,
     PlacementsFact,
-    SharedServicesFact,
 )
 from holdfast.cli.features.machines.public_api import PublicApiFact
 from holdfast.cli.features.machines.repair.check import InstallationFact
 from holdfast.cli.features.storagepool.checks import StoragePoolFact
 from holdfast.cli.features.users.checks import UsersFact
-from holdfast.cli.features.volumes.checks import VolumeMovesFact
 
 CHECKS = check_registry().checks
 GIB, DAY_S, NOW = 1 << 30, 86400.0, 1_800_000_000.0
@@ -44,7 +43,30 @@ CA_CERTIFICATE = facts.CertificateFact(
     CertificateSubject.CA, "/d/ca.pem", NOW - DAY_S, NOW + 3649 * DAY_S
 )
 TOKEN = facts.TokenFact("abcdef", DAY_S)
-HEALTHY: dict[type, Any] = {
+
+
+def listed(word: str, name: str, problem: str = "", namespace: str = "", **fields: Any) -> Any:
+    """Return an object of the kind that a command line calls `word`, with its problem."""
+    metadata = {"name": name, "namespace": namespace}
+    message = kinds.by_word(word).message(metadata=metadata, **fields)
+    return CheckedObject(word, message, problem)
+
+
+EU = listed("federationmember", "eu", spec={"mayCoordinate": True})
+US = listed("federationmember", "us", spec={"mayCoordinate": True})
+PEER = listed("peernode", "west.n1", spec={"member": "west", "nodeName": "n1"})
+EXPORT = CheckedObject("serviceexport", CustomObject(metadata={"name": "web", "namespace": "shop"}))
+MOVE = listed("volumemove", "b", namespace="a")
+STANDBY = listed("standby", "main")
+
+HEALTHY: dict[Any, Any] = {
+    "federation": [EU, US],
+    "peer nodes": [PEER],
+    "exports": [EXPORT],
+    "restores": [listed("pvc", "data")],
+    "standby": [STANDBY],
+    "volume moves": [MOVE],
+} | {
     type(fact): fact
     for fact in (
         facts.PythonFact("3.11.2", ">=3.11"),
@@ -61,20 +83,14 @@ HEALTHY: dict[type, Any] = {
         facts.KernelRulesFact({"netproxy": ()}),
         facts.FilesFact((KEY,)),
         facts.EtcdFact(("db-1:2379", "db-2"), encrypted=True),
-        FederationFact({"eu": "", "us": ""}, ("eu", "us")),
-        PlacementsFact({}, ()),
+        PlacementsFact([], ()),
         facts.CertificatesFact(NOW, (ADMIN, AGENT, CA_CERTIFICATE)),
         CLUSTER,
-        RestoresFact(1, ()),
         ObjectsFact(()),
-        StandbysFact((("main", "it holds the backup nightly", ""),)),
-        SharedServicesFact({"serviceexport web -n shop": []}),
-        PeerNodesFact(2),
         facts.TokensFact((TOKEN,)),
         InstallationFact(()),
         PublicApiFact("11.0.0.1", is_open=False, is_chosen=False),
         UsersFact((), {}),
-        VolumeMovesFact((("a", "data", ""),)),
         StoragePoolFact(StoragePool(), ()),
         BackupFact(DAY_S, 90 * DAY_S),
         facts.PodsFact(
@@ -88,9 +104,10 @@ HEALTHY: dict[type, Any] = {
 
 
 def check_results(check: str, fact: Any) -> list[CheckResult]:
-    """Return one check's results when `fact` replaces the healthy fact of the same type."""
+    """Return one check's results when `fact` replaces the healthy fact with the same key."""
+    key = check if isinstance(fact, list) else type(fact)
     return [
         outcome.result
-        for outcome in evaluate_checks(CHECKS, HEALTHY | {type(fact): fact})
+        for outcome in evaluate_checks(CHECKS, HEALTHY | {key: fact})
         if outcome.check == check
     ]

@@ -7,7 +7,9 @@ from typing import Any, NamedTuple
 
 import pytest
 
+from holdfast.api import kinds
 from holdfast.api.core.v1.core_pb2 import Namespace, Node
+from holdfast.api.meta.v1.custom_pb2 import CustomObject
 from holdfast.api.release import BASE_VERSION
 from holdfast.api.rpc.v1.overview_pb2 import ObjectProblem
 from holdfast.api.rpc.v1.planning_pb2 import ProblemDetail
@@ -19,21 +21,18 @@ from holdfast.cli.checks.collectors.cluster import _node
 from holdfast.cli.checks.evaluators.cluster import nodes
 from holdfast.cli.checks.evaluators.versions import versions
 from holdfast.cli.checks.facts import CertificateSubject
+from holdfast.cli.checks.kinds import CheckedObject
 from holdfast.cli.checks.objects import ObjectsFact
 from holdfast.cli.checks.results import CheckResult, CheckStatus, UnknownFact, evaluate_checks
 from holdfast.cli.checks.table import check_registry
-from holdfast.cli.features.backups.checks import BackupFact, RestoresFact, StandbysFact
+from holdfast.cli.features.backups.checks import BackupFact
 from holdfast.cli.features.federation.checks import (
-    FederationFact,
-    PeerNodesFact,
     PlacementsFact,
-    SharedServicesFact,
 )
 from holdfast.cli.features.machines.public_api import PublicApiFact
 from holdfast.cli.features.machines.repair.check import InstallationFact
 from holdfast.cli.features.storagepool.checks import StoragePoolFact
 from holdfast.cli.features.users.checks import UsersFact
-from holdfast.cli.features.volumes.checks import VolumeMovesFact
 
 CHECKS = check_registry().checks
 
@@ -60,7 +59,29 @@ CA_CERTIFICATE = facts.CertificateFact(
 )
 TOKEN = facts.TokenFact("abcdef", DAY_S)
 
-HEALTHY: dict[type, Any] = {
+
+def listed(word: str, name: str, problem: str = "", namespace: str = "", **fields: Any) -> Any:
+    """Return an object of the kind that a command line calls `word`, with its problem."""
+    metadata = {"name": name, "namespace": namespace}
+    message = kinds.by_word(word).message(metadata=metadata, **fields)
+    return CheckedObject(word, message, problem)
+
+
+EU = listed("federationmember", "eu", spec={"mayCoordinate": True})
+US = listed("federationmember", "us", spec={"mayCoordinate": True})
+PEER = listed("peernode", "west.n1", spec={"member": "west", "nodeName": "n1"})
+EXPORT = CheckedObject("serviceexport", CustomObject(metadata={"name": "web", "namespace": "shop"}))
+MOVE = listed("volumemove", "b", namespace="a")
+STANDBY = listed("standby", "main")
+
+HEALTHY: dict[Any, Any] = {
+    "federation": [EU, US],
+    "peer nodes": [PEER],
+    "exports": [EXPORT],
+    "restores": [listed("pvc", "data")],
+    "standby": [STANDBY],
+    "volume moves": [MOVE],
+} | {
     type(fact): fact
     for fact in (
         facts.PythonFact("3.11.2", ">=3.11"),
@@ -77,20 +98,14 @@ HEALTHY: dict[type, Any] = {
         facts.KernelRulesFact({"netproxy": ()}),
         facts.FilesFact((KEY,)),
         facts.EtcdFact(("db-1:2379", "db-2"), encrypted=True),
-        FederationFact({"eu": "", "us": ""}, ("eu", "us")),
-        PlacementsFact({}, ()),
+        PlacementsFact([], ()),
         facts.CertificatesFact(NOW, (ADMIN, AGENT, CA_CERTIFICATE)),
         CLUSTER,
-        RestoresFact(1, ()),
         ObjectsFact(()),
-        StandbysFact((("main", "it holds the backup nightly", ""),)),
-        SharedServicesFact({"serviceexport web -n shop": []}),
-        PeerNodesFact(2),
         facts.TokensFact((TOKEN,)),
         InstallationFact(()),
         PublicApiFact("11.0.0.1", is_open=False, is_chosen=False),
         UsersFact((), {}),
-        VolumeMovesFact((("a", "data", ""),)),
         StoragePoolFact(StoragePool(), ()),
         BackupFact(DAY_S, 90 * DAY_S),
         facts.PodsFact(
@@ -130,28 +145,28 @@ PROBLEMS = [
     Problem("installation", InstallationFact(("a unit is stopped",)), FAILURE, "stopped", "repair"),
     Problem(
         "placements",
-        PlacementsFact({("shop-templates", "shop"): "deployment/web in us: it failed"}, ()),
+        PlacementsFact([listed("placement", "shop", "deployment/web in us", "shop-templates")], ()),
         WARNING,
         "deployment/web in us",
-        "why placement shop -n shop-templates",
+        "why placement/shop -n shop-templates",
     ),
     Problem(
         "placements",
-        PlacementsFact({}, ("deployment/web in shop",)),
+        PlacementsFact([], ("deployment/web in shop",)),
         WARNING,
         "no template for deployment/web in shop",
         "apply the templates",
     ),
     Problem(
         "federation",
-        FederationFact({"eu": "", "us": "it does not answer"}, ("eu", "us")),
+        [EU, US._replace(problem="it does not answer")],
         WARNING,
         "cluster us: it does not answer",
-        "why federationmember us",
+        "why federationmember/us",
     ),
     Problem(
         "federation",
-        FederationFact({"eu": "", "us": ""}, ("eu",)),
+        [EU, listed("federationmember", "us")],
         WARNING,
         "no member could take over",
         "mayCoordinate",
@@ -329,7 +344,7 @@ PROBLEMS = [
         "ada",
         "label",
     ),
-    Problem("volume moves", VolumeMovesFact((("a", "b", "waiting"),)), WARNING, "a/b", "why"),
+    Problem("volume moves", [MOVE._replace(problem="waiting")], WARNING, "a/b", "why"),
     Problem("nodes", replace(CLUSTER, nodes=()), WARNING, "no pod can run", "token create"),
     Problem(
         "nodes",
@@ -421,13 +436,13 @@ PROBLEMS = [
         "3 s ahead of",
         "on n",
     ),
-    Problem("peer nodes", PeerNodesFact(2, (("west/n1", "it"),)), WARNING, "west/n1", "correct"),
+    Problem("peer nodes", [PEER._replace(problem="it")], WARNING, "west/n1", "correct"),
     Problem(
         "exports",
-        SharedServicesFact({"serviceexport web -n shop": ["There is no Service"]}),
+        [EXPORT._replace(problem="There is no Service")],
         WARNING,
         "no Service",
-        "why serviceexport web -n shop",
+        "why serviceexport/web -n shop",
     ),
     Problem(
         "tokens",
@@ -457,7 +472,7 @@ PROBLEMS = [
     Problem("backup", BackupFact(60, 120, unsaved=("shop",)), WARNING, "data in shop", "create"),
     Problem(
         "restores",
-        RestoresFact(1, (("shop", "data", "no room"),)),
+        [listed("pvc", "data", "no room", "shop")],
         FAILURE,
         "shop/data cannot be restored: no room",
         "why pvc/data",
@@ -470,7 +485,7 @@ PROBLEMS = [
         "why job/a",
     ),
     Problem(
-        "standby", StandbysFact((("main", "", "too old"),)), FAILURE, "too old", "why standby/main"
+        "standby", [STANDBY._replace(problem="too old")], FAILURE, "too old", "why standby/main"
     ),
     Problem(
         "pods",
@@ -490,10 +505,11 @@ PROBLEMS = [
 
 
 def check_results(check: str, fact: Any) -> list[CheckResult]:
-    """Return one check's results when `fact` replaces the healthy fact of the same type."""
+    """Return one check's results when `fact` replaces the healthy fact with the same key."""
+    key = check if isinstance(fact, list) else type(fact)
     return [
         outcome.result
-        for outcome in evaluate_checks(CHECKS, HEALTHY | {type(fact): fact})
+        for outcome in evaluate_checks(CHECKS, HEALTHY | {key: fact})
         if outcome.check == check
     ]
 

@@ -12,10 +12,10 @@ import pytest
 from holdfast.api.concurrency import in_background
 from holdfast.api.errors import ApiError
 from holdfast.api.features.machines import machines
+from holdfast.api.features.machines.clocks import ClockSample, cluster_offset_s
 from holdfast.api.features.machines.machines import CONTROL, NODE, RESOURCE
 from holdfast.api.machines.v1.machines_pb2 import Machine
 from holdfast.api.rpc.v1.machine_reports_pb2 import MachineReport
-from holdfast.control.features.machines.clocks import ClockSample, cluster_offset_s
 from holdfast.control.features.machines.tracker import MachineTracker
 from holdfast.control.planning.simulation.virtual_time import VirtualTimeLoop, run_until_idle
 from holdfast.control.store.replicated.members import MemberRole, MemberStatus, RaftMember

@@ -1,4 +1,4 @@
-"""Finds the machines whose clocks are wrong.
+"""Finds the machines whose clocks are wrong, for the leader and for `holdfast check`.
 
 Each machine measures its offset from the leader, whose own clock may be the wrong one. The
 cluster's time is therefore that of the largest group of machines that agree. Between groups of one
