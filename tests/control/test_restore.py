@@ -2,8 +2,8 @@
 
 A restore either completes, or changes nothing and reports a one-line error.
 
-`world` opens a test cluster on a data directory: a real store, cache and registry. `GAP` is the
-amount by which a restore raises the revision.
+`registry_lab` opens a test cluster on a data directory: a real store, cache and registry. `GAP` is
+the amount by which a restore raises the revision.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from holdfast.control.store.engine import StoreError
 from holdfast.control.store.replicated.loader import InitialState
 from tests.support.registry import registry_lab
 
-# The cluster ID that `world` expects, this member's Raft ID, and the IDs of the voters.
+# The cluster ID that `registry_lab` expects, this member's Raft ID, and the IDs of the voters.
 INITIAL_STATE = InitialState("test", 5, (5,))
 CA = Authority(certificate_pem=b"certificate\n", key_pem=b"key\n")
 

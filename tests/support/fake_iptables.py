@@ -1,4 +1,4 @@
-"""A strict in-memory iptables for tests and dry runs, with the real one's input and output formats.
+"""A strict in-memory iptables for tests, with the real one's input and output formats.
 
 It rejects what the kernel rejects and what the proxy must never send: a jump to a missing chain,
 deleting a chain that is in use or not empty, NAT actions in the wrong place, jump loops and

@@ -2,31 +2,17 @@
 
 from __future__ import annotations
 
+from tests.support.objects import claim_spec, demo_pod_spec, documents, manifest, workload_spec
+
 BINDING = """apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata: {{name: {user}}}
 roleRef: {{kind: {kind}, name: {role}}}
 subjects: [{{kind: User, name: {user}}}]
 """
-NOTES = """{
-  "apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "notes"},
-  "spec": {
-    "selector": {"matchLabels": {"app": "notes"}},
-    "volumeClaimTemplates": [{
-      "metadata": {"name": "data"},
-      "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "10Mi"}}}
-    }],
-    "template": {
-      "metadata": {"labels": {"app": "notes"}},
-      "spec": {
-        "terminationGracePeriodSeconds": 1,
-        "containers": [{
-          "name": "main", "image": "localhost/holdfast-demo:1",
-          "volumeMounts": [{"name": "data", "mountPath": "/data"}]
-        }]
-      }
-    }
-  }
-}"""
+_POD = demo_pod_spec(volumeMounts=[{"name": "data", "mountPath": "/data"}])
+_CLAIM = {"metadata": {"name": "data"}, "spec": claim_spec("10Mi")}
+_SPEC = workload_spec("notes", _POD, volumeClaimTemplates=[_CLAIM])
+NOTES = documents(manifest("apps/v1", "StatefulSet", "notes", spec=_SPEC))
 WRITE_NOTE = ("exec", "notes-0", "--", "sh", "-c", "echo kept >/data/note")
 READ_NOTE = ("exec", "notes-0", "--", "cat", "/data/note")

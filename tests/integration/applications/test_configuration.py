@@ -5,39 +5,26 @@ from __future__ import annotations
 import pytest
 
 from tests.support.cluster import Cluster, started_cluster
+from tests.support.objects import demo_pod_spec, deployment_manifest, documents, manifest
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
 
-MANIFESTS = """
-apiVersion: v1
-kind: ConfigMap
-metadata: {name: settings}
-data: {color: %s}
----
-apiVersion: v1
-kind: Secret
-metadata: {name: keys}
-stringData: {password: %s}
----
-apiVersion: apps/v1
-kind: Deployment
-metadata:
-  name: web
-  annotations: {reloader.stakater.com/auto: "true"}
-spec:
-  selector: {matchLabels: {app: web}}
-  template:
-    metadata: {labels: {app: web}}
-    spec:
-      terminationGracePeriodSeconds: 1
-      containers:
-        - name: c
-          image: localhost/holdfast-demo:1
-          command: [sleep, "999"]
-          env: [{name: PASSWORD, valueFrom: {secretKeyRef: {name: keys, key: password}}}]
-          volumeMounts: [{name: settings, mountPath: /settings}]
-      volumes: [{name: settings, configMap: {name: settings}}]
-"""
+WEB_POD = demo_pod_spec(
+    "c",
+    command=["sleep", "999"],
+    env=[{"name": "PASSWORD", "valueFrom": {"secretKeyRef": {"name": "keys", "key": "password"}}}],
+    volumeMounts=[{"name": "settings", "mountPath": "/settings"}],
+) | {"volumes": [{"name": "settings", "configMap": {"name": "settings"}}]}
+
+
+def manifests(color: str, password: str) -> str:
+    return documents(
+        manifest("v1", "ConfigMap", "settings", data={"color": color}),
+        manifest("v1", "Secret", "keys", stringData={"password": password}),
+        deployment_manifest(
+            "web", WEB_POD, {"annotations": {"reloader.stakater.com/auto": "true"}}
+        ),
+    )
 
 
 def rolled_out(lab: Cluster) -> str:
@@ -51,11 +38,11 @@ def rolled_out(lab: Cluster) -> str:
 
 def test_a_change_rolls_out_and_is_undone() -> None:
     with started_cluster() as lab:
-        lab.apply(MANIFESTS % ("red", "one"))
+        lab.apply(manifests("red", "one"))
         assert rolled_out(lab) == "red one"
-        lab.apply(MANIFESTS % ("blue", "two"))
+        lab.apply(manifests("blue", "two"))
         assert rolled_out(lab) == "blue two"
         lab.holdfast("rollout", "undo", "deployment/web", "--to-revision=1")
         assert rolled_out(lab) == "red one"
-        lab.apply(MANIFESTS % ("blue", "two"))
+        lab.apply(manifests("blue", "two"))
         assert rolled_out(lab) == "blue two"

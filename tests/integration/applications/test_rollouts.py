@@ -2,16 +2,22 @@
 
 from __future__ import annotations
 
-import json
 import time
 from collections.abc import Iterator
-from typing import Any
 
 import pytest
 
 from holdfast.api.objects import rollouts
 from tests.support.cluster import HOLDFAST, Cluster, cluster, node_address
 from tests.support.gateway_clients import WAIT_S, GatewayClients
+from tests.support.objects import (
+    DEMO_PROBE,
+    demo_pod_spec,
+    deployment_manifest,
+    documents,
+    ingress_manifest,
+    service_manifest,
+)
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
@@ -38,36 +44,13 @@ def application(
     name: str, annotations: dict[str, str], version: int = 0, status: str = "200 OK"
 ) -> str:
     """Return the manifests of a Deployment, its Service and an Ingress for NAME.example."""
-    container = {
-        "name": "main",
-        "image": "localhost/holdfast-demo:1",
-        "command": ["sh", "-c", SERVER],
-        "env": [{"name": "STATUS", "value": status}, {"name": "VERSION", "value": str(version)}],
-        "readinessProbe": {"tcpSocket": {"port": 8080}, "periodSeconds": 1, "timeoutSeconds": 10},
-    }
-    pod = {"terminationGracePeriodSeconds": 1, "containers": [container]}
-    template = {"metadata": {"labels": {"app": name}}, "spec": pod}
-    backend = {"service": {"name": name, "port": {"number": 80}}}
-    paths = [{"path": "/", "pathType": "Prefix", "backend": backend}]
-    objects: list[tuple[str, str, dict[str, Any]]] = [
-        (
-            "apps/v1",
-            "Deployment",
-            {"selector": {"matchLabels": {"app": name}}, "template": template},
-        ),
-        ("v1", "Service", {"selector": {"app": name}, "ports": [{"port": 80, "targetPort": 8080}]}),
-        (
-            "networking.k8s.io/v1",
-            "Ingress",
-            {"rules": [{"host": f"{name}.example", "http": {"paths": paths}}]},
-        ),
-    ]
-    documents = []
-    for api_version, kind, spec in objects:
-        metadata = {"name": name, "annotations": annotations if kind == "Deployment" else {}}
-        tree = {"apiVersion": api_version, "kind": kind, "metadata": metadata, "spec": spec}
-        documents.append(f"---\n{json.dumps(tree)}\n")
-    return "".join(documents)
+    pod = demo_pod_spec(
+        command=["sh", "-c", SERVER],
+        env=[{"name": "STATUS", "value": status}, {"name": "VERSION", "value": str(version)}],
+        readinessProbe=DEMO_PROBE | {"timeoutSeconds": 10},
+    )
+    deployment = deployment_manifest(name, pod, {"annotations": annotations})
+    return documents(deployment, service_manifest(name), ingress_manifest(name, f"{name}.example"))
 
 
 def test_a_release_that_fails_a_tenth_of_its_requests_is_rolled_back(lab: Cluster) -> None:
@@ -117,7 +100,7 @@ def test_fifty_good_releases_are_never_rolled_back(lab: Cluster) -> None:
             application(name, annotations, version, "500 Error" if name == names[0] else "200 OK")
             for name in names
         ]
-        lab.apply("".join(manifests))
+        lab.apply(*manifests)
         lab.holdfast("rollout", "status", "deployment", *names, f"--timeout={WAIT_S}s")
 
     release(0)

@@ -1,7 +1,7 @@
 """Test that a backup taken from etcd can be restored into the embedded storage engine.
 
-A restore raises the revision by `GAP`, so that old watches expire. `world` opens the restored data
-directory as a test cluster.
+A restore raises the revision by `GAP`, so that old watches expire. `registry_lab` opens the
+restored data directory as a test cluster.
 """
 
 from __future__ import annotations

@@ -9,37 +9,30 @@ from pathlib import Path
 import pytest
 
 from tests.support.cluster import HOLDFAST, Cluster
+from tests.support.objects import (
+    claim_spec,
+    demo_pod_spec,
+    deployment_manifest,
+    documents,
+    manifest,
+)
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 NAMESPACE = "deleted-claims"
-MANIFEST = """
-apiVersion: v1
-kind: PersistentVolumeClaim
-metadata: {name: data, labels: {app: db}}
-spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
----
-apiVersion: apps/v1
-kind: Deployment
-metadata: {name: db}
-spec:
-  selector: {matchLabels: {app: db}}
-  template:
-    metadata: {labels: {app: db}}
-    spec:
-      terminationGracePeriodSeconds: 1
-      containers:
-        - name: db
-          image: localhost/holdfast-demo:1
-          command: [sleep, "3600"]
-          volumeMounts: [{name: data, mountPath: /data}]
-      volumes:
-        - {name: data, persistentVolumeClaim: {claimName: data}}
-        - name: scratch
-          ephemeral:
-            volumeClaimTemplate:
-              spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
-"""
+VOLUMES = [
+    {"name": "data", "persistentVolumeClaim": {"claimName": "data"}},
+    {"name": "scratch", "ephemeral": {"volumeClaimTemplate": {"spec": claim_spec()}}},
+]
+DB_POD = demo_pod_spec(
+    "db", command=["sleep", "3600"], volumeMounts=[{"name": "data", "mountPath": "/data"}]
+)
+MANIFEST = documents(
+    manifest(
+        "v1", "PersistentVolumeClaim", "data", metadata={"labels": {"app": "db"}}, spec=claim_spec()
+    ),
+    deployment_manifest("db", DB_POD | {"volumes": VOLUMES}),
+)
 
 
 def test_a_deleted_claim_and_a_deleted_namespace_get_their_data_back(

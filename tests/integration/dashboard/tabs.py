@@ -49,3 +49,7 @@ def confirm(page, name):
     """Tap a button of the open dialog, and wait until that has closed."""
     tap(page.get_by_role("dialog"), name)
     expect(page.get_by_role("dialog")).to_have_count(0)
+
+
+def click(scope, name):
+    scope.get_by_role("button", name=name, exact=True).click()

@@ -9,26 +9,22 @@ import re
 import pytest
 from playwright.sync_api import expect
 
+from tests.support.objects import deployment_manifest, documents
+
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 
 IMAGE = "localhost/holdfast-demo:1"
-WORKLOAD = f"""
-apiVersion: apps/v1
-kind: Deployment
-metadata: {{name: worker}}
-spec:
-  selector: {{matchLabels: {{app: worker}}}}
-  template:
-    metadata: {{labels: {{app: worker}}}}
-    spec:
-      terminationGracePeriodSeconds: 1
-      containers:
-        - {{name: main, image: "{IMAGE}"}}
-        - name: bare  # No shell is on its PATH.
-          image: {IMAGE}
-          command: [/bin/sleep, "3600"]
-          env: [{{name: PATH, value: /nowhere}}]
-"""
+WITHOUT_SHELL = {
+    "name": "bare",
+    "image": IMAGE,
+    "command": ["/bin/sleep", "3600"],
+    "env": [{"name": "PATH", "value": "/nowhere"}],
+}
+POD = {
+    "terminationGracePeriodSeconds": 1,
+    "containers": [{"name": "main", "image": IMAGE}, WITHOUT_SHELL],
+}
+WORKLOAD = documents(deployment_manifest("worker", POD))
 # The cluster's only real node must keep running. This one has no agent, and the finalizer keeps the
 # drain waiting.
 SPARE_NODE = f"""

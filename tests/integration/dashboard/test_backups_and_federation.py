@@ -10,7 +10,7 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.cli.federated import federated_clusters
-from tests.integration.dashboard.tabs import row, tab_of, threaded
+from tests.integration.dashboard.tabs import click, row, tab_of, threaded
 from tests.machines.light.browsers import chromium
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
@@ -32,10 +32,6 @@ def clusters(tmp_path_factory):
     # The clusters' processes end with the thread that started them.
     with ThreadPoolExecutor(1) as thread, contextlib.ExitStack() as stack:
         yield thread.submit(start).result()
-
-
-def click(scope, name):
-    scope.get_by_role("button", name=name, exact=True).click()
 
 
 @threaded

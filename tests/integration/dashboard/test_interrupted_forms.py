@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from playwright.sync_api import expect
 
-from tests.integration.dashboard.tabs import in_thread, row, tab_of, threaded
+from tests.integration.dashboard.tabs import click, in_thread, row, tab_of, threaded
 from tests.machines.light.browsers import chromium
 from tests.support import hollow_cluster
 
@@ -28,10 +28,6 @@ def cluster(tmp_path_factory):
     starting = hollow_cluster.hollow_cluster(tmp_path_factory.mktemp("cluster"))
     with ThreadPoolExecutor(1) as thread, contextlib.ExitStack() as stack:
         yield thread.submit(stack.enter_context, starting).result()
-
-
-def click(scope, name):
-    scope.get_by_role("button", name=name, exact=True).click()
 
 
 @threaded

@@ -22,6 +22,7 @@ from holdfast.control.features.federation.links import endpoint_of
 from tests.cli.federated import FederatedClusters, federated_clusters
 from tests.support.hollow_cluster import HollowCluster
 from tests.support.https import Http, scrape, total
+from tests.support.objects import deployment_manifest, documents, ingress_manifest, manifest
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
@@ -33,41 +34,18 @@ apiVersion: v1
 kind: Namespace
 metadata: {name: NAME-templates, labels: {holdfast.dev/templates-for: NAME}}
 """
-SHOP = """
-apiVersion: apps/v1
-kind: Deployment
-metadata: {name: web}
-spec:
-  replicas: 6
-  selector: {matchLabels: {app: web}}
-  template:
-    metadata: {labels: {app: web}}
-    spec: {containers: [{name: web, image: "web:1"}]}
----
-apiVersion: v1
-kind: Service
-metadata: {name: web}
-spec: {type: NodePort, selector: {app: web}, ports: [{port: 80, nodePort: 30080}]}
----
-apiVersion: networking.k8s.io/v1
-kind: Ingress
-metadata: {name: web}
-spec:
-  rules:
-  - host: shop.example.com
-    http:
-      paths: [{path: /, pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}]
----
-apiVersion: v1
-kind: Secret
-metadata: {name: database}
-stringData: {password: correct-horse-battery}
----
-apiVersion: holdfast.dev/v1
-kind: Placement
-metadata: {name: shop}
-spec: {}
-"""
+NODE_PORT = {
+    "type": "NodePort",
+    "selector": {"app": "web"},
+    "ports": [{"port": 80, "nodePort": 30080}],
+}
+SHOP = documents(
+    deployment_manifest("web", {"containers": [{"name": "web", "image": "web:1"}]}, replicas=6),
+    manifest("v1", "Service", "web", spec=NODE_PORT),
+    ingress_manifest("web", "shop.example.com"),
+    manifest("v1", "Secret", "database", stringData={"password": "correct-horse-battery"}),
+    manifest("holdfast.dev/v1", "Placement", "shop", spec={}),
+)
 
 
 @pytest.fixture

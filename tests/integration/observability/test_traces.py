@@ -15,6 +15,13 @@ from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapProp
 
 from tests.support.cluster import HOLDFAST, Cluster, cluster, node_address
 from tests.support.collector import FakeCollector, attributes
+from tests.support.objects import (
+    DEMO_PROBE,
+    demo_pod_spec,
+    deployment_manifest,
+    documents,
+    manifest,
+)
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
@@ -40,28 +47,11 @@ printf 'HTTP/1.1 200 OK\r\nContent-Length: %s\r\nConnection: close\r\n\r\n%s' "$
 """
 """Responds with the request's traceparent."""
 SERVE = 'echo "$0" >/tmp/respond; chmod +x /tmp/respond; exec nc -ll -p 8080 -e /tmp/respond'
-WEB = f"""
-apiVersion: v1
-kind: Service
-metadata: {{name: web}}
-spec: {{selector: {{app: web}}, ports: [{{port: 8080}}]}}
----
-apiVersion: apps/v1
-kind: Deployment
-metadata: {{name: web}}
-spec:
-  replicas: 2
-  selector: {{matchLabels: {{app: web}}}}
-  template:
-    metadata: {{labels: {{app: web}}}}
-    spec:
-      terminationGracePeriodSeconds: 0
-      containers:
-      - name: web
-        image: localhost/holdfast-demo:1
-        command: {json.dumps(["sh", "-c", SERVE, RESPOND])}
-        readinessProbe: {{tcpSocket: {{port: 8080}}, periodSeconds: 1}}
-"""
+WEB_POD = demo_pod_spec("web", command=["sh", "-c", SERVE, RESPOND], readinessProbe=DEMO_PROBE)
+WEB = documents(
+    manifest("v1", "Service", "web", spec={"selector": {"app": "web"}, "ports": [{"port": 8080}]}),
+    deployment_manifest("web", WEB_POD | {"terminationGracePeriodSeconds": 0}, replicas=2),
+)
 INGRESS = """
 apiVersion: networking.k8s.io/v1
 kind: Ingress

@@ -15,17 +15,8 @@ from holdfast.node.logs import archive
 from holdfast.node.specs import reservations
 from holdfast.node.specs.reservations import MachineRoles
 from holdfast.node.stats.greedy_pods import greediest
-from tests.node.agent.harness import AgentHarness, pod, running
 
 MIB = 1 << 20
-
-
-@pytest.fixture
-async def stage(tmp_path):
-    async with AgentHarness(tmp_path) as stage:
-        stage.pods.upsert(pod())
-        await stage.until(running(stage), "running")
-        yield stage
 
 
 def write_files(directory, files):

@@ -13,15 +13,6 @@ from holdfast.netproxy.reporter import AgentReporter
 from holdfast.node.agent import cni, log_rotation, proxy_listener
 from holdfast.node.agent.housekeeping import NodeHousekeeper
 from holdfast.runtime.hostports import NETWORK
-from tests.node.agent.harness import AgentHarness, pod, running
-
-
-@pytest.fixture
-async def stage(tmp_path):
-    async with AgentHarness(tmp_path) as stage:
-        stage.pods.upsert(pod())
-        await stage.until(running(stage), "running")
-        yield stage
 
 
 @pytest.fixture

@@ -24,7 +24,7 @@ from holdfast.control.store.engine import Engine, ExpiredError, StoreError
 from holdfast.control.store.replicated.loader import InitialState
 from tests.support.registry import RegistryLab, registry_lab
 
-INITIAL_STATE = InitialState("test", 5, (5,))  # The cluster ID that `world` expects.
+INITIAL_STATE = InitialState("test", 5, (5,))  # The cluster ID that `registry_lab` expects.
 ROW = StoreRow(Key("pods", "default", "a"), b"v", 3, 2)
 
 
