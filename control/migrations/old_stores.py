@@ -52,8 +52,8 @@ def check_shared_store(name: str, row: Callable[[Key], StoreRow | None]) -> None
 
 def check_snapshot(rows: Iterable[StoreRow]) -> None:
     """Raise FatalStoreError if a leader has sent a state in too old a format."""
-    telling = {row.key: row for row in rows if row.key in (formats.KEY, _FIRST_OBJECT)}
-    check_shared_store("the cluster", telling.get)
+    markers = {row.key: row for row in rows if row.key in (formats.KEY, _FIRST_OBJECT)}
+    check_shared_store("the cluster", markers.get)
 
 
 def _require_oldest(name: str, number: int) -> None:

@@ -49,10 +49,9 @@ def apply_account(pod: core.Pod, namespace: str, view: RegistryView) -> core.Pod
 def needs_token_volume(context: RequestContext) -> bool:
     """Return whether new pods get the token volume in their spec.
 
-    True only if every node agent supports the volume, because agents of the first release (0.1.0)
-    reject pods that have it. Pods from built-in controllers get the volume only when they are about
-    to go through mutating admission. A pod without the volume still gets a token unless it opts
-    out, because its node mounts the token files anyway.
+    True only if every node declares the volume. Pods from built-in controllers get it only when
+    they are about to go through mutating admission. A pod without the volume still gets a token
+    unless it opts out, because its node mounts the token files anyway.
     """
     if context.caller.is_controller and not context.for_mutation:
         return False
