@@ -22,7 +22,7 @@ from tests.suites import suites_of
 
 TABLE = "tests/durations.tsv"
 UNIT_BUDGET_S = 360
-"""The sum of the durations of the fast unit tests, which two workers share."""
+"""The sum of the durations of the fast unit tests, which the workers share."""
 DAILY_PATH = (
     "tests/integration/cluster/test_daily_path.py",
     "tests/integration/cluster/test_readme.py",

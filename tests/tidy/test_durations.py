@@ -34,8 +34,9 @@ def test_every_file_is_in_exactly_one_part(kind):
     assert all(fast.selects(path) != slow.selects(path) for path in paths)
 
 
-def test_ci_runs_both_parts():
-    assert {"bin/test", "bin/test --slow"} <= set((ROOT / ".ci/run").read_text().splitlines())
+def test_ci_runs_both_parts_of_the_tests_and_of_the_checks():
+    lines = set((ROOT / ".ci/run").read_text().splitlines())
+    assert {"bin/test --all", "bin/check --quick", "in_background 'bin/check --slow'"} <= lines
 
 
 def test_the_budget_goes_to_the_cheapest_cases():
