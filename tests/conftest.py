@@ -1,10 +1,10 @@
 """Global pytest configuration: logging, Hypothesis, collection, and scheduling on xdist workers.
 
-Every worker imports every test module, and pytest rewrites the assertions of each. Odd-numbered
-workers collect in reverse order, so on a fresh clone two workers each compile half of the modules
-and read the rest from the cache. One worker runs a whole file, so that module fixtures are set up
-once. All of tests/cli runs first and on one worker, because its tests share a cluster. The slowest
-files follow (see durations.py), so that the run does not end on a single busy worker.
+Every worker imports every test module, and pytest rewrites the assertions of each. Each worker
+collects in its own order, so on a fresh clone it compiles only its share of the modules and reads
+the rest from the cache. One worker runs a whole file, so that module fixtures are set up once. All
+of tests/cli runs first and on one worker, because its tests share a cluster. The slowest files
+follow (see durations.py), so that the run does not end on a single busy worker.
 
 Tests that belong to a long suite (see suites.py) get the marker `long` here. `bin/test` skips them.
 Integration tests are skipped where this process lacks the privileges that they need.
@@ -15,6 +15,7 @@ from __future__ import annotations
 import gc
 import math
 import os
+import random
 import signal
 import sys
 from collections.abc import Generator
@@ -132,10 +133,16 @@ def pytest_sessionstart(session: pytest.Session) -> None:
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """When running integration tests, skip importing the files that have none."""
-    if not _is_integration_run(config) or collection_path.suffix != ".py":
+    """Skip importing the files in which the marker expressions of `bin/test` select no test."""
+    markers = config.option.markexpr
+    if not markers.endswith(" and not long") or not collection_path.match("test_*.py"):
         return None
-    return None if _has_integration_tests(collection_path) else True
+    if suites_of(str(collection_path.relative_to(ROOT))):
+        return True
+    if _is_integration_run(config):
+        return not _has_integration_tests(collection_path) or None
+    is_unit_run = markers.startswith("not integration")
+    return (is_unit_run and durations.has_only_integration_tests(collection_path)) or None
 
 
 def _has_integration_tests(file: Path) -> bool:
@@ -159,9 +166,9 @@ def pytest_make_collect_report(
     collector: pytest.Collector,
 ) -> Generator[None, pytest.CollectReport, pytest.CollectReport]:
     report = yield
-    if _is_second(collector.config) and isinstance(collector, pytest.Directory):
-        # Odd-numbered workers collect in reverse order.
-        report.result = list(reversed(report.result or []))
+    worker = getattr(collector.config, "workerinput", None)
+    if worker and isinstance(collector, pytest.Directory):
+        random.Random(worker["workerid"]).shuffle(report.result)
     return report
 
 
@@ -209,9 +216,3 @@ def _skip_without_privileges(items: list[pytest.Item]) -> None:
                 or item.name == NEEDS_PTRACE
             ):
                 item.add_marker(pytest.mark.skip(reason=f"needs {lacking}"))
-
-
-def _is_second(config: pytest.Config) -> bool:
-    """Return whether this is an odd-numbered xdist worker."""
-    number = getattr(config, "workerinput", {}).get("workerid", "gw0").removeprefix("gw")
-    return int(number) % 2 == 1

@@ -96,9 +96,12 @@ def unmeasured(root: Path) -> list[str]:
 def _can_be_fast(root: Path, path: str) -> bool:
     if path.startswith("tests/tidy/") or suites_of(path):
         return False
-    source = (root / path).read_text()
-    only_integration = re.search(r"(?m)^pytestmark = \[?\s*pytest.mark.integration", source)
-    return path in DAILY_PATH or not only_integration
+    return path in DAILY_PATH or not has_only_integration_tests(root / path)
+
+
+def has_only_integration_tests(file: Path) -> bool:
+    """Return whether a file marks all of its tests as integration tests, without importing it."""
+    return bool(re.search(r"(?m)^pytestmark = \[?\s*pytest.mark.integration", file.read_text()))
 
 
 def count_functions(file: Path) -> int:
