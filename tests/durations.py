@@ -22,7 +22,7 @@ from tests.suites import suites_of
 
 TABLE = "tests/durations.tsv"
 UNIT_BUDGET_S = 360
-"""The sum of the durations of the fast unit tests, which two workers share."""
+"""The sum of the durations of the fast unit tests, which the workers share."""
 DAILY_PATH = (
     "tests/integration/cluster/test_daily_path.py",
     "tests/integration/cluster/test_readme.py",
@@ -96,9 +96,12 @@ def unmeasured(root: Path) -> list[str]:
 def _can_be_fast(root: Path, path: str) -> bool:
     if path.startswith("tests/tidy/") or suites_of(path):
         return False
-    source = (root / path).read_text()
-    only_integration = re.search(r"(?m)^pytestmark = \[?\s*pytest.mark.integration", source)
-    return path in DAILY_PATH or not only_integration
+    return path in DAILY_PATH or not has_only_integration_tests(root / path)
+
+
+def has_only_integration_tests(file: Path) -> bool:
+    """Return whether a file marks all of its tests as integration tests, without importing it."""
+    return bool(re.search(r"(?m)^pytestmark = \[?\s*pytest.mark.integration", file.read_text()))
 
 
 def count_functions(file: Path) -> int:

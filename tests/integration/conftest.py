@@ -6,15 +6,16 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.machines.light.clusters import Cluster, cluster
+from tests.support.cluster import Cluster, started_cluster
+
+pytest.register_assert_rewrite("tests.integration.node.cri_suite")
 
 _KINDS = "hpa,deployments,pods,services,configmaps,secrets,roles,rolebindings"
 
 
 @pytest.fixture(scope="session")
 def _started_cluster() -> Iterator[Cluster]:
-    with cluster() as lab:
-        lab.holdfast("up", "--detach")
+    with started_cluster() as lab:
         yield lab
 
 

@@ -11,8 +11,8 @@ from pathlib import Path
 
 from holdfast.api import storage_files
 from holdfast.api.features.storagepool import pools
-from tests.integration.lifecycle.clusters import FIRST
 from tests.storage_faults.lab import DISK_SIZE, POD, StorageLab
+from tests.support.installed_cluster import FIRST
 
 NODE_DIR = "/var/lib/holdfast/node"
 HARMLESS_S = 59.0
@@ -165,7 +165,7 @@ def fill(lab: StorageLab, _: random.Random, *, add_disks: bool) -> str:
 
     with lab.undisturbed():
         lab.holdfast("storage", "reserve", str(reserve))
-        lab.holdfast("apply", "-f", "-", stdin=filler)
+        lab.apply(filler)
         lab.wait(is_blocked, "a full pool")
         began_at = time.monotonic()
         if add_disks:

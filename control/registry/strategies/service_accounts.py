@@ -8,14 +8,12 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from holdfast.api import release
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.pods import mirrors
 from holdfast.api.objects.pods.defaults import SERVICE_ACCOUNT
 from holdfast.api.objects.storage import tokens
 from holdfast.control.cache.indexes import MISSING_FEATURE
 from holdfast.control.registry.drafts import RegistryView, RequestContext
-from holdfast.control.store import formats
 
 
 def apply_account(pod: core.Pod, namespace: str, view: RegistryView) -> core.Pod:
@@ -51,17 +49,13 @@ def apply_account(pod: core.Pod, namespace: str, view: RegistryView) -> core.Pod
 def needs_token_volume(context: RequestContext) -> bool:
     """Return whether new pods get the token volume in their spec.
 
-    True only if every node agent supports the volume, because agents of the first release (0.1.0)
-    reject pods that have it. Pods from built-in controllers get the volume only when they are about
-    to go through mutating admission. A pod without the volume still gets a token unless it opts
-    out, because its node mounts the token files anyway.
+    True only if every node declares the volume. Pods from built-in controllers get it only when
+    they are about to go through mutating admission. A pod without the volume still gets a token
+    unless it opts out, because its node mounts the token files anyway.
     """
     if context.caller.is_controller and not context.for_mutation:
         return False
     view = context.view
-    # In the first storage format, a node may still be downgraded to the first release.
-    if formats.in_view(view) == release.FIRST:
-        return False
     return bool(view.count("nodes")) and not view.by_index("nodes", MISSING_FEATURE, tokens.FEATURE)
 
 

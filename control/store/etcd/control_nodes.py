@@ -3,10 +3,8 @@
 Each control node adds itself by compare-and-swap before it follows or leads, so no leader is
 needed. The list prevents two nodes with the same name, or with different CAs, from using one store.
 
-The list also records each node's Holdfast release and the cluster's storage format. Holdfast's
-first release knows neither field. When a node of that release writes the list, it drops the other
-nodes' releases, and those nodes register them again. Once the cluster moves to a newer format, the
-list records that format, and a node of the first release refuses to start when it reads the list.
+The list also records each node's Holdfast release and the cluster's storage format. A release
+that does not support that format refuses to start when it reads the list.
 """
 
 from __future__ import annotations
@@ -176,7 +174,7 @@ class ControlNodeRegistration:
         return await self._write(control, node_release)
 
     def check(self) -> None:
-        """Schedule an update if a change of the list or the cluster's format requires one.
+        """Schedule an update if the list has an older format than the cluster.
 
         Raises FatalStoreError if this release does not support the format.
         """
@@ -188,7 +186,7 @@ class ControlNodeRegistration:
         formats.check("the cluster", cluster_format)
         if own_record is None or all(control.id != own_record.id for control in controls.known):
             return
-        if own_record.id not in dict(controls.releases) or controls.format < cluster_format:
+        if controls.format < cluster_format:
             self._outdated.set()
 
     async def run(self) -> None:

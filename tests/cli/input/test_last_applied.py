@@ -23,8 +23,9 @@ from holdfast.api.objects.labels import LAST_APPLIED
 from holdfast.cli.input import last_applied
 from holdfast.cli.input.manifests import ObjectManifest
 from tests.api.objects.allocation_kinds import ALLOCATION_OBJECTS
-from tests.certificates import certificate_request
-from tests.control.rpc.server import Site, site
+from tests.support.certificates import certificate_request
+from tests.support.objects import decoded
+from tests.support.rpc_server import Site, site
 
 Tree = dict[str, Any]
 
@@ -311,8 +312,7 @@ def _empty_value_choices(tree: Tree, descriptor: Any) -> Iterator[tuple[Tree, st
 
 
 def _manifest(kind: kinds.Kind, tree: Tree) -> ObjectManifest:
-    message, causes = codec.from_json(kind.message, tree)
-    assert not causes, causes
+    message = decoded(kind.message, tree)
     return ObjectManifest(kind, message, tree, "test.yaml:1")
 
 

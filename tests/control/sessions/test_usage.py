@@ -15,8 +15,8 @@ from holdfast.api import grpc_status as errors
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import sessions_pb2, usage_pb2, usage_pb2_grpc
-from tests.async_waiting import until
 from tests.control.sessions.conftest import Control, hello
+from tests.support.async_waiting import until
 
 
 def _usage_report(uid: str) -> sessions_pb2.NodeMessage:
@@ -71,7 +71,7 @@ async def test_usage_lasts_as_long_as_the_session_and_covers_only_own_pods(
         await call.write(hello("n1"))
         await call.read()
         [node1, node2] = await _list(admin, "nodes")
-        assert node1.unknown == 'node "n1" has not reported its usage (0.1.0 agents never do)'
+        assert node1.unknown == 'node "n1" has not reported its usage yet'
         assert node2.unknown == 'node "n2" is not connected'
         report = _usage_report(own_uid)
         report.usage.pods.add(uid=foreign_uid).amounts.cpu_micros = 1  # another node's pod

@@ -19,8 +19,9 @@ from holdfast.control.features.gateway.traffic.histograms import (
 from holdfast.control.sessions.metric_subscriptions import MetricSubscriptions
 from holdfast.node.stats.exposition import parse_buckets
 from holdfast.node.stats.histograms import HistogramAccumulator, HistogramQuery
-from tests.control.controllers.world import World, pod
-from tests.node.stats.test_subscriptions import Agent, machine, page, server
+from tests.node.stats.subscriptions import Agent, machine, page, server
+from tests.support.objects import pod
+from tests.support.world import World
 
 QUERY = HistogramQuery("seconds", "path!=health", "code=500")
 KEY = ReconcileKey("default", "web")
@@ -150,7 +151,7 @@ async def test_problems_are_explained_and_announced() -> None:
     assert not cluster.problem()
     cluster.world.now += STARTUP_S + 1
     cluster.receive(Followed())
-    assert 'pod "a": the agent of node "n1" does not support' in cluster.problem()
+    assert 'pod "a": it has not been scraped yet' in cluster.problem()
     changes = [len(list(cluster.collector.take_changes(cluster.world.now))) for _ in range(2)]
     assert changes == [1, 0]
     cluster.scrape("a", text(1))

@@ -19,13 +19,11 @@ from holdfast.control.store.commands import ANY, Commit, Key, StoreWrite
 from tests.features.network.world import PUBLIC, NetworkWorld, two_nodes
 
 
-async def test_an_upgraded_cluster_gets_none_when_its_format_rises(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(release, "KNOWN", formats.LIFECYCLE)
+async def test_an_upgraded_cluster_gets_none_when_its_format_rises() -> None:
     world = await two_nodes()
-    assert world.cache.get(*KEY) is None
-    await world.registry.raise_format(formats.ANY_NETWORK)
+    for key in (Key(*KEY), formats.KEY):  # as in a store of the first format
+        await world.engine.commit(Commit(b"", [StoreWrite(key, None, ANY)]))
+    await world.registry.raise_format(release.OLDEST_FORMAT)
     await create_network(world.registry, world.cache)
     await world.join("c", PUBLIC)
     await world.configure(encryption="")
@@ -81,11 +79,10 @@ async def test_nothing_is_enforced_while_all_nodes_are_down() -> None:
     assert await world.follow() == ["11"] * 3
 
 
-async def test_force_passes_an_old_agent_once() -> None:
+async def test_force_passes_a_silent_proxy_once() -> None:
     world = await two_nodes()
-    await world.post_status("b", is_outdated=True)
     await world.configure(encryption="WireGuard", force=True)
-    assert "node b runs a release that cannot encrypt" in world.network.status.waitingFor
+    assert "node b has not reported" in world.network.status.waitingFor[-1]
     assert await world.follow("a", seconds=10) == ["11", "22", "33"]
     assert (world.network.status.phase, world.network.spec.force) == ("Encrypted", False)
 

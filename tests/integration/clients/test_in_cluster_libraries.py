@@ -14,9 +14,9 @@ from pathlib import Path
 import pytest
 
 from tests.clients import kubectl
-from tests.machines.light.clusters import Cluster
 from tests.machines.namespaces import ROOT
-from tests.waiting import until
+from tests.support.cluster import Cluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 PROGRAMS = ROOT / "tests/clients/programs"
@@ -60,8 +60,8 @@ def _pod() -> str:
 
 @pytest.fixture(scope="module")
 def local_cluster(one_node: Cluster) -> Cluster:
-    one_node.holdfast("apply", "-f", "-", stdin=BINDING)
-    one_node.holdfast("apply", "-f", "-", stdin=_pod())
+    one_node.apply(BINDING)
+    one_node.apply(_pod())
     one_node.holdfast("wait", "pod/inside", "--for=condition=Ready", "--timeout=90s")
     return one_node
 

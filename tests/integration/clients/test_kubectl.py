@@ -17,8 +17,8 @@ from typing import NamedTuple
 import pytest
 
 from tests.clients import kubectl
-from tests.machines.light.clusters import Cluster, cluster
-from tests.waiting import until
+from tests.support.cluster import Cluster, started_cluster
+from tests.support.waiting import until
 
 HERE = Path(__file__).parent
 MANIFESTS = HERE / "manifests"
@@ -55,8 +55,7 @@ SECTIONS = _parse_sections()
 
 @pytest.fixture(scope="module")
 def local_cluster() -> Iterator[Cluster]:
-    with cluster() as lab:
-        lab.holdfast("up", "--detach")
+    with started_cluster() as lab:
         yield lab
 
 

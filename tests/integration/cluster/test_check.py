@@ -22,8 +22,8 @@ import pytest
 
 from holdfast.api import kubeconfig
 from holdfast.control.access.ca import CertificateLifetimes, open_ca
-from tests.machines.light.clusters import HOLDFAST, Cluster, cluster
-from tests.waiting import UNTIL_S, until
+from tests.support.cluster import HOLDFAST, Cluster, started_cluster
+from tests.support.waiting import UNTIL_S, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
 
@@ -32,8 +32,7 @@ DAY_S = 86400.0
 
 @pytest.fixture(scope="module")
 def local_cluster() -> Iterator[Cluster]:
-    with cluster() as lab:
-        lab.holdfast("up", "--detach")
+    with started_cluster() as lab:
         yield lab
 
 

@@ -18,7 +18,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.cluster.test_control_nodes import (
+from tests.machines.light.programs import Program
+from tests.support.cluster import Cluster, cluster
+from tests.support.control_nodes import (
     HOLLOW,
     WEB,
     leader,
@@ -28,10 +30,8 @@ from tests.integration.cluster.test_control_nodes import (
     signal_during_writes,
     untouched,
 )
-from tests.integration.store.etcd_servers import EtcdServers
-from tests.machines.light.clusters import Cluster, cluster
-from tests.machines.light.programs import Program
-from tests.waiting import until
+from tests.support.etcd_servers import EtcdServers
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 
@@ -59,7 +59,7 @@ def local_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]
     with cluster() as new_cluster, etcd(new_cluster, tmp_path_factory.mktemp("etcd")) as store:
         output = new_cluster.holdfast("up", "--detach", "--control", "3", "--store", store, *HOLLOW)
         assert "control-1 runs" in output
-        new_cluster.holdfast("apply", "-f", "-", stdin=WEB)
+        new_cluster.apply(WEB)
         new_cluster.holdfast("rollout", "status", "deployment/web", "--timeout=60s")
         yield new_cluster
 

@@ -15,9 +15,9 @@ from pathlib import Path
 import pytest
 
 from holdfast.runtime.images.archive import ImageConfig, LayerEntry, build
-from tests.machines.light.clusters import HOLDFAST, Cluster
 from tests.machines.namespaces import ROOT
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST, Cluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
 BASH = "localhost/bash:1"
@@ -75,7 +75,7 @@ def local_cluster(one_node: Cluster, tmp_path_factory: pytest.TempPathFactory) -
     archive.write_bytes(bash_image())
     socket = next(one_node.data_dir.glob("nodes/*/containerd/containerd.sock"))
     one_node.run("ctr", "-a", str(socket), "-n", "k8s.io", "images", "import", str(archive))
-    one_node.holdfast("apply", "-f", "-", stdin=POD)
+    one_node.apply(POD)
     one_node.holdfast("wait", "pod/one", "--for=condition=Ready", "--timeout=90s")
     return one_node
 

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
-import json
 import logging
 import os
 import random
@@ -19,8 +18,8 @@ from pathlib import Path
 import psutil
 import pytest
 
-from tests.machines.light.clusters import HOLDFAST, Cluster, cluster, node_address
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST, Cluster, cluster, node_address
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 
@@ -93,7 +92,7 @@ def is_restored(lab: Cluster, command: tuple[str, ...]) -> bool:
 
 
 def phases(lab: Cluster) -> dict[str, str]:
-    backups = json.loads(lab.holdfast("get", "backups", "-o", "json"))["items"]
+    backups = lab.items("backups")
     return {backup["metadata"]["name"]: backup["status"]["phase"] for backup in backups}
 
 

@@ -20,10 +20,10 @@ from holdfast.control.access.ca import open_ca
 from holdfast.control.features.federation.federation_tokens import MemberTokenSource, signing_key
 from holdfast.control.features.federation.links import endpoint_of
 from tests.cli.federated import FederatedClusters, federated_clusters
-from tests.cli.harness import Cluster
-from tests.clients.test_http import Http
-from tests.clients.test_metrics import scrape, total
-from tests.waiting import until
+from tests.support.hollow_cluster import HollowCluster
+from tests.support.https import Http, scrape, total
+from tests.support.objects import deployment_manifest, documents, ingress_manifest, manifest
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
@@ -34,41 +34,18 @@ apiVersion: v1
 kind: Namespace
 metadata: {name: NAME-templates, labels: {holdfast.dev/templates-for: NAME}}
 """
-SHOP = """
-apiVersion: apps/v1
-kind: Deployment
-metadata: {name: web}
-spec:
-  replicas: 6
-  selector: {matchLabels: {app: web}}
-  template:
-    metadata: {labels: {app: web}}
-    spec: {containers: [{name: web, image: "web:1"}]}
----
-apiVersion: v1
-kind: Service
-metadata: {name: web}
-spec: {type: NodePort, selector: {app: web}, ports: [{port: 80, nodePort: 30080}]}
----
-apiVersion: networking.k8s.io/v1
-kind: Ingress
-metadata: {name: web}
-spec:
-  rules:
-  - host: shop.example.com
-    http:
-      paths: [{path: /, pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}]
----
-apiVersion: v1
-kind: Secret
-metadata: {name: database}
-stringData: {password: correct-horse-battery}
----
-apiVersion: holdfast.dev/v1
-kind: Placement
-metadata: {name: shop}
-spec: {}
-"""
+NODE_PORT = {
+    "type": "NodePort",
+    "selector": {"app": "web"},
+    "ports": [{"port": 80, "nodePort": 30080}],
+}
+SHOP = documents(
+    deployment_manifest("web", {"containers": [{"name": "web", "image": "web:1"}]}, replicas=6),
+    manifest("v1", "Service", "web", spec=NODE_PORT),
+    ingress_manifest("web", "shop.example.com"),
+    manifest("v1", "Secret", "database", stringData={"password": "correct-horse-battery"}),
+    manifest("holdfast.dev/v1", "Placement", "shop", spec={}),
+)
 
 
 @pytest.fixture
@@ -77,7 +54,7 @@ def clusters(tmp_path: Path) -> Iterator[FederatedClusters]:
         yield running
 
 
-def _wait_for_web(member: Cluster, path: str, value: str, namespace: str = "shop") -> None:
+def _wait_for_web(member: HollowCluster, path: str, value: str, namespace: str = "shop") -> None:
     get = ("get", "deployment", "web", "-n", namespace, "--ignore-not-found")
     until(
         lambda: member.run(*get, "-o", f"jsonpath={{{path}}}") == value, f"{path}={value}", WAIT_S
@@ -134,7 +111,7 @@ def test_rollout_failover_and_takeover(clusters: FederatedClusters, tmp_path: Pa
 def test_a_member_reads_only_the_records_that_are_for_it(
     clusters: FederatedClusters, tmp_path: Path
 ) -> None:
-    async def read_as_us(eu: Cluster) -> None:
+    async def read_as_us(eu: HollowCluster) -> None:
         async with Client.connect(kubeconfig.load((eu.kubeconfig,))) as admin:
             local = await admin.get(federation.RESOURCE, "eu")
             source = MemberTokenSource(

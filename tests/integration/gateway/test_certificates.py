@@ -24,11 +24,11 @@ from cryptography import x509
 from holdfast.api.features.gateway.gateway import GROUP, ISSUER_ANNOTATION
 from holdfast.control.features.gateway.certificates.issuers import SETTINGS_NAME
 from tests.features.gateway.controllers.gateway_api.cluster import listener, terminating
-from tests.features.gateway.controllers.ingress.cluster import Tree, ingress, secret
 from tests.integration.certificates.servers import PEBBLE_ENVIRONMENT, configure_pebble
 from tests.machines.light import traffic
-from tests.machines.light.clusters import Cluster, cluster, node_address
-from tests.waiting import until
+from tests.support.cluster import Cluster, cluster, node_address
+from tests.support.ingress_world import Tree, ingress, secret
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 
@@ -83,7 +83,7 @@ class CertificateLab:
 
     def apply(self, api_version: str, kind: str, tree: Tree) -> None:
         document = json.dumps({"apiVersion": api_version, "kind": kind} | tree)
-        self.cluster.holdfast("apply", "-f", "-", stdin=document)
+        self.cluster.apply(document)
 
     def apply_ingress(self, name: str, issuer: str) -> None:
         tls = [{"hosts": [f"{name}.test"], "secretName": name}]
@@ -91,7 +91,7 @@ class CertificateLab:
         self.apply("networking.k8s.io/v1", "Ingress", tree)
 
     def events(self, name: str, reason: str) -> list[str]:
-        items = json.loads(self.cluster.holdfast("get", "events", "-A", "-o", "json"))["items"]
+        items = self.cluster.items("events", "-A")
         return [
             item["message"]
             for item in items

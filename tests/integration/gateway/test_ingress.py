@@ -21,7 +21,10 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.features.gateway.controllers.ingress.cluster import (
+from tests.machines.light import traffic
+from tests.machines.namespaces import ROOT
+from tests.support.cluster import Cluster, cluster, node_address
+from tests.support.ingress_world import (
     Tree,
     backend,
     ingress,
@@ -30,10 +33,7 @@ from tests.features.gateway.controllers.ingress.cluster import (
     path,
     secret,
 )
-from tests.machines.light import traffic
-from tests.machines.light.clusters import Cluster, cluster, node_address
-from tests.machines.namespaces import ROOT
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
@@ -165,11 +165,11 @@ class IngressLab:
     def apply(self, api_version: str, kind: str, *trees: Tree) -> None:
         """Create objects."""
         documents = [json.dumps({"apiVersion": api_version, "kind": kind} | tree) for tree in trees]
-        self.cluster.holdfast("apply", "-f", "-", stdin="\n---\n".join(documents))
+        self.cluster.apply(*documents)
 
     def status(self, *arguments: str) -> list[Tree]:
         """Return the entries in an Ingress's status."""
-        tree = json.loads(self.cluster.holdfast("get", "ingress", *arguments, "-o", "json"))
+        tree = self.cluster.get("ingress", *arguments)
         return list(tree.get("status", {}).get("loadBalancer", {}).get("ingress", []))
 
 

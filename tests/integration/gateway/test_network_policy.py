@@ -6,12 +6,12 @@ import json
 
 import pytest
 
-from tests.machines.light.clusters import Cluster, cluster
-from tests.waiting import until
+from tests.integration.gateway.applications import POLICY, WAIT_S
+from tests.support.cluster import Cluster, started_cluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
-WAIT_S = 120
 NODE_PORT = 30080
 APPLICATION = """
 apiVersion: v1
@@ -35,14 +35,6 @@ kind: Ingress
 metadata: {name: web}
 spec: {defaultBackend: {service: {name: web, port: {number: 8080}}}}
 """
-POLICY = """---
-apiVersion: networking.k8s.io/v1
-kind: NetworkPolicy
-metadata: {name: web}
-spec:
-  podSelector: {}
-  ingress: [{from: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: %s}}}]}]
-"""
 
 
 def status(lab: Cluster, address: str, port: int) -> str:
@@ -51,9 +43,8 @@ def status(lab: Cluster, address: str, port: int) -> str:
 
 
 def test_every_gateway_gets_the_same_answer() -> None:
-    with cluster() as lab:
-        lab.holdfast("up", "--detach", "--nodes", "2")
-        lab.holdfast("apply", "-f", "-", stdin=APPLICATION + POLICY % "ingress-nginx")
+    with started_cluster("--nodes", "2") as lab:
+        lab.apply(APPLICATION + POLICY % "ingress-nginx")
         lab.holdfast("wait", "--for=condition=Ready", "pod/web", f"--timeout={WAIT_S}s")
         path = 'jsonpath={.items[*].status.addresses[?(@.type=="InternalIP")].address}'
         near, far = lab.holdfast("get", "nodes", "-o", path).split()
@@ -66,8 +57,8 @@ def test_every_gateway_gets_the_same_answer() -> None:
         both_answer("200")
         assert status(lab, far, NODE_PORT) == "000", "the node port must stay closed"
         lab.holdfast("label", "node", "node-2", "holdfast.dev/tunnel=always")
-        lab.holdfast("apply", "-f", "-", stdin=POLICY % "monitoring")
+        lab.apply(POLICY % "monitoring")
         both_answer("503")
-        lab.holdfast("apply", "-f", "-", stdin=POLICY % "kube-system")
+        lab.apply(POLICY % "kube-system")
         both_answer("200")
         assert status(lab, far, NODE_PORT) == "000", "also through the tunnel"

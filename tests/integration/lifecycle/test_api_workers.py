@@ -16,10 +16,10 @@ import pytest
 
 from holdfast.api import package_files, release
 from holdfast.api.identity import Identity
-from tests.integration.lifecycle.clusters import FIRST, WAIT_S, InstalledCluster
 from tests.integration.workers.nodes import MAPS, ControlProcess, binding, named
 from tests.machines import packages, sets
-from tests.waiting import until
+from tests.support.installed_cluster import FIRST, WAIT_S, InstalledCluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
 
@@ -148,7 +148,7 @@ def test_workers_serve_inside_the_units_sandbox(
         assert " / overlay ro," in proc(worker, "mounts")
         assert int(proc(worker, "oom_score_adj")) > int(proc(control.process, "oom_score_adj"))
 
-    single.holdfast("apply", "-f", "-", stdin=WIDGETS)
+    single.apply(WIDGETS)
     for number, rest in enumerate(control.on_each_worker()):
         # CEL and its regular expressions are loaded on first use, and so under the unit's filters.
         widget = named(f"w{number}", apiVersion="example.com/v1", kind="Widget")

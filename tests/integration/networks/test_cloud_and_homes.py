@@ -12,12 +12,12 @@ import pytest
 
 from holdfast.api import kubeconfig
 from holdfast.api.tls import credentials
-from tests.features.gateway.controllers.ingress.cluster import backend, ingress, path
 from tests.integration.networks import workloads
-from tests.machines.light.clusters import HOLDFAST
 from tests.machines.networks import nat, topologies
 from tests.machines.networks.clusters import NetworkCluster
-from tests.waiting import eventually, until
+from tests.support.cluster import HOLDFAST
+from tests.support.ingress_world import backend, ingress, path
+from tests.support.waiting import eventually, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 
@@ -72,7 +72,7 @@ def test_pods_reach_the_gateway_at_its_public_address(cluster: NetworkCluster) -
         {"apiVersion": "networking.k8s.io/v1", "kind": "Ingress"},
         cluster.server.public_address,
     )
-    workloads.apply(cluster, kind | ingress("web", path("/", "Prefix", backend("web-2")), host=""))
+    cluster.apply(kind | ingress("web", path("/", "Prefix", backend("web-2")), host=""))
     cluster.start_gateway()
     workloads.wait_for_output(cluster, "get ingress web", public)
     for pod in ("web-1", "web-3"):

@@ -9,13 +9,11 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.features.gateway.controllers.ingress.cluster import key_pair
 from tests.integration.networks import endpoint, flows
 from tests.integration.networks.workloads import (
     NODE_PORT_BASE,
     POLL_S,
     SECURE_HOST,
-    apply,
     pod_ip,
     serving_cluster,
     wait_for_answers,
@@ -25,7 +23,8 @@ from tests.integration.upgrades.database import cluster_ip
 from tests.machines.light import journals
 from tests.machines.networks import nat, topologies
 from tests.machines.networks.clusters import NetworkCluster
-from tests.waiting import eventually, until
+from tests.support.ingress_world import key_pair
+from tests.support.waiting import eventually, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 
@@ -69,7 +68,7 @@ class OnEveryNetwork:
         spec = {"podSelector": {"matchLabels": {"app": "web-3"}}, "ingress": [{"from": [admitted]}]}
         kind = {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy"}
         targets = ("web-3", f"{pod_ip(cluster, 'web-3')}:{endpoint.PORT}")
-        apply(cluster, {**kind, "metadata": {"name": "web-3"}, "spec": spec})
+        cluster.apply({**kind, "metadata": {"name": "web-3"}, "spec": spec})
         try:
             wait_for_answers(cluster, "web-1", dict.fromkeys(targets, "failed"))
             wait_for_answers(cluster, "web-2", dict.fromkeys(targets, "web-3"))

@@ -13,9 +13,16 @@ import pytest
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
-from tests.collector import FakeCollector, attributes
-from tests.machines.light.clusters import HOLDFAST, Cluster, cluster, node_address
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST, Cluster, cluster, node_address
+from tests.support.collector import FakeCollector, attributes
+from tests.support.objects import (
+    DEMO_PROBE,
+    demo_pod_spec,
+    deployment_manifest,
+    documents,
+    manifest,
+)
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
@@ -40,28 +47,11 @@ printf 'HTTP/1.1 200 OK\r\nContent-Length: %s\r\nConnection: close\r\n\r\n%s' "$
 """
 """Responds with the request's traceparent."""
 SERVE = 'echo "$0" >/tmp/respond; chmod +x /tmp/respond; exec nc -ll -p 8080 -e /tmp/respond'
-WEB = f"""
-apiVersion: v1
-kind: Service
-metadata: {{name: web}}
-spec: {{selector: {{app: web}}, ports: [{{port: 8080}}]}}
----
-apiVersion: apps/v1
-kind: Deployment
-metadata: {{name: web}}
-spec:
-  replicas: 2
-  selector: {{matchLabels: {{app: web}}}}
-  template:
-    metadata: {{labels: {{app: web}}}}
-    spec:
-      terminationGracePeriodSeconds: 0
-      containers:
-      - name: web
-        image: localhost/holdfast-demo:1
-        command: {json.dumps(["sh", "-c", SERVE, RESPOND])}
-        readinessProbe: {{tcpSocket: {{port: 8080}}, periodSeconds: 1}}
-"""
+WEB_POD = demo_pod_spec("web", command=["sh", "-c", SERVE, RESPOND], readinessProbe=DEMO_PROBE)
+WEB = documents(
+    manifest("v1", "Service", "web", spec={"selector": {"app": "web"}, "ports": [{"port": 8080}]}),
+    deployment_manifest("web", WEB_POD | {"terminationGracePeriodSeconds": 0}, replicas=2),
+)
 INGRESS = """
 apiVersion: networking.k8s.io/v1
 kind: Ingress
@@ -208,7 +198,7 @@ def test_the_gateway_makes_the_span_between_caller_and_backend(lab: TraceLab) ->
     local = lab.cluster
     pool = f"holdfast.dev/load-balancer-pool={ADDRESS}/32"
     local.holdfast("annotate", "namespace", "kube-system", pool, "--overwrite")
-    local.holdfast("apply", "-f", "-", stdin=INGRESS)
+    local.apply(INGRESS)
     caller = new_traceparent()
     span = gateway_span(lab, {"traceparent": caller})
     assert [span.trace_id.hex(), span.parent_span_id.hex()] == caller.split("-")[1:3]

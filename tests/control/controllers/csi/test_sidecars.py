@@ -15,15 +15,11 @@ import pytest
 
 from holdfast.api.objects.storage import claims, csi
 from holdfast.control.registry import Intent, IntentVerb
-from tests.control.controllers.csi.fake_driver import NAME, FakeCsiDriver
-from tests.control.controllers.csi.test_volumes import prepared, settle_storage, start_controllers
-from tests.control.controllers.persistentvolume.storage import (
-    claim,
-    mounting,
-    storage_class,
-    volume,
-)
-from tests.control.controllers.world import World, pod
+from tests.control.controllers.csi.storage_world import prepared, settle_storage, start_controllers
+from tests.support.fake_csi_driver import NAME, FakeCsiDriver
+from tests.support.objects import named, pod, workload_spec
+from tests.support.volumes import claim, mounting, storage_class, volume
+from tests.support.world import World
 
 CLAIMS, VOLUMES, ATTACHMENTS = claims.CLAIMS, claims.VOLUMES, csi.ATTACHMENTS
 LEASES = "leases.coordination.k8s.io"
@@ -43,11 +39,7 @@ def workload(name: str, *containers: Any, namespace: str = "kube-system", path: 
     """Return a workload whose socket volume is the host path `path`, or else an emptyDir."""
     source = {"hostPath": {"path": path}} if path else {"emptyDir": {}}
     spec = {"containers": list(containers), "volumes": [{"name": "sockets", **source}]}
-    template = {"metadata": {"labels": {"app": name}}, "spec": spec}
-    return {
-        "metadata": {"name": name, "namespace": namespace},
-        "spec": {"selector": {"matchLabels": {"app": name}}, "template": template},
-    }
+    return named(name, namespace, **workload_spec(name, spec))
 
 
 def driver(image: str = "registry.test:5000/disks:v1", *args: str) -> Any:

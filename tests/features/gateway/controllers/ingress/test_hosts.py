@@ -11,8 +11,7 @@ from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.api.networking.v1.networking_pb2 import Ingress
 from holdfast.control.features.gateway.controllers.ingress.translation import may_use_host
 from holdfast.control.registry.intents import Intent, IntentVerb
-from tests.control.controllers.world import ADMIN
-from tests.features.gateway.controllers.ingress.cluster import (
+from tests.support.ingress_world import (
     HOST,
     NAMESPACES,
     IngressWorld,
@@ -23,6 +22,7 @@ from tests.features.gateway.controllers.ingress.cluster import (
     path,
     secret,
 )
+from tests.support.world import ADMIN
 
 
 @pytest.mark.parametrize(
