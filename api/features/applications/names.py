@@ -117,6 +117,11 @@ def anonymous_volume(project: str, service: str, path: str) -> str:
     return object_name(project, service, digest(path))
 
 
+def host_volume(path: str) -> str:
+    """Return the name of the volume that is a path of the node."""
+    return object_name("node", path.strip("/"), digest(path))
+
+
 def site_volume(site: str, path: str) -> str:
     """Return the name of a site's volume. Paths that would get the same name get a digest."""
     parts = path.strip("/").split("/")

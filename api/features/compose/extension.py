@@ -10,15 +10,14 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from holdfast.api.features.applications.descriptions import ISSUER as ISSUER
+from holdfast.api.features.applications.descriptions import NO_ISSUER as NO_ISSUER
+from holdfast.api.features.applications.validation import HOSTS_MAX
 from holdfast.api.features.compose.errors import invalid
 from holdfast.api.features.compose.schema import EXTENSION
 
 if TYPE_CHECKING:
     from holdfast.api.features.compose.projects import ComposeProject
-
-ISSUER, NO_ISSUER = "letsencrypt", "none"
-HOSTS_MAX = 100
-"""The most hosts, and the most redirects, of a service. It is the limit of one certificate."""
 
 
 class ServiceSettings(NamedTuple):

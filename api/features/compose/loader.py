@@ -14,6 +14,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol
 
+from holdfast.api.features.applications.validation import SERVICES_MAX
 from holdfast.api.features.compose import documents, projects, schema, variables
 from holdfast.api.features.compose.documents import ComposeDocument
 from holdfast.api.features.compose.errors import invalid, located
@@ -33,7 +34,6 @@ DEPTH_MAX = 16
 """The limit on a chain of `include` or `extends`."""
 FILES_MAX = 256
 """The limit on the Compose files that one project reads."""
-SERVICES_MAX = 500
 COPY_BYTES_MAX = 160 << 10
 """The limit on the files in one ConfigMap or Secret, which must fit its last-applied annotation."""
 _REMOTE = re.compile(r"\w+://|git@|github\.com/")
@@ -185,7 +185,9 @@ class _Loader:
             for document in self._parse(path):
                 with located(f"{path}: name"):
                     text = str(document.tree.get("name") or "")
-                    name = variables.Interpolator(environment, self._warn).text(text) or name
+                    name = (
+                        str(variables.FileInterpolator(environment, self._warn).tree(text)) or name
+                    )
         return name
 
     def model(self, paths: Sequence[str], scope: _Scope) -> dict[str, Any]:
@@ -225,7 +227,7 @@ class _Loader:
             self._count += 1
             if self._count > FILES_MAX:
                 raise invalid(path, f"the project has more than {FILES_MAX} files")
-            interpolator = variables.Interpolator(scope.environment, self._warn)
+            interpolator = variables.FileInterpolator(scope.environment, self._warn)
             with located(path):
                 tree = schema.canonical(interpolator.tree(document.tree))
             for value in interpolator.incomplete:

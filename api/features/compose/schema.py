@@ -21,6 +21,7 @@ from typing import Any
 from holdfast.api import cron
 from holdfast.api.features.compose import short_forms
 from holdfast.api.features.compose.errors import invalid
+from holdfast.api.features.compose.variables import InterpolatedText
 from holdfast.api.features.gateway import exposure
 
 EXTENSION = "x-holdfast"
@@ -193,8 +194,10 @@ _texts = _list(_text)
 def _assignments(value: Any, path: str) -> dict[str, str | None]:
     """Parse a mapping or a list of NAME=VALUE. A name without a value maps to None."""
     if isinstance(value, list):
-        parts = [entry.partition("=") for entry in _texts(value, path)]
-        value = {name: text if equals else None for name, equals, text in parts}
+        value = {
+            entry.partition("=")[0]: InterpolatedText.value_of(entry) if "=" in entry else None
+            for entry in _texts(value, path)
+        }
     if not isinstance(value, dict):
         raise invalid(path, "must be a mapping, or a list of NAME=VALUE")
     return {name: _or_null(_text)(item, f"{path}.{name}") for name, item in value.items()}
@@ -205,8 +208,11 @@ def _labels(value: Any, path: str) -> dict[str, str]:
 
 
 def _command(value: Any, path: str) -> Any:
-    parser = _scalar(short_forms.command) if isinstance(value, str) else _or_null(_texts)
-    return parser(value, path)
+    if not isinstance(value, str):
+        return _or_null(_texts)(value, path)
+    return _scalar(lambda text: InterpolatedText.split_words(text, short_forms.command))(
+        value, path
+    )
 
 
 def _health_test(value: Any, path: str) -> list[str]:
@@ -406,7 +412,8 @@ def _checked(check: Callable[[str], object]) -> Parser:
 def _release(value: Any, path: str) -> str:
     """Return one line, which an override file replaces. It would append to a list."""
     words = _command(value, path)
-    return shlex.join((isinstance(value, str) and short_forms.shell_command(value)) or words)
+    words = (isinstance(value, str) and short_forms.shell_command(value)) or words
+    return InterpolatedText.joined(words, shlex.join)
 
 
 _EXTENSION = _struct(

@@ -1,7 +1,7 @@
-"""Name the keys of a project that a conversion does not honor.
+"""Name the keys of a project that a description does not honor.
 
 The tables list what is honored, so a key that nobody thought of is reported, not dropped. Values
-that cannot be honored are reported by the module that converts their key.
+that cannot be honored are reported by the module that describes their key.
 
 A key is refused if ignoring it could lose data, open access or skip work without any sign.
 
@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from holdfast.api.features.compose import extension
-from holdfast.api.features.compose.context import ComposeConversion
+from holdfast.api.features.compose.reading import ProjectReading
 from holdfast.api.features.compose.variables import ValueDoubt
 from holdfast.api.outside_programs import PLAIN_OCI_RUNTIMES
 
@@ -123,27 +123,27 @@ _REFUSED = {
 }
 
 
-def report_ignored_keys(conversion: ComposeConversion, model: dict[str, Any]) -> None:
+def report_ignored_keys(reading: ProjectReading, model: dict[str, Any]) -> None:
     """Refuse, or warn about, each key of the model that has no effect."""
     for path, value in _ignored(model, _PROJECT, ""):
         setting = f"{path}={'' if isinstance(value, dict | list) else value}"
         if pattern := next((each for each in _REFUSED if re.fullmatch(each, setting)), None):
-            conversion.refuse(path, _REFUSED[pattern])
+            reading.refuse(path, _REFUSED[pattern])
             continue
         reason = _REASONS.get(path.rpartition(".")[2], "the cluster has no equivalent")
-        conversion.warn(path, f"ignored: {reason}")
+        reading.warn(path, f"ignored: {reason}")
 
 
-def report_remarks(conversion: ComposeConversion) -> None:
+def report_remarks(reading: ProjectReading) -> None:
     """Report the text that reading the files as Compose does has dropped or changed."""
-    project = conversion.project
+    project = reading.project
     for path, name in project.remarks.escaped_values:
-        conversion.refuse(path, f"the value of {name} {ValueDoubt.ESCAPED}")
+        reading.refuse(path, f"the value of {name} {ValueDoubt.ESCAPED}")
     for name, key in project.remarks.cut_commands:
-        if name in conversion.services:
+        if name in reading.services:
             # Docker cuts it too, but a task's command comes from a crontab, where a shell ran it.
             is_task = extension.settings_of(project.services[name]).schedule
-            report = conversion.refuse if is_task else conversion.warn
+            report = reading.refuse if is_task else reading.warn
             reason = "it ends at its first &&, ;, pipe or redirection; to run all, use sh -c '...'"
             report(f"services.{name}.{key}", reason)
 

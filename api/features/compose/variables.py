@@ -6,30 +6,27 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import io
+import itertools
 import re
 from collections import ChainMap
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from enum import StrEnum
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Self
 
 import orjson
 
 from holdfast.api import codec
+from holdfast.api.features.applications import templates
+from holdfast.api.features.applications.templates import Interpolator
+from holdfast.api.features.applications.templates import is_private as is_private
 from holdfast.api.features.compose.errors import invalid, located
 
-NESTING_MAX = 32
-EXPANDED_BYTES_MAX = 4 << 20
-"""The limit on the text that variables insert into one file."""
-
-_REFERENCE = re.compile(r"\$(?:(\$)|([A-Za-z_]\w*)|\{)", re.ASCII)
-_BRACED = re.compile(r"([A-Za-z_]\w*)(?:(:?)([-+?])(.*))?", re.ASCII | re.DOTALL)
-_BRACES = re.compile(r"[{}]")
+_MASK = re.compile("\0[0-9]+\0")
 _SKIPPED = re.compile(r"(?:\s+|#[^\n]*)*")
 _ASSIGNMENT = re.compile(r"(?:export[ \t]+)?([\w.\[\]-]+)[ \t\r]*(?:([=:])[ \t]*|\n|\Z)")
 _QUOTED = re.compile(r""""((?:[^"\\]|\\.)*)"|'((?:[^'\\]|\\.)*)'""", re.DOTALL)
 _ESCAPE = re.compile(r"\\(0[0-7]{3}|.)", re.DOTALL)
 _ESCAPES = dict(zip('abfnrtv"\\', '\a\b\f\n\r\t\v"\\', strict=True)) | {"$": "$$"}
-_PRIVATE = re.compile(r"(PASS|SECRET|TOKEN|KEY|_PW)(?!.*_FILE$)", re.IGNORECASE)
 
 
 class ValueDoubt(StrEnum):
@@ -60,25 +57,87 @@ class IncompleteValue(NamedTuple):
     variable: str
 
 
-def is_private(name: str) -> bool:
-    """Return whether a variable's name suggests that its value is a secret."""
-    return bool(_PRIVATE.search(name))
+class InterpolatedText(str):
+    """A value of a Compose file that had references, and remembers them."""
+
+    __slots__ = ("template", "values")
+    template: str | None
+    """What it came from, or None if it is an unknown part of a template's text."""
+    values: Mapping[str, str]
+    """What the references stood for."""
+
+    def __new__(cls, text: str, template: str | None, values: Mapping[str, str]) -> Self:
+        """Return the text."""
+        self = super().__new__(cls, text)
+        self.template, self.values = template, values
+        return self
+
+    def __deepcopy__(self, _memo: object) -> Self:
+        """Return the text itself, which never changes."""
+        return self
+
+    @classmethod
+    def joined(cls, words: Sequence[str], join: Callable[[Sequence[str]], str]) -> str:
+        """Join words, and their templates in the same way."""
+        interpolated = [word for word in words if isinstance(word, cls)]
+        if not interpolated:
+            return join(words)
+        parts = [w.template if isinstance(w, cls) else templates.literal(w) for w in words]
+        template = None if None in parts else join([part or "" for part in parts])
+        return cls(join(words), template, {k: v for w in interpolated for k, v in w.values.items()})
+
+    @classmethod
+    def split_words(cls, text: str, split: Callable[[str], list[str]]) -> list[str]:
+        """Split a text, and give each word its part of the template. Raises as `split` does.
+
+        A value can have spaces and quotes, so a part is only a guess, which its user must check.
+        """
+        words = split(text)
+        if not isinstance(text, cls):
+            return words
+        parts = _split_template(text.template or "", split)
+        if len(parts) == len(words):
+            words[:] = map(cls, words, parts, itertools.repeat(text.values))
+        else:
+            plain = set(parts)
+            words[:] = (w if templates.literal(w) in plain else cls(w, None, {}) for w in words)
+        return words
+
+    @classmethod
+    def value_of(cls, assignment: str) -> str:
+        """Return the part of NAME=VALUE after the equals sign."""
+        value = assignment.partition("=")[2]
+        if not isinstance(assignment, cls):
+            return value
+        return cls(value, (assignment.template or "").partition("=")[2], assignment.values)
 
 
-class Interpolator:
+def _split_template(template: str, split: Callable[[str], list[str]]) -> list[str]:
+    """Return the words of a template, in which each reference counts as a letter, or []."""
+    references: dict[str, str] = {}
+    masked, offset = [], 0
+    try:
+        for start, end in templates.references_in(template):
+            reference, mask = template[start:end], f"\0{len(references)}\0"
+            references[mask] = reference
+            masked += template[offset:start], "$" if reference == "$$" else mask
+            offset = end
+        words = split("".join(masked) + template[offset:])
+    except ValueError:
+        return []
+    return [_MASK.sub(lambda m: references.get(m[0], ""), templates.literal(w)) for w in words]
+
+
+class FileInterpolator:
     """Replaces `$NAME` and `${NAME...}` in the values of one file."""
 
-    def __init__(
-        self, variables: Mapping[str, str], warn: Callable[[str], None], *, is_secret: bool = False
-    ) -> None:
-        """With `is_secret`, no message quotes the text, in which "$" may be part of a password."""
-        self._is_secret = is_secret
+    def __init__(self, variables: Mapping[str, str], warn: Callable[[str], None]) -> None:
         self._variables = variables
-        self._warn = warn
-        self._expanded_bytes = 0
-        self._unset: list[str] = []
+        self._interpolator = templates.Interpolator(
+            variables, lambda name: warn(f'the variable "{name}" is not set, so it is empty')
+        )
         self.incomplete: list[IncompleteValue] = []
-        """What `tree` has found. A variable that has a default counts only if it `is_private`."""
+        """What `tree` has found. A variable that has a default counts only if it is private."""
 
     def tree(self, value: Any, path: str = "") -> Any:
         """Return a tree with all values interpolated. Raises ApiError that names the key."""
@@ -89,74 +148,16 @@ class Interpolator:
             return [self.tree(item, f"{path}[{index}]") for index, item in enumerate(value)]
         if not isinstance(value, str) or "$" not in value:
             return value
-        self._unset.clear()
+        unset = self._interpolator.unset
+        unset.clear()
         with located(path):
-            text = self.text(value)
-        if self._unset:
-            self.incomplete.append(IncompleteValue(path, text, max(self._unset, key=is_private)))
-        return text
-
-    def text(self, text: str, depth: int = 0) -> str:
-        """Return an interpolated text. Raises ValueError."""
-        if depth > NESTING_MAX:
-            raise ValueError(f"variables are nested more than {NESTING_MAX} deep")
-        parts, offset = [], 0
-        while match := _REFERENCE.search(text, offset):
-            parts.append(text[offset : match.start()])
-            offset = match.end()
-            if match[1] or match[2]:
-                parts.append(match[1] or self._value(match[2]))
-            else:
-                end = _closing_brace(text, offset)
-                parts.append(self._braced(text[offset:end], depth))
-                offset = end + 1
-            self._expanded_bytes += len(parts[-1])
-            if self._expanded_bytes > EXPANDED_BYTES_MAX:
-                raise ValueError(f"variables expand to more than {EXPANDED_BYTES_MAX >> 20} MiB")
-        return "".join(parts) + text[offset:]
-
-    def _value(self, name: str) -> str:
-        if name not in self._variables:
-            self._unset.append(name)
-            self._warn(
-                ValueDoubt.UNSET
-                if self._is_secret
-                else f'the variable "{name}" is not set, so it is empty'
-            )
-        return self._variables.get(name, "")
-
-    def _braced(self, body: str, depth: int) -> str:
-        match = _BRACED.fullmatch(body)
-        if match is None:
-            shown = "..." if self._is_secret else body[:40]
-            raise ValueError(f'"${{{shown}}}" is not a variable; write $$ for a dollar sign')
-        name, colon, operator, argument = match.groups()
-        if not operator:
-            return self._value(name)
-        if name not in self._variables and is_private(name):
-            self._unset.append(name)
-        is_set = bool(self._variables.get(name)) if colon else name in self._variables
-        if operator == "+":
-            return self.text(argument, depth + 1) if is_set else ""
-        if is_set:
-            return self._variables[name]
-        argument = self.text(argument, depth + 1)
-        if operator == "?":
-            detail = f": {argument}" if argument else ""
-            raise ValueError(f"the required variable {name} has no value{detail}")
-        return argument
-
-
-def _closing_brace(text: str, offset: int) -> int:
-    depth, last = 1, -1
-    for match in _BRACES.finditer(text, offset):
-        depth += 1 if match[0] == "{" else -1
-        last = match.start() if match[0] == "}" else last
-        if depth == 0:
-            break
-    if last < 0:
-        raise ValueError('"${" has no closing brace; write $$ for a dollar sign')
-    return last
+            text = self._interpolator.text(value)
+        if unset:
+            self.incomplete.append(IncompleteValue(path, text, max(unset, key=is_private)))
+        if not (used := templates.names_in(value)):
+            return text
+        known = {name: self._variables[name] for name in used if name in self._variables}
+        return InterpolatedText(text, value, known)
 
 
 def decode(data: bytes) -> str:

@@ -1,27 +1,42 @@
 """The compiler, which turns the description of an application into ordinary objects.
 
+The objects have only Kubernetes' own kinds. The result depends on nothing but the description and
+the facts, and any change to the pod template of a given description replaces users' pods.
+
 Pure module: no I/O, clock or randomness.
 """
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, NamedTuple
 
+from holdfast.api.features.applications import descriptions, names, validation
+from holdfast.api.features.applications.compiler import (
+    containers,
+    ingresses,
+    networks,
+    volumes,
+    workloads,
+)
+from holdfast.api.features.applications.compiler.context import Compilation, PodDraft
 from holdfast.api.features.applications.compiler.facts import CompileFacts as CompileFacts
 from holdfast.api.features.applications.compiler.facts import ExistingClaim as ExistingClaim
+from holdfast.api.messages import copy_of
+from holdfast.api.objects.field_errors import FieldErrors
 
 if TYPE_CHECKING:
+    from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
     from holdfast.api.features.applications.descriptions import Description
-    from holdfast.api.features.applications.names import ObjectName
-    from holdfast.api.messages import UnknownObject
+    from holdfast.api.messages import ApiObject
 
 
 class CompiledApplication(NamedTuple):
     """The objects of a description."""
 
-    objects: dict[ObjectName, UnknownObject]
+    objects: dict[names.ObjectName, ApiObject]
     """The messages, in the order in which they are written. They lack the server's defaults."""
-    services: dict[ObjectName, str]
+    services: dict[names.ObjectName, str]
     """The service that each object belongs to. Shared ones, such as claims, are not listed."""
     warnings: list[str]
     """One sentence for each key or value that is not honored."""
@@ -31,4 +46,59 @@ class CompiledApplication(NamedTuple):
 
 def compile_application(description: Description, facts: CompileFacts) -> CompiledApplication:
     """Return the objects of a description. It reports what is wrong, and does not raise."""
-    raise NotImplementedError
+    spec, causes = copy_of(description.spec), FieldErrors()
+    validation.default_spec(spec)
+    validation.validate_spec(spec, "spec", causes)
+    if causes:
+        return CompiledApplication(
+            {}, {}, [], [_sentence(spec, c.field, c.message) for c in causes]
+        )
+    compilation = Compilation(description._replace(spec=spec), facts)
+    pods = [_compile_pod(compilation, name) for name in sorted(compilation.services)]
+    guests: dict[str, list[PodDraft]] = {}
+    for pod in pods:
+        if (owner := descriptions.pod_of(pod.service)) != pod.name and descriptions.replicas_of(
+            pod.service
+        ):
+            guests.setdefault(owner, []).append(pod)
+    for pod in pods:
+        if descriptions.pod_of(pod.service) == pod.name:
+            workloads.compile_workload(pod, guests.get(pod.name, ()))
+    volumes.colocate_claims(compilation)
+    if facts.copied_from and any(each.http.hosts or each.routes for each in spec.services):
+        compilation.warn(
+            "",
+            f'this is a copy of the application in "{facts.copied_from}", so it does not get the'
+            " described hosts. To change its own: holdfast app host",
+        )
+    kinds = [*names.API_VERSIONS]
+    keys = sorted(compilation.objects, key=lambda key: (kinds.index(key[0]), key[1]))
+    objects = {key: compilation.objects[key] for key in keys}
+    for (kind, _), message in objects.items():
+        if facts.copied_from and kind in (*names.WORKLOADS, names.CLAIM):
+            message.metadata.annotations[names.COPIED_FROM] = facts.copied_from
+    return CompiledApplication(
+        objects, compilation.owners, [*compilation.warnings], [*compilation.errors]
+    )
+
+
+def _compile_pod(compilation: Compilation, name: str) -> PodDraft:
+    pod = PodDraft(compilation, compilation.services[name])
+    containers.compile_container(pod)
+    networks.compile_network(pod)
+    volumes.compile_mounts(pod)
+    if pod.service.HasField("http"):
+        ingresses.compile_hosts(pod)
+    if pod.service.routes:
+        ingresses.compile_routes(pod)
+    return pod
+
+
+def _sentence(spec: ApplicationSpec, field: str, message: str) -> str:
+    """Return a field error with the name of its service in place of the index."""
+    field = re.sub(
+        r"^services\[([0-9]+)\]",
+        lambda match: f"services.{spec.services[int(match[1])].name}",
+        field.removeprefix("spec."),
+    )
+    return f"{field}: {message}"

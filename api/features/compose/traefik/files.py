@@ -16,33 +16,33 @@ from collections.abc import Iterator
 from pathlib import PurePosixPath
 
 from holdfast.api.errors import ApiError
-from holdfast.api.features.compose import documents, volumes
-from holdfast.api.features.compose.context import ComposeConversion, Tree
+from holdfast.api.features.compose import documents, mounts
+from holdfast.api.features.compose.reading import ProjectReading, Tree
 
 _SUFFIXES = (".toml", ".yaml", ".yml")
 
 
-def static_settings(conversion: ComposeConversion, service: Tree, named: str) -> dict[str, str]:
+def static_settings(reading: ProjectReading, service: Tree, named: str) -> dict[str, str]:
     """Return the options in the file `named`, or else in the first one that Traefik finds."""
     if named:
-        return settings_at(conversion, service, named)
+        return settings_at(reading, service, named)
     variables = service.get("environment", {})
     home = posixpath.join(variables.get("HOME") or "/root", ".config")
     for directory in filter(None, ("/etc/traefik", variables.get("XDG_CONFIG_HOME"), home, ".")):
         for suffix in _SUFFIXES:
-            if found := _mounted(conversion, service, f"{directory}/traefik{suffix}"):
+            if found := _mounted(reading, service, f"{directory}/traefik{suffix}"):
                 return _parse(found)
     return {}
 
 
-def settings_at(conversion: ComposeConversion, service: Tree, path: str) -> dict[str, str]:
+def settings_at(reading: ProjectReading, service: Tree, path: str) -> dict[str, str]:
     """Return the options in a file, or in those of a directory, by their names in lower case."""
-    if not (found := _mounted(conversion, service, path)):
+    if not (found := _mounted(reading, service, path)):
         raise ValueError(f"Traefik's {path} is not mounted from the project")
     return _parse({name: data for name, data in found.items() if name.endswith(_SUFFIXES)})
 
 
-def _mounted(conversion: ComposeConversion, service: Tree, path: str) -> dict[str, bytes]:
+def _mounted(reading: ProjectReading, service: Tree, path: str) -> dict[str, bytes]:
     """Return the files at or below a path of the container."""
     wanted = PurePosixPath(
         posixpath.normpath(posixpath.join(service.get("working_dir", "/"), path))
@@ -51,24 +51,24 @@ def _mounted(conversion: ComposeConversion, service: Tree, path: str) -> dict[st
     for mount in sorted(service.get("volumes", ()), key=lambda each: each["target"]):
         target = PurePosixPath(mount["target"])
         if wanted.is_relative_to(target) or target.is_relative_to(wanted):
-            found |= _bound(conversion, mount, max(wanted, target))
+            found |= _bound(reading, mount, max(wanted, target))
     for section, base in (("configs", "/"), ("secrets", "/run/secrets")):
         for mount in service.get(section, ()):
             target = PurePosixPath(base, mount.get("target", mount["source"]))
             if target.is_relative_to(wanted):
-                declared = conversion.project.model[section][mount["source"]]
+                declared = reading.project.model[section][mount["source"]]
                 if declared.get("external"):
                     raise ValueError(f"Traefik's {target} cannot be read here")
-                found[str(target)] = volumes.content_of(conversion, declared)
+                found[str(target)] = mounts.content_of(reading, declared)
     return found
 
 
-def _bound(conversion: ComposeConversion, mount: Tree, path: PurePosixPath) -> dict[str, bytes]:
+def _bound(reading: ProjectReading, mount: Tree, path: PurePosixPath) -> dict[str, bytes]:
     """Return the files that a mount puts at or below a path."""
     # A source that is missing here may well exist on the server.
-    if mount["type"] == "bind" and conversion.files.snapshot(mount["source"]) != {}:
+    if mount["type"] == "bind" and reading.files.snapshot(mount["source"]) != {}:
         source = PurePosixPath(mount["source"], path.relative_to(mount["target"]))
-        if (files := conversion.files.snapshot(str(source))) is not None:
+        if (files := reading.files.snapshot(str(source))) is not None:
             return {str(path / name): file.data for name, file in files.items()}
     raise ValueError(f"Traefik's {mount['target']} cannot be read here")
 

@@ -10,9 +10,9 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from holdfast.api.features.compose import short_forms, volumes
-from holdfast.api.features.compose.context import ComposeConversion, Tree
+from holdfast.api.features.compose import mounts, short_forms
 from holdfast.api.features.compose.errors import invalid
+from holdfast.api.features.compose.reading import ProjectReading, Tree
 from holdfast.api.features.compose.traefik import files
 
 Settings = Mapping[str, str]
@@ -69,21 +69,21 @@ class TraefikProxy(NamedTuple):
         return is_true(labels["enable"]) if "enable" in labels else default
 
 
-def find(conversion: ComposeConversion) -> TraefikProxy:
+def find(reading: ProjectReading) -> TraefikProxy:
     """Return the configuration of the project's Traefik, or an empty one if it has none."""
-    project = conversion.project
+    project = reading.project
     found = {name: each for name, each in project.services.items() if _is_traefik(each)}
     active = [found[name] for name in project.select(with_dependencies=False) if name in found]
     service, *others = active or [*found.values()] or [{}]
     try:
         if others:
             raise ValueError("the project has several Traefiks, which may protect it differently")
-        return _read(conversion, service)
+        return _read(reading, service)
     except ValueError as error:
         return TraefikProxy({}, None, {}, str(error))
 
 
-def _read(conversion: ComposeConversion, service: Tree) -> TraefikProxy:
+def _read(reading: ProjectReading, service: Tree) -> TraefikProxy:
     """Raise ValueError if a part of the configuration is unknown, or cannot be translated."""
     flags = _flags(service)
     variables = {
@@ -92,7 +92,7 @@ def _read(conversion: ComposeConversion, service: Tree) -> TraefikProxy:
     }
     # Traefik uses only the first of these sources that it has.
     settings = (
-        files.static_settings(conversion, service, flags.get("configfile") or flags.get("c", ""))
+        files.static_settings(reading, service, flags.get("configfile") or flags.get("c", ""))
         or flags
         or below(variables, "traefik")
     )
@@ -102,7 +102,7 @@ def _read(conversion: ComposeConversion, service: Tree) -> TraefikProxy:
     for key in filter(_UNTRANSLATED.fullmatch, settings):
         raise ValueError(f"Traefik's option {key} cannot be translated")
     path = settings.get("providers.file.directory") or settings.get("providers.file.filename")
-    dynamic = files.settings_at(conversion, service, path) if path else {}
+    dynamic = files.settings_at(reading, service, path) if path else {}
     if below(dynamic, "tls.options.default.clientauth"):
         raise ValueError("Traefik's default TLS options ask for client certificates")
     ports = frozenset(
@@ -127,12 +127,12 @@ def _flags(service: Tree) -> dict[str, str]:
 def is_replaced(service: Tree) -> bool:
     """Return whether a service is a Traefik that reads its routes from Docker's socket."""
     sources = (mount.get("source", "") for mount in service.get("volumes", ()))
-    return _is_traefik(service) and any(map(volumes.is_engine_socket, sources))
+    return _is_traefik(service) and any(map(mounts.is_engine_socket, sources))
 
 
-def leave_out(conversion: ComposeConversion, selected: Sequence[str]) -> list[str]:
+def leave_out(reading: ProjectReading, selected: Sequence[str]) -> list[str]:
     """Return the services that the gateway does not replace. Raises ApiError if it replaces all."""
-    project = conversion.project
+    project = reading.project
     kept = [name for name in selected if not is_replaced(project.services[name])]
     reason = (
         "not started, because Docker's socket cannot be mounted: the gateway serves the routes in"
@@ -141,7 +141,7 @@ def leave_out(conversion: ComposeConversion, selected: Sequence[str]) -> list[st
     for name in sorted(set(selected) - set(kept)):
         if not kept:
             raise invalid(f"{project.source}: services.{name}", reason)
-        conversion.warn(f"services.{name}", reason)
+        reading.warn(f"services.{name}", reason)
     return kept
 
 

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from holdfast.api.features.compose import short_forms
-from holdfast.api.features.compose.context import ComposeConversion
+from holdfast.api.features.compose.reading import ProjectReading
 from holdfast.api.features.compose.traefik import hardening, proxy, rules
 from holdfast.api.features.compose.traefik.proxy import Settings, TraefikProxy
 from holdfast.api.features.compose.traefik.rules import RuleMatch
@@ -165,7 +165,7 @@ class LabelRoute(NamedTuple):
 class RouterReader:
     """Reads the routers of the service `name`."""
 
-    conversion: ComposeConversion
+    reading: ProjectReading
     name: str
     traefik: TraefikProxy
     defined: Mapping[str, Settings]
@@ -173,7 +173,7 @@ class RouterReader:
 
     def warn(self, reason: str) -> None:
         """Record that a label is not honored as written."""
-        self.conversion.warn(f"services.{self.name}.labels", reason)
+        self.reading.warn(f"services.{self.name}.labels", reason)
 
     def read(self, labels: Settings) -> dict[RuleMatch, LabelRoute]:
         """Return the service's routes. Raises ValueError."""
@@ -221,7 +221,7 @@ class RouterReader:
             if not router.get("service", "").endswith("@internal"):
                 yield name, router | {"middlewares": references}
         own = proxy.sections(labels, "http.services") or self._implicit_names
-        for other, service in self.conversion.project.services.items():
+        for other, service in self.reading.project.services.items():
             for name, router in proxy.sections(proxy.labels_of(service), "http.routers").items():
                 if other != self.name and proxy.local_name(router.get("service", "")) in own:
                     yield name, router
@@ -241,7 +241,7 @@ class RouterReader:
     @property
     def _implicit_names(self) -> tuple[str, str]:
         """The names that Traefik has for a service whose labels define none."""
-        return self.name.lower(), f"{self.name}-{self.conversion.project.name}".lower()
+        return self.name.lower(), f"{self.name}-{self.reading.project.name}".lower()
 
     def _variants(self, router: Settings, labels: Settings) -> Iterator[LabelRoute]:
         """Yield a router's route on each of its public entry points."""
@@ -301,7 +301,7 @@ class RouterReader:
         )
 
     def _lowest_port(self) -> int:
-        service = self.conversion.project.services[self.name]
+        service = self.reading.project.services[self.name]
         ports: list[int] = [
             p["target"] for p in service.get("ports", ()) if p.get("protocol") != "udp"
         ]

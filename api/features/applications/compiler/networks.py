@@ -1,0 +1,145 @@
+"""Compile the names, published ports and networks of a project's service.
+
+Each name is a Service without ports, through which every port works. Each network is a pod label,
+and a NetworkPolicy that admits the pods with that label.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import TYPE_CHECKING
+
+from holdfast.api import codec
+from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.features.applications import descriptions, names
+from holdfast.api.features.applications.compiler.context import Compilation, PodDraft, selecting
+from holdfast.api.networking.v1 import networking_pb2 as networking
+from holdfast.api.objects import dns_service, network_policy
+
+if TYPE_CHECKING:
+    from holdfast.api.applications.v1.applications_pb2 import ApplicationNetwork, ApplicationService
+
+_SERVICE_NAME = re.compile(r"[a-z]([a-z0-9-]{0,61}[a-z0-9])?")
+
+
+def compile_network(pod: PodDraft) -> None:
+    """Add the Services and policies of a service, and the network fields of its pod."""
+    service, spec = pod.service, pod.spec
+    spec.hostAliases.extend(service.pod.hostAliases)
+    if service.pod.dnsConfig.ByteSize():
+        spec.dnsConfig.CopyFrom(service.pod.dnsConfig)
+    if service.pod.hostname:
+        spec.hostname = service.pod.hostname
+    if pod.compilation.is_site:
+        return
+    _add_names(pod)
+    if service.networkMode == "host":
+        spec.hostNetwork, spec.dnsPolicy = True, "ClusterFirstWithHostNet"
+        pod.is_exclusive = pod.holds_host_port = True
+    elif descriptions.pod_of(service) == pod.name:
+        _publish(pod)
+        _isolate(pod)
+
+
+def tcp_ports(service: ApplicationService) -> list[int]:
+    """Return the TCP ports that a service lists."""
+    return [*dict.fromkeys(port.port for port in service.ports if port.protocol == "TCP")]
+
+
+def _name_service(selector: Mapping[str, str]) -> core.Service:
+    # Compose resolves a container's name whether or not it is healthy.
+    spec = core.ServiceSpec(clusterIP="None", publishNotReadyAddresses=True, selector=selector)
+    return core.Service(spec=spec)
+
+
+def _add_names(pod: PodDraft) -> None:
+    compilation, own_name = pod.compilation, pod.container.name
+    own = compilation.add(pod.key, own_name, _name_service(pod.selector), pod.name)
+    hosts = sorted({host.lower() for host in (pod.name, *pod.service.aliases)} - {own_name})
+    others = set(map(names.object_name, compilation.services if hosts else ()))
+    irregular: list[str] = []
+    for host in hosts:
+        if host in others:
+            reason = f'the name "{host}" resolves only to the service of that name'
+            compilation.warn(pod.key, reason)
+        elif _SERVICE_NAME.fullmatch(host):
+            label = {names.ALIAS_LABEL_PREFIX + host: "true"}
+            pod.labels |= label
+            alias = _name_service(descriptions.labels_of(compilation.spec) | label)
+            compilation.add(f'the alias "{host}"', host, alias, pod.name, is_shared=True)
+        elif dns_service.is_alias(host) and len(irregular) < dns_service.ALIASES_MAX:
+            irregular.append(host)
+        else:
+            compilation.warn(pod.key, f'the name "{host}" does not resolve; use "{own_name}"')
+    if irregular:
+        own.metadata.annotations[dns_service.ALIASES_ANNOTATION] = ",".join(irregular)
+
+
+def _publish(pod: PodDraft) -> None:
+    node_ports = {}
+    for port in pod.service.ports:
+        if port.hostPort:
+            pod.container.ports.add(
+                containerPort=port.port,
+                hostPort=port.hostPort,
+                hostIP=port.hostIP or None,
+                protocol=port.protocol,
+            )
+            pod.is_exclusive = pod.holds_host_port = True
+        elif port.nodePort:
+            name = f"{port.protocol.lower()}-{port.port}"
+            node_ports[name] = core.ServicePort(name=name, port=port.port, protocol=port.protocol)
+    if node_ports:
+        spec = core.ServiceSpec(type="NodePort", selector=pod.selector, ports=node_ports.values())
+        name = names.object_name(pod.name, "published")
+        pod.compilation.add(f"{pod.key}.ports", name, core.Service(spec=spec), pod.name)
+
+
+def _public_ports(service: ApplicationService) -> list[networking.NetworkPolicyPort]:
+    """Return the published ports that other machines may connect to."""
+    ports = {}
+    for port in service.ports:
+        is_local = port.hostIP.startswith("127.") or port.hostIP == "::1"
+        if (port.hostPort or port.nodePort) and not is_local:
+            entry = ports[port.port, port.protocol] = networking.NetworkPolicyPort()
+            entry.protocol, entry.port.type, entry.port.intVal = port.protocol, 0, port.port
+    return [*ports.values()]
+
+
+def _isolate(pod: PodDraft) -> None:
+    compilation, spec = pod.compilation, networking.NetworkPolicySpec()
+    networks = [each for each in compilation.spec.networks if each.name in pod.service.networks]
+    networks.sort(key=lambda each: each.name)
+    peers = [_add_network(compilation, network) for network in networks]
+    for peer in peers:
+        pod.labels.update(peer.podSelector.matchLabels)
+    if pod.service.networkMode == "none":
+        spec.policyTypes.extend(("Ingress", "Egress"))
+    if networks and (ports := _public_ports(pod.service)):
+        spec.policyTypes.append("Ingress")
+        spec.ingress.add(ports=ports)
+    if networks and all(network.internal for network in networks):
+        spec.policyTypes.append("Egress")
+        spec.egress.add(to=peers)
+        to_dns = network_policy.dns_egress_rule()
+        spec.egress.append(codec.from_json(networking.NetworkPolicyEgressRule, to_dns)[0])
+    if spec.policyTypes:
+        spec.podSelector.matchLabels.update(pod.selector)
+        compilation.add(pod.key, pod.container.name, networking.NetworkPolicy(spec=spec), pod.name)
+
+
+def _add_network(
+    compilation: Compilation, network: ApplicationNetwork
+) -> networking.NetworkPolicyPeer:
+    """Add a network's policy, and return the peer that selects its members."""
+    label = {names.NETWORK_LABEL_PREFIX + names.label_value(network.sharedName): "true"}
+    peer = networking.NetworkPolicyPeer(podSelector=selecting(label))
+    members = selecting(descriptions.labels_of(compilation.spec) | label)
+    spec = networking.NetworkPolicySpec(podSelector=members, policyTypes=["Ingress"])
+    getattr(spec.ingress.add(), "from").append(peer)
+    name = names.object_name(compilation.spec.name, "network", network.name)
+    compilation.add(f"networks.{network.name}", name, networking.NetworkPolicy(spec=spec))
+    return peer

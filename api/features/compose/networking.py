@@ -1,0 +1,190 @@
+"""Describe a service's names, ports, networks and hosts.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+
+from holdfast.api.features.applications.compiler.ingresses import parse_port, usual_port
+from holdfast.api.features.compose import extension, short_forms
+from holdfast.api.features.compose.reading import ProjectReading, ServiceReading, Tree
+from holdfast.api.names import ip, label, search_domain, subdomain
+
+
+def describe(service: ServiceReading) -> None:
+    """Fill in how a service is reached, and how it resolves names."""
+    model, spec = service.model, service.spec
+    mode, ports = model.get("network_mode", ""), _describe_hosts(service)
+    spec.aliases.extend(sorted(_host_names(service) - {service.name.lower()}))
+    _check_links(service)
+    _describe_resolver(service)
+    for key in sorted(model.get("networks", ())):
+        spec.networks.append(key)
+        _describe_network(service.reading, key)
+    for port in _exposed(model):
+        spec.ports.add(port=port)
+    if mode == "host" or mode.startswith("service:"):
+        spec.networkMode = mode
+        for entry in ports:
+            spec.ports.add(port=entry["target"], protocol=_protocol(entry))
+        given = {"hostname": model.get("hostname"), "ports": ports} if mode == "host" else {}
+        for key in filter(given.get, given):
+            service.warn(key, "ignored, because the service uses the host's network")
+        return
+    if mode.startswith("container:"):
+        reason = "it can share only the network of a service: write service:NAME"
+        service.refuse("network_mode", reason)
+    elif mode not in ("", "none", "bridge", "default"):
+        reason = f'the service would not be confined to "{mode}"; name that under networks instead'
+        service.refuse("network_mode", reason)
+    elif not spec.networks:
+        spec.networkMode = "none" if mode == "none" else "bridge"
+    if (hostname := model.get("hostname", "").lower()) and label(hostname):
+        service.warn("hostname", "other services can use it, but it is not the pod's own host name")
+    elif hostname:
+        spec.pod.hostname = hostname
+    _publish(service, ports)
+
+
+def _exposed(model: Tree) -> list[int]:
+    """Return the single TCP ports of `expose`."""
+    ports = (parse_port(text.removesuffix("/tcp")) for text in model.get("expose", ()))
+    return [port for port in ports if port]
+
+
+def _protocol(port: Tree) -> str:
+    return str(port.get("protocol", "tcp")).upper()
+
+
+def _describe_hosts(service: ServiceReading) -> list[Tree]:
+    """Fill in `http`, and return the entries of `ports` but for the one that the gateway serves."""
+    settings, model = extension.settings_of(service.model), service.model
+    ports: list[Tree] = model.get("ports", [])
+    if not settings.hosts:
+        return ports
+    http = service.spec.http
+    http.hosts[:], http.redirects[:] = settings.hosts, settings.redirects
+    http.issuer = settings.issuer
+    if settings.health_path:
+        http.healthPath = settings.health_path
+    published = (port["target"] for port in ports if _protocol(port) == "TCP")
+    declared = [*dict.fromkeys((*_exposed(model), *published))]
+    if not (settings.port or declared):
+        return ports
+    own = parse_port(model.get("environment", {}).get("PORT"))
+    if served := settings.port or own or usual_port(declared):
+        http.port = served
+    else:
+        listed = ", ".join(map(str, declared))
+        service.refuse("x-holdfast.port", f"it must name one of the ports {listed}")
+    return [port for port in ports if (port["target"], _protocol(port)) != (served, "TCP")]
+
+
+def _describe_network(reading: ProjectReading, key: str) -> None:
+    if any(network.name == key for network in reading.spec.networks):
+        return
+    network = reading.project.model["networks"][key]
+    if network.get("driver", "bridge") not in ("bridge", "overlay"):
+        reading.warn(f"networks.{key}.driver", "ignored: all pods use the cluster's network")
+    if network.get("external"):
+        reading.warn(f"networks.{key}.external", "it joins only projects in the same namespace")
+    is_internal = network.get("internal") or None
+    reading.spec.networks.add(name=key, sharedName=network["name"], internal=is_internal)
+
+
+def _publish(service: ServiceReading, ports: Iterable[Tree]) -> None:
+    taken: dict[tuple[str, str], set[int]] = {}
+    replicas = service.reading.project.replicas(service.name)
+    for port in ports:
+        entry = service.spec.ports.add(port=port["target"], protocol=_protocol(port))
+        choices = short_forms.port_range(port.get("published", "0"))
+        host_ip = port.get("host_ip", "")
+        host_ip = "" if host_ip == short_forms.ALL_ADDRESSES else host_ip
+        if choices[0] and (len(choices) == 1 or replicas <= 1):
+            used = taken.setdefault((host_ip, entry.protocol), set())
+            entry.hostPort = next((number for number in choices if number not in used), 0)
+            used.add(entry.hostPort)
+            if host_ip:
+                entry.hostIP = host_ip
+            if not entry.hostPort:
+                service.refuse("ports", f"the host port {choices[0]} is published twice")
+            if replicas > 1:
+                service.warn("ports", f"each replica needs its own node for port {choices[0]}")
+        elif host_ip not in ("", "::"):
+            reason = f"{entry.port} is not published: {host_ip} needs one fixed host port"
+            service.warn("ports", reason)
+        else:
+            entry.nodePort = True
+            if choices[0]:
+                reason = f"the replicas share a node port instead of {port['published']}"
+                service.warn("ports", reason)
+
+
+def _host_names(service: ServiceReading) -> set[str]:
+    model = service.model
+    hosts = {service.name, model.get("container_name"), model.get("hostname")}
+    for attachment in model.get("networks", {}).values():
+        hosts.update((attachment or {}).get("aliases", ()))
+    for other in service.reading.project.services.values():
+        links = (link.partition(":") for link in other.get("links", ()))
+        hosts.update(alias for name, _, alias in links if name == service.name)
+    return {host.lower() for host in hosts if host}
+
+
+def _check_links(service: ServiceReading) -> None:
+    """Refuse a link whose name would lead to another service, since all pods share the names."""
+    if service.model.keys().isdisjoint(("links", "external_links")):
+        return
+    services = service.reading.project.services
+    links = (link.partition(":") for each in services.values() for link in each.get("links", ()))
+    meanings = [*((alias, name) for name, _, alias in links), *((name, name) for name in services)]
+    for key in ("links", "external_links"):
+        for link in service.model.get(key, ()):
+            target, _, alias = link.partition(":")
+            for other in (
+                name for host, name in meanings if alias == host != "" and name != target
+            ):
+                service.refuse(key, f'the name "{alias}" would lead to {other}; choose another one')
+
+
+def _valid(
+    service: ServiceReading, key: str, values: Iterable[str], check: Callable[[str], str]
+) -> list[str]:
+    """Return the values in lower case, and warn about those for which `check` has an error."""
+    errors = {value.lower(): check(value.lower()) for value in values if value not in ("", ".")}
+    for value in filter(errors.get, errors):
+        service.warn(key, f'"{value}" is ignored: it is not a valid name or address in a pod')
+    return [value for value, error in errors.items() if not error]
+
+
+def _describe_resolver(service: ServiceReading) -> None:
+    model = service.model
+    aliases: dict[str, list[str]] = {}
+    for entry in model.get("extra_hosts", ()):
+        hosts, _, address = map(str.strip, entry.partition("="))
+        if ip(address):
+            # A public name would still resolve, and lead to the real host instead.
+            is_public = "." in hosts and not hosts.endswith((".internal", ".localhost", ".test"))
+            report, verb = (
+                (service.refuse, "cannot be set") if is_public else (service.warn, "is ignored")
+            )
+            report("extra_hosts", f'"{entry}" {verb}: give an IP address, such as a node\'s')
+            continue
+        for host in _valid(service, "extra_hosts", hosts.removesuffix(".").split(), subdomain):
+            aliases.setdefault(address, []).append(host)
+    if servers := _valid(service, "dns", model.get("dns", ()), ip):
+        service.warn(
+            "dns", "the cluster's DNS is asked first, and then at most two of these servers"
+        )
+    settings = service.spec.pod
+    for address, hostnames in aliases.items():
+        settings.hostAliases.add(ip=address, hostnames=hostnames)
+    for server in servers[:2]:
+        settings.dnsConfig.nameservers.append(server)
+    for domain in _valid(service, "dns_search", model.get("dns_search", ()), search_domain):
+        settings.dnsConfig.searches.append(domain)
+    for name, _, value in (option.partition(":") for option in model.get("dns_opt", ())):
+        if name:
+            settings.dnsConfig.options.add(name=name, value=value or None)

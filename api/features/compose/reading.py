@@ -1,0 +1,104 @@
+"""The state that all parts share while a Compose project is described.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container, Mapping, Sequence
+from dataclasses import dataclass, field
+from types import MappingProxyType
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
+
+if TYPE_CHECKING:
+    from holdfast.api.applications.v1.applications_pb2 import ApplicationService, ServiceValues
+    from holdfast.api.features.compose.loader import ProjectFiles
+    from holdfast.api.features.compose.projects import ComposeProject
+
+Tree = dict[str, Any]
+"""A part of the loader's model."""
+
+
+class BuiltImage(NamedTuple):
+    """An image that the client has built for a service."""
+
+    image: str
+    name: str = ""
+    """The name that the project gives to it."""
+    architecture: str = ""
+    """The architecture to which its pods are tied, or "" if they need not be."""
+
+
+class DescribeOptions(NamedTuple):
+    """What a description depends on besides the project's files."""
+
+    services: Sequence[str] | None = None
+    """The result of `ComposeProject.select`. None stands for the active services."""
+    builds: Mapping[str, BuiltImage] = MappingProxyType({})
+    """The built image of each service that has one."""
+    previous: ApplicationSpec | None = None
+    """The spec that is in effect, if there is one."""
+    rolls_back: bool = False
+    """Whether a failure rolls the release back, as in `deploy`."""
+    shares_files: bool = False
+    """Whether the nodes see this machine's files, so that bind mounts need no copies."""
+    claims: Container[str] = ()
+    """The claims that the project has. One that has replaced a bind mount stays."""
+    host_paths: Container[str] = ()
+    """The node's paths that stay mounted, although a new bind mount of them would be copied."""
+    nodes: Mapping[str, Sequence[str]] = MappingProxyType({})
+    """The nodes that have the files of a service, for those that cannot run on any other."""
+
+
+@dataclass(slots=True)
+class ProjectReading:
+    """The description of a project, while it is filled in."""
+
+    project: ComposeProject
+    files: ProjectFiles
+    options: DescribeOptions
+    services: Sequence[str] = ()
+    """The services that it will have."""
+    spec: ApplicationSpec = field(default_factory=ApplicationSpec)
+    warnings: list[str] = field(default_factory=list)
+    """One sentence for each key or value that is not honored."""
+    errors: list[str] = field(default_factory=list)
+    """One sentence for each that would thereby lose data, open access or skip work."""
+    _origins: dict[tuple[str, str], str] = field(default_factory=dict)
+
+    def warn(self, key: str, reason: str) -> None:
+        """Record that a key, such as "services.db.init", is not honored as written."""
+        if (text := f"{key}: {reason}") not in self.warnings:
+            self.warnings.append(text)
+
+    def refuse(self, key: str, reason: str) -> None:
+        """Record that a key must change, and how. The reading goes on, to find the others."""
+        if (text := f"{key}: {reason}") not in self.errors:
+            self.errors.append(text)
+
+    def take_name(self, origin: str, name: tuple[str, str]) -> None:
+        """Give a kind's name to the key `origin`, or refuse that key if another one has it."""
+        if (other := self._origins.setdefault(name, origin)) != origin:
+            reason = f'it and {other} both become the {name[0]} "{name[1]}"; rename one of them'
+            self.refuse(origin, reason)
+
+
+class ServiceReading(NamedTuple):
+    """The description of one service, while it is filled in."""
+
+    reading: ProjectReading
+    name: str
+    model: Tree
+    """The service in the Compose file."""
+    spec: ApplicationService
+    values: ServiceValues
+
+    def warn(self, key: str, reason: str) -> None:
+        """Record that a key of this service is not honored as written."""
+        self.reading.warn(f"services.{self.name}.{key}", reason)
+
+    def refuse(self, key: str, reason: str) -> None:
+        """Record that a key of this service must change, and how."""
+        self.reading.refuse(f"services.{self.name}.{key}", reason)
