@@ -63,15 +63,20 @@ def download(
         except (ValueError, OverflowError, http.client.InvalidURL) as error:
             failure, is_transient = DownloadError(str(error)), False
         except (OSError, http.client.HTTPException) as error:
-            cause = error.reason if isinstance(error, URLError) else error
-            failure = DownloadError(getattr(cause, "strerror", None) or str(cause))
-            is_transient = isinstance(cause, Exception)  # For a bad URL, urllib has only a text.
+            failure, is_transient = _connection_failure(error)
         if not (is_transient and attempts_left) or time.monotonic() + PAUSE_S > deadline:
             break
         time.sleep(PAUSE_S)
         file.seek(0)
         file.truncate()
     raise failure
+
+
+def _connection_failure(error: Exception) -> tuple[DownloadError, bool]:
+    """Return the error to raise, and whether another attempt may succeed."""
+    cause = error.reason if isinstance(error, URLError) else error
+    is_bad_url = isinstance(cause, str)
+    return DownloadError(getattr(cause, "strerror", None) or str(cause)), not is_bad_url
 
 
 def _copy(

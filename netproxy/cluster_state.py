@@ -46,7 +46,6 @@ from holdfast.netproxy.wireguard.peers import MeshNode, encryption_of
 SERVICES = "services"
 ENDPOINT_SLICES = "endpointslices.discovery.k8s.io"
 NODES = "nodes"
-NETWORKS = network_access.NETWORKS
 
 Key = tuple[str, str]
 """The namespace and name of an object."""
@@ -65,7 +64,7 @@ def watched_resources() -> dict[str, type[Message]]:
         SERVICES: core.Service,
         ENDPOINT_SLICES: discovery.EndpointSlice,
         NODES: core.Node,
-        NETWORKS: ClusterNetwork,
+        network_access.NETWORKS: ClusterNetwork,
         **{resource: source.message for resource, source in proxy_hooks().peer_sources.items()},
     }
 
@@ -240,7 +239,7 @@ class ProxyState:
         encoded = {resource: list(objects.values()) for resource, objects in self._objects.items()}
         # An upgrade that is rolled back needs a snapshot without kinds that it did not have.
         if self.network is None or not network_access.is_closed(self.network):
-            del encoded[NETWORKS]
+            del encoded[network_access.NETWORKS]
         return encoded
 
     def _changed(self, resource: str, before: Any, after: Any) -> bool:
@@ -255,7 +254,7 @@ class ProxyState:
             self.nodes_version += changed
             has_moved = self._update_addresses((after or before).metadata.name)
             return self._update_topology_zone() | changed | has_moved
-        if resource == NETWORKS:
+        if resource == network_access.NETWORKS:
             self.network = after
             changed = before is None or after is None or before.spec != after.spec
             self.sources_version += changed

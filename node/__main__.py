@@ -35,7 +35,6 @@ from holdfast.runtime import endpoints
 from holdfast.runtime.hollow import HollowTimings
 
 DIRECTORY = Path("/var/lib/holdfast/node")
-SOCKET = endpoints.SYSTEM_SOCKET
 CNI_HELP = (
     "Directory to write the CNI configuration to. Defaults to the one that the runtime reads."
     ' With "none", the pod network is not configured.'
@@ -81,11 +80,12 @@ RESTART_DELAY_LIMIT_S = 300
 @click.option("--seed", type=int, help="Random seed for the simulated nodes.")
 @click.option(
     *endpoints.FLAGS,
-    "containerd",
+    "runtime_socket",
     type=endpoints.parse,
     metavar="SOCKET",
     help="Socket of the CRI runtime, as a path or unix://PATH. Defaults to the target of the link"
-    f" DIR/{endpoints.LINK}, to DIR/{endpoints.PRIVATE_SOCKET} if that exists, or to {SOCKET}.",
+    f" DIR/{endpoints.LINK}, to DIR/{endpoints.PRIVATE_SOCKET} if that exists,"
+    f" or to {endpoints.SYSTEM_SOCKET}.",
 )
 @click.option(
     "--node-ip",
@@ -294,7 +294,7 @@ def command(**flags: Any) -> None:
     """Run the node agent, which runs the pods that are bound to this machine."""
     options = SimpleNamespace(**flags)
     try:
-        config = _build_config(options)
+        config = build_config(options)
         logs.configure("node", options.log_level)
         heap.use_one_arena()
         _run(config, cleanup=options.cleanup)
@@ -398,16 +398,8 @@ def _join_target(options: SimpleNamespace) -> str:
     return f"{tokens.from_file(options.join_file.read_bytes())}@{options.server}"
 
 
-def parse_config(arguments: list[str]) -> tuple[NodeConfig, str]:
-    """Return the configuration and the log level that the arguments specify.
-
-    Raises ValueError for an invalid value, and `click.UsageError` for an unknown flag.
-    """
-    options = command.parse(arguments)
-    return _build_config(options), options.log_level
-
-
-def _build_config(options: SimpleNamespace) -> NodeConfig:
+def build_config(options: SimpleNamespace) -> NodeConfig:
+    """Return the configuration that the flags specify. Raises ValueError for an invalid value."""
     if options.pod_manifest_path is not None and options.hollow:
         raise ValueError("--pod-manifest-path cannot be used with --hollow")
     if options.pod_manifest_path is not None and options.pod_manifest_path.is_file():
@@ -424,7 +416,7 @@ def _build_config(options: SimpleNamespace) -> NodeConfig:
         raise ValueError(f"--restart-delay {options.restart_delay}: {limits}")
     if options.hollow < 0 or options.hollow_speed <= 0:
         raise ValueError("--hollow and --hollow-speed must be positive")
-    socket = options.containerd or endpoints.of_node(options.dir)
+    socket = options.runtime_socket or endpoints.of_node(options.dir)
     default_name = HOLLOW_NAME if options.hollow else gethostname().lower()
     config = NodeConfig(
         name=options.name or default_name,

@@ -20,7 +20,6 @@ from holdfast.runtime.interface import ContainerRuntimeError
 
 PAUSE_IMAGE = "localhost/holdfast-pause:1"
 SOCKET_BYTES_MAX = 107  # The size of a Unix socket's sun_path, minus the terminating zero.
-IMPORT_TIMEOUT_S = ctr.IMPORT_TIMEOUT_S
 _CAP_SYS_RESOURCE = 24
 _CNI_BIN_DIRS = (Path("/usr/lib/cni"), Path("/opt/cni/bin"))
 
@@ -197,10 +196,10 @@ async def import_image(socket: Path, archive: Path) -> None:
     argv = ctr.import_command(socket)
     try:
         result = await asyncio.to_thread(
-            subprocess.run, [*argv, str(archive)], capture_output=True, timeout=IMPORT_TIMEOUT_S
+            subprocess.run, [*argv, str(archive)], capture_output=True, timeout=ctr.IMPORT_TIMEOUT_S
         )
     except subprocess.TimeoutExpired:
-        message = f"{archive.name} was not imported within {IMPORT_TIMEOUT_S:g} s"
+        message = f"{archive.name} was not imported within {ctr.IMPORT_TIMEOUT_S:g} s"
         raise RuntimeError(message) from None
     if result.returncode != 0:
         reason = ctr.failure_message(result.stderr.decode(errors="replace"))

@@ -18,7 +18,7 @@ from holdfast.api.errors import Reason, tolerating
 from holdfast.api.objects import eviction, owners, readiness
 from holdfast.api.objects.conditions import condition
 from holdfast.api.objects.labels import LEAVING
-from holdfast.api.objects.surge import should_replace_first as should_replace_first
+from holdfast.api.objects.surge import should_replace_first
 
 if TYPE_CHECKING:
     from holdfast.api.apps.v1.apps_pb2 import ReplicaSet

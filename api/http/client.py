@@ -1,14 +1,13 @@
-"""Send a request to a URL on a connection of its own, directly or through an HTTP proxy."""
+"""Send a request to a URL on a connection of its own."""
 
 from __future__ import annotations
 
 import asyncio
-import base64
 import contextlib
 import socket
 import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from urllib.parse import SplitResult, quote, unquote, urlsplit
+from urllib.parse import SplitResult, quote, urlsplit
 
 import aiohappyeyeballs
 
@@ -40,22 +39,11 @@ def default_headers(url: str) -> list[Header]:
     ]
 
 
-def proxy_from_environment(url: str) -> str:
-    """Return the proxy that `http_proxy`, `https_proxy` and `no_proxy` choose for a URL, or ""."""
-    # Imported here because it is slow to load and most programs never use a proxy.
-    from urllib.request import getproxies, proxy_bypass
-
-    parts = urlsplit(url)
-    proxy = getproxies().get(parts.scheme, "")
-    return "" if not proxy or proxy_bypass(_host_and_port(parts)) else proxy
-
-
 def get(
     url: str,
     headers: Sequence[Header],
     tls: ssl.SSLContext,
     *,
-    proxy: str = "",
     race_addresses: bool = True,
     connector: Connector | None = None,
 ) -> Exchange:
@@ -67,41 +55,32 @@ def get(
 
     Raises OSError, ValueError and h11.ProtocolError.
     """
-    return _exchange(HttpRequest("GET", url, headers), tls, proxy, race_addresses, connector)
+    return _exchange(HttpRequest("GET", url, headers), tls, race_addresses, connector)
 
 
 def post(url: str, headers: Sequence[Header], body: bytes, tls: ssl.SSLContext) -> Exchange:
-    """Like `get`, for a POST request that uses no proxy."""
-    return _exchange(HttpRequest("POST", url, headers, body), tls, "", race_addresses=True)
+    """Like `get`, for a POST request."""
+    return _exchange(HttpRequest("POST", url, headers, body), tls, race_addresses=True)
 
 
 @contextlib.asynccontextmanager
 async def _exchange(
     request: HttpRequest,
     tls: ssl.SSLContext,
-    proxy: str,
     race_addresses: bool,
     connector: Connector | None = None,
 ) -> AsyncIterator[tuple[ResponseHead, HttpConnection]]:
     """Send a request whose target is a whole URL."""
-    parts, headers = urlsplit(request.target), request.headers
+    parts = urlsplit(request.target)
     target = quote(parts.path or "/", _URL_SAFE)
     if parts.query:
         target += "?" + quote(parts.query, _URL_SAFE)
-    peer = urlsplit(proxy if "://" in proxy else f"http://{proxy}") if proxy else parts
-    uses_tunnel = bool(proxy) and parts.scheme == "https"
-    if proxy and not uses_tunnel:
-        target = f"http://{_host_and_port(parts)}{target}"
-        headers = [*headers, *_proxy_credentials(peer)]
-    request = request._replace(target=target, headers=headers)
+    request = request._replace(target=target)
     request.head()  # reject an invalid request before connecting
-    peer_tls = tls if peer.scheme == "https" and not uses_tunnel else None
-    reader, writer = await _connect(*_address(peer), peer_tls, race_addresses, connector)
+    tls_if_used = tls if parts.scheme == "https" else None
+    reader, writer = await _connect(*_address(parts), tls_if_used, race_addresses, connector)
     connection = HttpConnection(reader, writer, HEAD_BYTES_MAX)
     try:
-        if uses_tunnel:
-            await _open_tunnel(HttpConnection(reader, writer), peer, parts)
-            await writer.start_tls(tls, server_hostname=parts.hostname)
         yield await connection.send(request), connection
     finally:
         connection.close()
@@ -127,23 +106,6 @@ async def _race(host: str, port: int) -> socket.socket:
     # uvloop does not implement asyncio's `happy_eyeballs_delay`.
     addresses = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
     return await aiohappyeyeballs.start_connection(addresses, happy_eyeballs_delay=NEXT_ADDRESS_S)
-
-
-async def _open_tunnel(connection: HttpConnection, proxy: SplitResult, server: SplitResult) -> None:
-    host, port = _address(server)
-    target = f"[{host}]:{port}" if ":" in host else f"{host.encode('idna').decode()}:{port}"
-    headers = [("Host", target), *_proxy_credentials(proxy)]
-    head = await connection.send(HttpRequest("CONNECT", target, headers))
-    if head.status_code != 200:
-        reason = head.reason.decode(errors="replace")
-        raise OSError(f"Tunnel connection failed: {head.status_code} {reason}")
-
-
-def _proxy_credentials(proxy: SplitResult) -> list[Header]:
-    if not proxy.username or not proxy.password:
-        return []
-    secret = f"{unquote(proxy.username)}:{unquote(proxy.password)}".encode()
-    return [("Proxy-Authorization", f"Basic {base64.b64encode(secret).decode()}")]
 
 
 def _address(parts: SplitResult) -> tuple[str, int]:

@@ -20,13 +20,13 @@ from holdfast.api.objects import labels, readiness, unreachable
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
 
-EXCLUDED = labels.EXCLUDED_FROM_LOAD_BALANCERS
-"""The label that excludes a node from load balancer traffic."""
-
 
 def takes_traffic(node: core.Node) -> bool:
     """Return whether a node is Ready and not excluded from load balancers."""
-    return readiness.node_ready(node) and EXCLUDED not in node.metadata.labels
+    return (
+        readiness.node_ready(node)
+        and labels.EXCLUDED_FROM_LOAD_BALANCERS not in node.metadata.labels
+    )
 
 
 def holder_rank(node: core.Node) -> int:
@@ -36,7 +36,7 @@ def holder_rank(node: core.Node) -> int:
     """
     if takes_traffic(node):
         return 3
-    if EXCLUDED in node.metadata.labels:
+    if labels.EXCLUDED_FROM_LOAD_BALANCERS in node.metadata.labels:
         return 0
     return 1 if unreachable.is_down(node) else 2
 

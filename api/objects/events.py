@@ -107,23 +107,6 @@ def event_name(involved: str, suffix: str) -> str:
     return f"{involved[: _NAME_MAX - 1 - len(suffix)]}.{suffix}"
 
 
-def aggregation_key(event: core_pb2.Event) -> tuple[str, ...]:
-    """Return a key that is equal for Events that are recurrences of one another."""
-    involved = event.involvedObject
-    return (
-        event.source.component,
-        event.source.host,
-        involved.kind,
-        involved.namespace,
-        involved.name,
-        involved.uid,
-        involved.fieldPath,
-        event.type,
-        event.reason,
-        event.message,
-    )
-
-
 def increment_count(event: core_pb2.Event, now: float, times: int = 1) -> None:
     """Increment an Event's count in place. Copy an Event from the cache first."""
     event.count += times

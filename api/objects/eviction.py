@@ -15,6 +15,7 @@ from holdfast.api import selectors
 from holdfast.api.errors import ApiError, Cause, CauseReason, Reason
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import conditions, readiness
+from holdfast.api.phrases import format_count
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -106,7 +107,7 @@ def _denial_reason(status: policy.PodDisruptionBudgetStatus) -> str:
     if condition is not None and condition.message:
         return f"allows no disruptions: {condition.message}"
     needs, healthy = status.desiredHealthy, status.currentHealthy
-    return f"needs {needs} healthy pod{'' if needs == 1 else 's'} and has {healthy}"
+    return f"needs {format_count(needs, 'healthy pod')} and has {healthy}"
 
 
 def _eviction_error(pod: core.Pod, reason: str) -> ApiError:

@@ -30,6 +30,7 @@ GATEWAY_SWITCH_ANNOTATION = "holdfast.dev/gateway"
 """With "off" on kube-system, the built-in gateway's classes are deleted and not created again."""
 
 EXCLUDED_FROM_LOAD_BALANCERS = "node.kubernetes.io/exclude-from-external-load-balancers"
+"""The label that excludes a node from load balancer traffic."""
 EXCLUDED_FOR_REBOOT = "holdfast-reboot"
 """The value of that label on a node that is about to reboot, whose gateway then gets no traffic."""
 

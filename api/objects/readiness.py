@@ -32,7 +32,10 @@ __all__ = [
 FINISHED = ("Succeeded", "Failed")
 """The terminal phases of a pod."""
 NODE_STOPPED = "NodeStopped"
-"""The reason with which a container that `holdfast down` stopped ends, and then waits."""
+"""The reason with which a container that `holdfast down` stopped ends, and then waits.
+
+Such a container restarts when the node starts again, whatever its exit code.
+"""
 POLICY_NOT_ENFORCED = "NetworkPolicyNotEnforced"
 """The reason of the Ready condition of a node that cannot enforce its pods' NetworkPolicies."""
 

@@ -26,11 +26,9 @@ if TYPE_CHECKING:
     from holdfast.api.kinds import Kind
     from holdfast.cli.input.manifests import ObjectManifest
 
-PART_OF = applysets.PART_OF
 ID = applysets.ID
 TOOLING = "applyset.kubernetes.io/tooling"
 GROUP_KINDS = "applyset.kubernetes.io/contains-group-kinds"
-NAMESPACES = applysets.NAMESPACES
 TOOL = "kubectl"
 """kubectl uses only sets with its own name, so this name lets both tools apply the same set."""
 _PARENT_KINDS = {"secrets": "Secret", "configmaps": "ConfigMap"}
@@ -123,12 +121,12 @@ def as_members(applyset: ApplySet, objects: Iterable[ObjectManifest]) -> list[Ob
     for manifest in objects:
         if manifest.key == applyset.key:
             raise _error(f"{manifest.source}: the parent of the ApplySet cannot be its member")
-        if manifest.message.metadata.labels.get(PART_OF, applyset.id) != applyset.id:
-            raise _error(f"{manifest.source}: the label {PART_OF} names another ApplySet")
+        if manifest.message.metadata.labels.get(applysets.PART_OF, applyset.id) != applyset.id:
+            raise _error(f"{manifest.source}: the label {applysets.PART_OF} names another ApplySet")
         message = copy_of(manifest.message)
-        message.metadata.labels[PART_OF] = applyset.id
+        message.metadata.labels[applysets.PART_OF] = applyset.id
         metadata = manifest.tree.get("metadata") or {}
-        labels = (metadata.get("labels") or {}) | {PART_OF: applyset.id}
+        labels = (metadata.get("labels") or {}) | {applysets.PART_OF: applyset.id}
         tree = manifest.tree | {"metadata": metadata | {"labels": labels}}
         labelled.append(replace(manifest, message=message, tree=tree))
     return labelled
@@ -137,10 +135,10 @@ def as_members(applyset: ApplySet, objects: Iterable[ObjectManifest]) -> list[Ob
 def check_membership(applyset: ApplySet, existing: lookups.ObjectsByKey) -> None:
     """Raise ApiError if one of the live objects belongs to another set."""
     for key, message in existing.items():
-        if message.metadata.labels.get(PART_OF, applyset.id) != applyset.id:
+        if message.metadata.labels.get(applysets.PART_OF, applyset.id) != applyset.id:
             raise _error(
                 f'{key.resource} "{key.name}" belongs to another ApplySet; to move it, remove its '
-                f"label {PART_OF} first"
+                f"label {applysets.PART_OF} first"
             )
 
 
@@ -166,7 +164,7 @@ def recorded_scope(applyset: ApplySet, parent: Any) -> ApplySetScope:
         raise _error(f"the label {ID} of {subject} must be {applyset.id}")
     return ApplySetScope(
         frozenset(filter(None, annotations[GROUP_KINDS].split(","))),
-        frozenset(filter(None, annotations.get(NAMESPACES, "").split(","))),
+        frozenset(filter(None, annotations.get(applysets.NAMESPACES, "").split(","))),
     )
 
 
@@ -180,7 +178,7 @@ async def write_parent(client: Client, applyset: ApplySet, scope: ApplySetScope)
     annotations = {
         TOOLING: f"{TOOL}/holdfast",
         GROUP_KINDS: ",".join(sorted(scope.group_kinds)),
-        NAMESPACES: ",".join(sorted(scope.namespaces - {applyset.namespace})),
+        applysets.NAMESPACES: ",".join(sorted(scope.namespaces - {applyset.namespace})),
     }
     metadata = {"name": applyset.name, "labels": {ID: applyset.id}, "annotations": annotations}
     tree = {"apiVersion": "v1", "kind": _PARENT_KINDS[applyset.resource], "metadata": metadata}
@@ -208,7 +206,9 @@ async def members(client: Client, applyset: ApplySet) -> list[tuple[Kind, Any]]:
         for namespace in sorted(
             {applyset.namespace, *scope.namespaces} if kind.namespaced else {""}
         ):
-            listing = await client.list(kind.resource, namespace, labels=f"{PART_OF}={applyset.id}")
+            listing = await client.list(
+                kind.resource, namespace, labels=f"{applysets.PART_OF}={applyset.id}"
+            )
             live += [(kind, message) for message in listing.objects]
     return live
 

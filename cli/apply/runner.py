@@ -21,7 +21,7 @@ from holdfast.api.bulk.batching import CRD_RESOURCE, BulkKey
 from holdfast.api.client.events import Write, WriteVerb
 from holdfast.api.errors import ApiError, Reason
 from holdfast.cli.apply import applyset, safeguards, waiting, writes
-from holdfast.cli.apply.options import ApplyOptions as ApplyOptions
+from holdfast.cli.apply.options import ApplyOptions
 from holdfast.cli.apply.undo import ApplyUndo
 from holdfast.cli.apply.waiting import AwaitedObject
 from holdfast.cli.apply.writes import AppliedChange

@@ -17,10 +17,8 @@ import click
 
 from holdfast.cli import session, waits
 from holdfast.cli.apply import applyset
-from holdfast.cli.apply.runner import ApplyOptions, run_apply
-from holdfast.cli.apply.writes import ADVICE as ADVICE
-from holdfast.cli.apply.writes import ATTEMPTS_MAX as ATTEMPTS_MAX
-from holdfast.cli.apply.writes import Applied as Applied
+from holdfast.cli.apply.options import ApplyOptions
+from holdfast.cli.apply.runner import run_apply
 from holdfast.cli.failures import ErrorCollector, print_error
 from holdfast.cli.input import manifests
 from holdfast.cli.input.manifests import ObjectManifest
@@ -28,7 +26,7 @@ from holdfast.cli.output import write_results
 from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
-    from holdfast.api.client import Client
+    pass
 
 MANAGER = "kubectl-client-side-apply"
 """The field manager for client-side apply, which is the same as kubectl's."""
@@ -68,20 +66,6 @@ def check_server_side(opts: dict[str, Any]) -> None:
         raise click.UsageError("--server-side needs --dry-run=server instead of --dry-run=client")
     if opts["prune"] and not opts.get("applyset"):
         raise click.UsageError("--prune with --server-side needs --applyset NAME")
-
-
-async def apply_server_side(
-    client: Client,
-    object_manifests: list[ObjectManifest],
-    opts: dict[str, Any],
-    failures: ErrorCollector,
-) -> None:
-    """Apply `object_manifests`, the manifests that were read, concurrently and in batches.
-
-    A rejected object does not stop the others.
-    """
-    options = ApplyOptions(True, opts["force_conflicts"], opts["dry_run"], opts["output"])
-    await run_apply(client, object_manifests, options, failures)
 
 
 @click.command("apply")

@@ -21,7 +21,6 @@ if TYPE_CHECKING:
 
 TYPES = ["ClusterIP", "NodePort", "LoadBalancer"]
 EXPOSABLE = ("deployments.apps", "replicasets.apps", "replicationcontrollers", "pods", "services")
-MANAGER = ownership_labels.EXPOSE_MANAGER
 PORT_MAX = 65535
 PROTOCOLS = ["TCP", "UDP", "SCTP"]
 AFFINITIES = ["None", "ClientIP"]
@@ -86,7 +85,7 @@ def command(target: ClusterTarget, words: tuple[str, ...], **opts: Any) -> None:
         services = [await service_for(client, key, opts) for key in keys]
         await creation.create_and_print(client, target.namespace, services, opts)
 
-    session.run(target, work, MANAGER)
+    session.run(target, work, ownership_labels.EXPOSE_MANAGER)
 
 
 def parse_arguments(

@@ -19,8 +19,6 @@ from holdfast.cli.input.pflag import KindGroup
 from holdfast.cli.mutation import Change
 from holdfast.cli.session import ClusterTarget
 
-local_flag = shared_flags.local
-
 
 def _arguments(after: str = "") -> Callable[[Callable[..., None]], Callable[..., None]]:
     """Return a decorator that adds the object arguments. `after` follows them in the usage line."""
@@ -61,7 +59,7 @@ def patch_objects(
 @_arguments("CONTAINER=IMAGE...")
 @session.flags
 @mutation.flags
-@local_flag
+@shared_flags.local
 def image(target: ClusterTarget, words: tuple[str, ...], **opts: Any) -> None:
     """Update container images, as in `set image TYPE/NAME CONTAINER=IMAGE…`.
 
@@ -85,7 +83,7 @@ def image(target: ClusterTarget, words: tuple[str, ...], **opts: Any) -> None:
 @_arguments()
 @session.flags
 @mutation.flags
-@local_flag
+@shared_flags.local
 @shared_flags.container_pattern
 @click.option(
     "--requests",
@@ -122,7 +120,7 @@ def resources(target: ClusterTarget, words: tuple[str, ...], pattern: str, **opt
 @_arguments("SERVICE_ACCOUNT")
 @session.flags
 @mutation.flags
-@local_flag
+@shared_flags.local
 def service_account(target: ClusterTarget, words: tuple[str, ...], **opts: Any) -> None:
     """Update the service account, as in `set serviceaccount TYPE/NAME SERVICE_ACCOUNT`."""
     if not words or "/" in words[-1]:

@@ -10,7 +10,7 @@ import click
 from holdfast.cli import session, shared_flags
 from holdfast.cli.input import connection_args, resource_args
 from holdfast.cli.output import diagnosis
-from holdfast.cli.output.diagnosis import format_diagnosis as format_diagnosis
+from holdfast.cli.output.diagnosis import format_diagnosis
 from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:

@@ -39,22 +39,15 @@ _IDENTITY = for_controller("gateways")
 log = structlog.get_logger()
 
 
-def desired_slices(
-    addresses: Iterable[str], rest_port: int | None, family: str = ip_families.IPV4
-) -> dict[str, discovery.EndpointSlice]:
-    """Return the desired EndpointSlices by name, one for each port.
+def rest_servers(
+    addresses: Iterable[str], rest_port: int | None, family: str
+) -> list[tuple[int, str]]:
+    """Return the sorted (port, host) pairs of the REST servers that the Service can use.
 
     `addresses` are the host:port addresses of the gRPC listeners, and `rest_port` is as in
     ControlConfig. Loopback addresses are used only if there are no others, which means that the
     cluster is on one machine. `family` is the IP family of the Service.
     """
-    return _build_slices(_rest_servers(addresses, rest_port, family))
-
-
-def _rest_servers(
-    addresses: Iterable[str], rest_port: int | None, family: str
-) -> list[tuple[int, str]]:
-    """Return the sorted (port, host) pairs of the REST servers that the Service can use."""
     servers: set[tuple[int, str]] = set()
     for address in addresses:
         host, _, api_port = address.rpartition(":")
@@ -66,7 +59,8 @@ def _rest_servers(
     return sorted(non_loopback or servers)
 
 
-def _build_slices(servers: Iterable[tuple[int, str]]) -> dict[str, discovery.EndpointSlice]:
+def build_slices(servers: Iterable[tuple[int, str]]) -> dict[str, discovery.EndpointSlice]:
+    """Return the desired EndpointSlices by name, one for each port."""
     wanted: dict[str, discovery.EndpointSlice] = {}
     slices_by_port: dict[int, discovery.EndpointSlice] = {}
     for port, host in servers:
@@ -113,13 +107,13 @@ class ApiEndpointsReconciler:
         while True:
             self._changed.clear()
             family = self._registry.ranges.families[0]
-            servers = _rest_servers(self._addresses, self._rest_port, family)
+            servers = rest_servers(self._addresses, self._rest_port, family)
             recheck = len(servers) > 1
             if recheck:
                 ready = await asyncio.gather(*(self._check(*server) for server in servers))
                 # If every check fails, suspect the checks and keep all servers.
                 servers = list(itertools.compress(servers, ready)) or servers
-            intents = self._intents(_build_slices(servers))
+            intents = self._intents(build_slices(servers))
             for result in await self._registry.commit(intents, _IDENTITY, term=term):
                 if isinstance(result, ApiError):
                     log.info(

@@ -108,7 +108,7 @@ class NodeLifecycleController:
             pods = [pod for pod in pods if (pod.key.namespace, pod.key.name) not in failing_over]
         requeue_times += [deleted_at] if deleted_at < math.inf else []
         evicts = bool(tainteviction.no_execute_taints(node)) or taints.is_out_of_service(node)
-        is_dead = tainteviction.is_dead(node)
+        is_dead = taints.is_dead(node)
         if not evicts:  # Otherwise a new leader would decode every pod.
             pods = [pod for pod in pods if _REPLACING_BYTES in pod.data]
         for pod in pods:
@@ -128,7 +128,7 @@ class NodeLifecycleController:
     ) -> tuple[list[WriteAction], list[float]]:
         """Return the next steps of the failovers from a node, and when to reconcile again."""
         assert self._evicts_from is not None
-        if not tainteviction.is_dead(node) or _ready(node) == "True":
+        if not taints.is_dead(node) or _ready(node) == "True":
             self._seen_alive.add(node.metadata.name)
             return [], []
         failover = NodeFailover(view, node, self._defaults)
@@ -157,13 +157,13 @@ class NodeLifecycleController:
         due_at = None
         if not pod.metadata.HasField("deletionTimestamp"):
             due_at = tainteviction.due_at(pod, node, fate, self._defaults)
-        if due_at and tainteviction.is_dead(node):
+        if due_at and taints.is_dead(node):
             due_at = max(due_at, self._evicts_from)
         if due_at is not None and due_at <= now:
-            cause = "is unreachable" if tainteviction.is_dead(node) else "has a NoExecute taint"
+            cause = "is unreachable" if taints.is_dead(node) else "has a NoExecute taint"
             return _eviction(entry, f"{cause} and the pod does not tolerate that any longer"), None
         # A node that has reported Ready again is about to have its `unreachable` taint removed.
-        is_unreachable = tainteviction.is_dead(node) and _ready(node) != "True"
+        is_unreachable = taints.is_dead(node) and _ready(node) != "True"
         action = _mark_unreachable(entry, node, fate, now) if is_unreachable else None
         return action, min(
             (deadline for deadline in (due_at, forced_at) if deadline is not None), default=None
@@ -240,7 +240,7 @@ def _deletion_due_at(node: core.Node) -> float:
 def _attachment_changed(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
     """Reconcile an unreachable node when one of its attachments changes."""
     node = view.get(RESOURCE, "", update.entry.message.spec.nodeName)
-    if node is None or not tainteviction.is_dead(node.message):
+    if node is None or not taints.is_dead(node.message):
         return ()
     return (ReconcileKey("", node.key.name),)
 
@@ -303,7 +303,7 @@ def _update_taints(entry: CacheEntry, now: float) -> WriteAction | None:
         wanted[MANAGED_TAINTS[2]] = None
     wanted.update(dict.fromkeys((key, taints.NO_SCHEDULE) for key in _pressure_taints(node)))
     retained = [taint for taint in node.spec.taints if _taint_id(taint) not in MANAGED_TAINTS]
-    if not tainteviction.is_dead(node):
+    if not taints.is_dead(node):
         # Only this code removes the `lease-over` taint, because by now every deletion that the
         # taint allowed has been written.
         retained = [taint for taint in retained if taint.key != taints.LEASE_OVER]

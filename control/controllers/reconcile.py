@@ -14,8 +14,6 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, runtime_checkable
 
-from holdfast.api.objects.conditions import set_count as set_count
-
 if TYPE_CHECKING:
     from holdfast.api.event_correlator import RecordedEvent
     from holdfast.api.identity import Identity

@@ -21,7 +21,7 @@ from holdfast.api.backoff import backoff_s
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import completion, events, labels, last_good, owners, readiness
-from holdfast.api.objects.conditions import remove_conditions
+from holdfast.api.objects.conditions import remove_conditions, set_count
 from holdfast.api.rollout.status import revision_of
 from holdfast.control.controllers import scale_down
 from holdfast.control.controllers.ownership import PodOwner, pod_event_handler
@@ -36,7 +36,6 @@ from holdfast.control.controllers.reconcile import (
     WriteAction,
     accepts_new_objects,
     own_key,
-    set_count,
 )
 from holdfast.control.controllers.registration import ControllerRegistration
 from holdfast.control.controllers.updates import event_about, status_writes, update_object

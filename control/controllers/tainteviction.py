@@ -40,8 +40,6 @@ REPLICA_OWNERS = {
     ("v1", "ReplicationController"): "replicationcontrollers",
 }
 """The resources of the controllers that create a replacement while the original still exists."""
-is_dead = taints.is_dead
-"""Returns whether a node has been declared lost: it has the `unreachable` NoExecute taint."""
 _UNREACHABLE = core.Taint(key=taints.UNREACHABLE, effect=taints.NO_EXECUTE)
 
 
@@ -185,7 +183,7 @@ def forced_at(pod: core.Pod, node: core.Node, fate: UnreachableFate) -> float | 
         is_kept = fate is UnreachableFate.KEPT and taints.tolerates_unreachable(pod)
         is_tolerated = is_kept and due_at(pod, node, fate) is None
         return None if is_tolerated and not terminating else 0.0
-    if not is_dead(node):
+    if not taints.is_dead(node):
         return None
     if fate is UnreachableFate.SELF_FENCED and taints.is_fenced(node):
         return 0.0

@@ -33,8 +33,6 @@ from holdfast.control.fieldmanager.updater import (
     conflict_error,
 )
 
-BEFORE = derived.UNKNOWN_MANAGER
-"""The placeholder manager of fields that were written before ownership was tracked."""
 CLIENT_SIDE = "kubectl-client-side-apply"
 KUBECTL_MANAGER = "kubectl"
 """The field manager that kubectl and `holdfast` use for a server-side apply.
@@ -60,15 +58,15 @@ def current_owners(metadata: Any, tree: Tree, kind: Kind) -> FieldOwners:
     del message.metadata.managedFields[:]
     message.metadata.managedFields.extend(metadata.managedFields)
     if not metadata.managedFields:
-        message.metadata.managedFields.add(manager=BEFORE, operation=UPDATE)
+        message.metadata.managedFields.add(manager=derived.UNKNOWN_MANAGER, operation=UPDATE)
     for entry in message.metadata.managedFields:
         entry.apiVersion = kind.api_version
     derived.fill(message, kind)
     field_owners = owners.from_entries(message.metadata.managedFields)
-    untracked = field_owners.get(FieldOwner(UPDATE, BEFORE, "", kind.api_version))
+    untracked = field_owners.get(FieldOwner(UPDATE, derived.UNKNOWN_MANAGER, "", kind.api_version))
     if untracked is not None and ANNOTATION in untracked.fields:
         applied = (_last_applied(tree, kind) & untracked.fields) | {ANNOTATION}
-        field_owners[FieldOwner(UPDATE, BEFORE, "", kind.api_version)] = replace(
+        field_owners[FieldOwner(UPDATE, derived.UNKNOWN_MANAGER, "", kind.api_version)] = replace(
             untracked, fields=untracked.fields - applied
         )
         client_side_owner = FieldOwner(UPDATE, CLIENT_SIDE, "", kind.api_version)

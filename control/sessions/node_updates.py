@@ -22,7 +22,6 @@ from holdfast.api.objects import taints, unreachable
 from holdfast.api.objects.node_network import NAT_ADDRESS
 from holdfast.control.sessions.liveness import AWAY, GIVEN_UP, NodeLiveness
 
-UNREACHABLE = taints.UNREACHABLE
 REASON = "NodeStatusUnknown"
 MESSAGE = "The node agent stopped posting node status."
 _EFFECTS: dict[NodeLiveness, tuple[str, ...]] = {
@@ -65,7 +64,9 @@ def desired_taints(
     """
     if state is NodeLiveness.EXPECTED or (state is NodeLiveness.SUSPECTED and taints.is_dead(node)):
         return None  # keep an earlier leader's conclusion until more is known
-    current_effects = {taint.effect for taint in node.spec.taints if taint.key == UNREACHABLE}
+    current_effects = {
+        taint.effect for taint in node.spec.taints if taint.key == taints.UNREACHABLE
+    }
     needs_lease_over_taint = state is NodeLiveness.EXPIRED and not taints.is_fenced(node)
     effects_match = current_effects == set(_EFFECTS[state])
     reached = reached and state in GIVEN_UP
@@ -81,11 +82,11 @@ def desired_taints(
     else:
         updated.metadata.annotations.pop(unreachable.REACHED_BY_PEERS, None)
     if not effects_match:
-        other_taints = [taint for taint in node.spec.taints if taint.key != UNREACHABLE]
+        other_taints = [taint for taint in node.spec.taints if taint.key != taints.UNREACHABLE]
         del updated.spec.taints[:]
         updated.spec.taints.extend(other_taints)
         for effect in _EFFECTS[state]:
-            taint = updated.spec.taints.add(key=UNREACHABLE, effect=effect)
+            taint = updated.spec.taints.add(key=taints.UNREACHABLE, effect=effect)
             taint.timeAdded.seconds = int(now)
     if needs_lease_over_taint:
         updated.spec.taints.add(key=taints.LEASE_OVER, effect=taints.NO_SCHEDULE)

@@ -378,13 +378,6 @@ class RaftEngine:
         """See Engine.compact."""
         await self._require_leader().proposals.add(Compact(floor), 0, 64)
 
-    def recall(self, commit_id: bytes, writes: int) -> CommitResult | None:
-        """Look up the result of an earlier commit by its ID. `writes` is its number of writes.
-
-        Returns None if the ID is new. Raises UnknownOutcomeError if the result is no longer known.
-        """
-        return queries.find_commit_result(self._store, commit_id, writes)
-
     async def barrier(self) -> int:
         """See Engine.barrier. This uses ReadIndex, and raises StoreError if no leader confirms it.
 

@@ -11,7 +11,6 @@ import asyncio
 import socket
 
 from holdfast.api.transport.arp import announce
-from holdfast.api.transport.arp import announcement as announcement
 from holdfast.netproxy.routes import kernel, rtnetlink
 from holdfast.netproxy.routes.desired import is_ipv6
 from holdfast.netproxy.routes.rtnetlink import SCOPE_HOST, LinkAddress

@@ -15,6 +15,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
 from holdfast.api.names import image_on_node
 from holdfast.api.objects.pods import mirrors
+from holdfast.api.objects.terminations import STATUS_UNKNOWN
 from holdfast.node import checkpoints, userns
 from holdfast.node.agent import log_rotation
 from holdfast.node.dependencies import ContainerOwner, NodeDependencies
@@ -22,7 +23,7 @@ from holdfast.node.directories import PRIVATE_MODE
 from holdfast.node.images import ImagePuller
 from holdfast.node.images.image_volumes import referenced_images
 from holdfast.node.machine import adoption, events
-from holdfast.node.machine.containers import STATUS_UNKNOWN, UNKNOWN_CODE, StartCheckpoint
+from holdfast.node.machine.containers import UNKNOWN_CODE, StartCheckpoint
 from holdfast.node.machine.events import Event
 from holdfast.node.machine.instructions import StartContainer
 from holdfast.node.machine.transitions import FORCED_GRACE_S

@@ -15,12 +15,12 @@ from types import MappingProxyType
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.conditions import NODE_OWNED
+from holdfast.api.objects.readiness import NODE_STOPPED
+from holdfast.api.objects.terminations import STATUS_UNKNOWN
 from holdfast.node.machine import pod_resize, restarts, transitions
 from holdfast.node.machine.backoff import CRASH_FIRST_S, CRASH_MAX_S, crash_delay_after
 from holdfast.node.machine.containers import (
-    NODE_STOPPED,
     RESTARTING_ALL,
-    STATUS_UNKNOWN,
     UNKNOWN_CODE,
     ContainerExit,
     ContainerRecord,

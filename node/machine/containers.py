@@ -13,7 +13,7 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects import readiness, terminations
+from holdfast.api.objects import readiness
 from holdfast.api.objects.terminations import RESTARTED_BY_OPERATION
 from holdfast.node.machine.backoff import (
     CRASH_FIRST_S,
@@ -29,14 +29,7 @@ from holdfast.node.machine.probes import ProbeState
 AFTER_WAIT_S = 2
 """The minimum time from SIGTERM to SIGKILL if a preStop hook or other containers delayed a stop."""
 OUT_OF_MEMORY = "OOMKilled"  # The reason that users see.
-STATUS_UNKNOWN = terminations.STATUS_UNKNOWN
-"""The reason for an exit that was not observed. Its exit code is UNKNOWN_CODE."""
 UNKNOWN_CODE = 137
-NODE_STOPPED = readiness.NODE_STOPPED
-"""The waiting reason of a container that `holdfast down` stopped.
-
-Such a container restarts when the node starts again, whatever its exit code.
-"""
 RESTARTING_ALL = "RestartingAllContainers"
 """The waiting reason of a container that runs again because of a RestartAllContainers rule."""
 
@@ -339,7 +332,7 @@ class ContainerRecord:
     def mark_stopped_with_node(self) -> None:
         """Record that the last run ended because `holdfast down` or a shutdown stopped it."""
         if self.ended is not None:
-            self.ended = self.ended._replace(reason=NODE_STOPPED)
+            self.ended = self.ended._replace(reason=readiness.NODE_STOPPED)
 
     def record_exit(self, ended: ContainerExit) -> None:
         """Record how this run ended, and keep the previous exit."""

@@ -10,12 +10,12 @@ from __future__ import annotations
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects import completion
 from holdfast.api.objects.pods.restarts import RESTART_ALL, action
+from holdfast.api.objects.readiness import NODE_STOPPED
 from holdfast.api.objects.storage import fencing
+from holdfast.api.objects.terminations import STATUS_UNKNOWN
 from holdfast.node.machine.backoff import RetryBackoff, crash_delay
 from holdfast.node.machine.containers import (
-    NODE_STOPPED,
     RESTARTING_ALL,
-    STATUS_UNKNOWN,
     UNKNOWN_CODE,
     ContainerExit,
     ContainerRecord,

@@ -15,7 +15,6 @@ from holdfast.runtime.cri import CriRuntime
 from holdfast.runtime.images import registries, usage
 from holdfast.runtime.interface import ContainerRuntimeError, RegistryCredentials, RuntimeImage
 
-SOCKET = endpoints.SYSTEM_SOCKET
 DATA_DIR = Path("/var/lib/holdfast")
 _SOCKET_PATH = endpoints.PRIVATE_SOCKET
 _PIECE_BYTES = 1 << 20

@@ -1,16 +1,21 @@
-"""Test the shared HTTP client against servers and proxies on the loopback interface."""
+"""Test the HTTP client and the downloads against servers and proxies on the loopback interface."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import io
+import os
+import socket
 import ssl
 import subprocess
 from collections.abc import AsyncIterator
+from functools import partial
 from pathlib import Path
 
 import pytest
 
+from holdfast.api import downloads
 from holdfast.api.http import client
 
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello"
@@ -40,10 +45,23 @@ async def _server(
         await asyncio.sleep(0.05)  # let both sides finish closing
 
 
-async def _get(url: str, proxy: str = "", tls: ssl.SSLContext | None = None) -> bytes:
-    tls = tls or ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    async with client.get(url, client.default_headers(url), tls, proxy=proxy) as (_, connection):
+async def _get(url: str) -> bytes:
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    async with client.get(url, client.default_headers(url), tls) as (_, connection):
         return await connection.read_up_to(4)
+
+
+async def _download(url: str) -> bytes:
+    file = io.BytesIO()
+    await asyncio.to_thread(downloads.download, url, file, 4, silence_s=30, attempts_max=1)
+    return file.getvalue()
+
+
+@pytest.fixture(autouse=True)
+def _no_proxies(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in list(os.environ):
+        if name.lower().endswith("_proxy"):
+            monkeypatch.delenv(name)
 
 
 async def test_the_target_is_encoded_and_the_body_is_limited() -> None:
@@ -52,36 +70,54 @@ async def test_the_target_is_encoded_and_the_body_is_limited() -> None:
     assert requests[0].startswith(f"GET /a%20b?c=%20 HTTP/1.1\r\nHost: {address}\r\n".encode())
 
 
-async def test_a_proxy_receives_the_whole_url_and_its_credentials() -> None:
+async def test_a_proxy_receives_the_whole_url_and_its_credentials(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     async with _server(OK) as (address, requests):
-        assert await _get("http://files.test/a", f"http://me:p%40ss@{address}") == b"hell"
+        monkeypatch.setenv("http_proxy", f"http://me:p%40ss@{address}")
+        assert await _download("http://files.test/a") == b"hell"
     assert requests[0].startswith(b"GET http://files.test/a HTTP/1.1\r\n")
     assert b"Proxy-Authorization: Basic bWU6cEBzcw==\r\n" in requests[0]
 
 
-async def test_https_is_tunnelled_through_a_proxy(tmp_path: Path) -> None:
+async def test_https_is_tunnelled_through_a_proxy(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     argv = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256"]
     argv += ["-nodes", "-subj", "/CN=files", "-addext", "subjectAltName=DNS:files.test"]
     argv += ["-keyout", "key.pem", "-out", "cert.pem"]
     await asyncio.to_thread(subprocess.run, argv, cwd=tmp_path, check=True, capture_output=True)
     server_context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     server_context.load_cert_chain(tmp_path / "cert.pem", tmp_path / "key.pem")
-    client_context = ssl.create_default_context(cafile=tmp_path / "cert.pem")
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "cert.pem"))
     async with _server(b"HTTP/1.1 200 OK\r\n\r\n", server_context) as (address, requests):
-        assert await _get("https://files.test/a", f"me:pass@{address}", client_context) == b"hell"
-    assert requests[0].startswith(b"CONNECT files.test:443 HTTP/1.1\r\n")
+        monkeypatch.setenv("https_proxy", f"me:pass@{address}")
+        assert await _download("https://files.test/a") == b"hell"
+    assert requests[0].startswith(b"CONNECT files.test:443 HTTP/1.")
     assert requests[1].startswith(b"GET /a HTTP/1.1\r\n")
     assert [b"Proxy-Authorization" in request for request in requests] == [True, False]
 
 
-async def test_a_rejected_tunnel_is_an_error() -> None:
+async def test_a_rejected_tunnel_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
     async with _server(b"HTTP/1.1 407 Who\r\nContent-Length: 0\r\n\r\n") as (address, _):
-        with pytest.raises(OSError, match="Tunnel connection failed: 407 Who"):
-            await _get("https://files.test/a", address)
+        monkeypatch.setenv("https_proxy", address)
+        with pytest.raises(downloads.DownloadError, match="Tunnel connection failed: 407 Who"):
+            await _download("https://files.test/a")
 
 
-def test_no_proxy_exempts_a_host(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("https_proxy", "http://proxy.test:3128")
-    monkeypatch.setenv("no_proxy", "inside.test")
-    assert client.proxy_from_environment("https://files.test/a") == "http://proxy.test:3128"
-    assert client.proxy_from_environment("https://a.inside.test:8443/a") == ""
+async def test_no_proxy_exempts_a_host(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with _server(OK) as (address, requests):
+        monkeypatch.setenv("http_proxy", f"http://{address}")
+        monkeypatch.setenv("no_proxy", "127.0.0.1")
+        assert await _download(f"http://{address}/a") == b"hell"
+    assert requests[0].startswith(b"GET /a HTTP/1.1\r\n")
+
+
+async def test_a_download_uses_a_given_connection() -> None:
+    async with _server(OK) as (address, requests):
+        file, port = io.BytesIO(), int(address.rpartition(":")[2])
+        connect = partial(socket.create_connection, ("127.0.0.1", port))
+        url = "https://files.test:6443/version"
+        await asyncio.to_thread(downloads.download, url, file, 9, silence_s=30, connect=connect)
+    assert file.getvalue() == b"hello"
+    assert b"Host: files.test:6443\r\n" in requests[0]

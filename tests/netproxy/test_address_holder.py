@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects import taints
-from holdfast.api.objects.address_holder import EXCLUDED, held_by
-from holdfast.netproxy.routes.neighbours import announcement
+from holdfast.api.objects.address_holder import held_by
+from holdfast.api.objects.labels import EXCLUDED_FROM_LOAD_BALANCERS
+from holdfast.api.transport.arp import announcement
 from tests.netproxy.builders import node
 
 ADDRESSES: dict[str, frozenset[str]] = {f"192.0.2.{number}": frozenset() for number in range(100)}
@@ -42,7 +43,7 @@ def test_addresses_stay_where_they_are_when_no_node_is_ready() -> None:
 
 def test_node_can_be_excluded_by_label() -> None:
     nodes = _nodes("n0")
-    nodes[0].metadata.labels[EXCLUDED] = ""
+    nodes[0].metadata.labels[EXCLUDED_FROM_LOAD_BALANCERS] = ""
     assert held_by("n0", ADDRESSES, nodes) == frozenset()
 
 

@@ -10,10 +10,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from holdfast.api.features.gateway.gateway import SERVICE_LABEL
+from holdfast.api.objects.network_access import NETWORKS
 from holdfast.api.objects.node_network import NAT_ADDRESS, REPORT, NetworkReport
 from holdfast.api.peernodes.v1.peernodes_pb2 import PeerNode
 from holdfast.netproxy import sources
-from holdfast.netproxy.cluster_state import ENDPOINT_SLICES, NETWORKS, NODES, SERVICES, ProxyState
+from holdfast.netproxy.cluster_state import ENDPOINT_SLICES, NODES, SERVICES, ProxyState
 from holdfast.netproxy.dns.zone import DnsZone
 from holdfast.netproxy.forwarding import ports_of
 from holdfast.netproxy.iptables import source_rules

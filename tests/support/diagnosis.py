@@ -7,7 +7,7 @@ from typing import Any
 
 from holdfast.api import kinds
 from holdfast.api.rpc.v1 import planning_pb2 as wire
-from holdfast.cli.commands.why import format_diagnosis
+from holdfast.cli.output.diagnosis import format_diagnosis
 from holdfast.control.planning.planner import Planner
 from holdfast.control.scheduler.placement import PlacementView
 from tests.support.objects import decoded, pod

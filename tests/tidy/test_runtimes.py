@@ -21,11 +21,6 @@ IMAGE_STORE = (
     "control/features/images/engine.py",  # It stores blobs, whichever runtime the nodes have.
     "api/features/images/oci.py",  # Annotations of the archive format.
 )
-RELEASED_NAMES = {
-    "cli/checks/collectors/cluster.py": r"\bCONTAINERD\b",
-    "node/__main__.py": r'    "containerd",|options\.containerd',
-}
-"""The Python names that earlier releases had, by file."""
 
 
 def test_only_the_runtime_package_names_a_runtime() -> None:
@@ -33,8 +28,6 @@ def test_only_the_runtime_package_names_a_runtime() -> None:
         f"{source.path}: {match[0]}"
         for source in product()
         if not str(source.path).startswith(("runtime/", *INSTALLERS, *IMAGE_STORE))
-        for match in NAME.finditer(
-            re.sub(RELEASED_NAMES.get(str(source.path), r"\A"), "", source.text)
-        )
+        for match in NAME.finditer(source.text)
     ]
     assert not found, 'write "the runtime", or use runtime/traits.py or runtime/endpoints.py'

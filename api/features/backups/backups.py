@@ -13,7 +13,6 @@ from holdfast.api import times
 from holdfast.api.features.backups import host_paths
 from holdfast.api.identity import Identity
 from holdfast.api.objects import conditions
-from holdfast.api.phrases import size_text as size_text
 
 if TYPE_CHECKING:
     from holdfast.api.authentication.v1.authentication_pb2 import UserInfo

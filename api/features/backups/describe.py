@@ -12,6 +12,7 @@ from holdfast.api.describe.layout import DescribeTable, Fields
 from holdfast.api.describe.related import RelatedObjects
 from holdfast.api.features.backups import backups
 from holdfast.api.objects import conditions
+from holdfast.api.phrases import size_text
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup, BackupVolumeStatus
@@ -51,8 +52,8 @@ def _volume_row(volume: BackupVolumeStatus) -> list[str]:
         f"{volume.namespace}/{volume.claim}",
         volume.node,
         volume.snapshot[:8] or "<none>",
-        backups.size_text(volume.bytes),
-        backups.size_text(volume.addedBytes),
+        size_text(volume.bytes),
+        size_text(volume.addedBytes),
         f"by hook {volume.hook}" if volume.hook else parts.format_bool(volume.pointInTime),
         f"{volume.pausedMilliseconds / 1000:g}s",
     ]

@@ -13,6 +13,7 @@ from holdfast.api import names
 from holdfast.api.kinds import cells, held_data
 from holdfast.api.kinds.declaration import BuiltinKind, CacheIndexes, KindRules
 from holdfast.api.kinds.kind import AGE, NAME, Column, field_column
+from holdfast.api.phrases import size_text
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup, BackupRepository, BackupSchedule
@@ -94,7 +95,7 @@ def _claims(backup: Backup, _now: float) -> str:
 def _size(backup: Backup, _now: float) -> str:
     from holdfast.api.features.backups import backups
 
-    return backups.size_text(backups.size_bytes(backup))
+    return size_text(backups.size_bytes(backup))
 
 
 def _data_age(backup: Backup, now: float) -> str:

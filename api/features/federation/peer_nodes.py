@@ -45,9 +45,6 @@ def parse_range(text: str) -> ip_families.IpRange | None:
     return network if network.prefixlen and "%" not in text else None
 
 
-parse_address = ip_families.parse_unicast
-
-
 def default(node: PeerNode) -> None:
     """Fill in the routing."""
     node.spec.routing = node.spec.routing or PeerRouting.AUTO.value
@@ -61,8 +58,8 @@ def validate(node: PeerNode, errors: FieldErrors) -> None:
             errors.required(f"spec.{name}")
     errors.one_of("spec.routing", spec.routing, tuple(routing.value for routing in PeerRouting))
     for name, parse, expected in (
-        ("addresses", parse_address, "must be a unicast IP address"),
-        ("externalAddresses", parse_address, "must be a unicast IP address"),
+        ("addresses", ip_families.parse_unicast, "must be a unicast IP address"),
+        ("externalAddresses", ip_families.parse_unicast, "must be a unicast IP address"),
         ("podCIDRs", parse_range, "must be a CIDR range other than a default route"),
         ("clusterCIDRs", parse_range, "must be a CIDR range other than a default route"),
     ):
@@ -78,5 +75,5 @@ def validate(node: PeerNode, errors: FieldErrors) -> None:
             errors.unsupported("spec.networkAnnotations", key, _ANNOTATIONS)
         elif len(text.encode()) > node_network.REPORT_BYTES_MAX:
             errors.too_long(path, node_network.REPORT_BYTES_MAX)
-        elif key == node_network.NAT_ADDRESS and parse_address(text) is None:
+        elif key == node_network.NAT_ADDRESS and ip_families.parse_unicast(text) is None:
             errors.invalid(path, text, "must be a unicast IP address")

@@ -13,11 +13,11 @@ from collections.abc import Iterable, Sequence
 
 from holdfast.api import phrases, quantity
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.backups.backups import size_text
 from holdfast.api.features.storagepool import rules
 from holdfast.api.features.storagepool.disruption import FAILED
 from holdfast.api.features.storagepool.pools import COPIES, PoolDiskState
 from holdfast.api.messages import remove_where
+from holdfast.api.phrases import size_text
 from holdfast.api.storagepools.v1.storagepools_pb2 import PoolDisk, StoragePool
 
 NAMED_MAX = 10

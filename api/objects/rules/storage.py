@@ -29,7 +29,6 @@ if TYPE_CHECKING:
     from holdfast.api.objects.field_errors import FieldErrors
     from holdfast.api.storage.v1 import storage_pb2 as storage
 
-STORAGE = matching.STORAGE
 RECLAIM_POLICIES = ("Delete", "Recycle", "Retain")
 BINDING_MODES = ("Immediate", claims.WAIT)
 _PARAMETERS_MAX = 512
@@ -82,8 +81,8 @@ def validate_volume(volume: core.PersistentVolume, errors: FieldErrors) -> None:
     spec_rules.access_modes(spec.accessModes, "spec.accessModes", errors)
     if not spec.capacity:
         errors.required("spec.capacity")
-    if STORAGE not in spec.capacity or len(spec.capacity) > 1:
-        errors.unsupported("spec.capacity", ", ".join(sorted(spec.capacity)), (STORAGE,))
+    if matching.STORAGE not in spec.capacity or len(spec.capacity) > 1:
+        errors.unsupported("spec.capacity", ", ".join(sorted(spec.capacity)), (matching.STORAGE,))
     for name, value in spec.capacity.items():
         spec_rules.validate_positive_quantity(value, f"spec.capacity[{name}]", errors)
     errors.one_of(
@@ -191,11 +190,11 @@ def validate_claim_update(
         _copy_field(masked_spec, old.spec, "volumeName")
     if is_rebound or not claims.specifies_class(old):
         _copy_field(masked_spec, old.spec, "storageClassName")
-    old_request = old.spec.resources.requests.get(STORAGE)
+    old_request = old.spec.resources.requests.get(matching.STORAGE)
     if old.status.phase == "Bound":
         _copy_field(masked_spec, old.spec, "volumeAttributesClassName")
-        if old_request is not None and STORAGE in masked_spec.resources.requests:
-            masked_spec.resources.requests.get_or_create(STORAGE).CopyFrom(old_request)
+        if old_request is not None and matching.STORAGE in masked_spec.resources.requests:
+            masked_spec.resources.requests.get_or_create(matching.STORAGE).CopyFrom(old_request)
     if path := changes.first_difference(old.spec, masked_spec, "spec"):
         detail = "spec is immutable after creation except resources.requests and"
         errors.forbidden(path, f"{detail} volumeAttributesClassName for bound claims")
@@ -217,7 +216,7 @@ def _shrinks_to_capacity(old: core.PersistentVolumeClaim, new: core.PersistentVo
         return False  # the validation of the spec reports it
     if requested >= matching.requested_bytes(old):
         return False
-    capacity = old.status.capacity.get(STORAGE)
+    capacity = old.status.capacity.get(matching.STORAGE)
     return requested <= quantity.parse(capacity.string if capacity else "0")
 
 

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 STATUS_TIMEOUT_S, CONNECT_TIMEOUT_S = 3.0, 2.0
 AGENT = "holdfast-node"
 """The field manager under which node agents write."""
-CONTAINERD = f"{traits.DEFAULT.name}://"
+_RUNTIME_PREFIX = f"{traits.DEFAULT.name}://"
 
 
 async def collect_cluster(
@@ -163,7 +163,7 @@ def _node(node: core.Node, problems: Sequence[ProblemDetail]) -> facts.NodeFact:
         tuple(fault.detail for fault in faults if fault is not unready),
         "Cordoned" in by_reason,
         node.status.nodeInfo.kubeletVersion,
-        runtime.removeprefix(CONTAINERD) if runtime.startswith(CONTAINERD) else "",
+        runtime.removeprefix(_RUNTIME_PREFIX) if runtime.startswith(_RUNTIME_PREFIX) else "",
         _ahead_s(node) if is_ready else None,
         unreachable="Unreachable" in by_reason,
         fixes=tuple(

@@ -26,9 +26,6 @@ from holdfast.cli.program_table import MachineRole
 from holdfast.cli.programs import program_argv
 from holdfast.runtime import endpoints
 
-SOCKET = endpoints.SYSTEM_SOCKET
-"""The socket of the system's runtime, which is the node agent's default."""
-
 ORCHESTRATORS = {"kubelet", "k3s", "k3s-server", "k3s-agent", "k0s", "rke2", "kubelite"}
 """Processes that remove unknown pods from the system's runtime.
 
@@ -70,12 +67,16 @@ async def collect_runtimes(scope: CheckScope) -> facts.RuntimesFact | None:
     """Collect the state of every runtime that a node agent here uses or will use."""
     if MachineRole.NODE not in scope.roles:
         return None
-    if scope.preflight and (scope.up or not SOCKET.exists()):
+    if scope.preflight and (scope.up or not endpoints.SYSTEM_SOCKET.exists()):
         # `up` starts its own runtime, and the `tools` check reports a missing one.
         return None
     if scope.up and not any(instance.pid for instance in scope.programs):
         return None  # The runtime was stopped with the cluster.
-    sockets = [SOCKET] if scope.preflight else list(map(_socket, scope.instances_of("node")))
+    sockets = (
+        [endpoints.SYSTEM_SOCKET]
+        if scope.preflight
+        else list(map(_socket, scope.instances_of("node")))
+    )
     runtime_facts = await asyncio.gather(*map(_runtime, sockets))
     return facts.RuntimesFact(
         tuple(replace(runtime, agent=not scope.preflight) for runtime in runtime_facts)

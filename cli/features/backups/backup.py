@@ -227,12 +227,12 @@ def create(
 
 def _print_result(backup: Backup) -> None:
     status = backup.status
-    added = backups.size_text(sum(volume.addedBytes for volume in status.volumes))
+    added = size_text(sum(volume.addedBytes for volume in status.volumes))
     objects = format_count(status.objects, "object") if status.objects else "the objects"
     click.echo(
         f"saved {objects} "
         f"and {format_count(len(status.volumes), 'claim')} "
-        f"with {backups.size_text(backups.size_bytes(backup))} of files, "
+        f"with {size_text(backups.size_bytes(backup))} of files, "
         f"which added {added} to the repository"
     )
     for text in backups.omissions(backup):

@@ -19,14 +19,13 @@ if TYPE_CHECKING:
     from holdfast.api.client import Client
     from holdfast.api.core.v1 import core_pb2 as core
 
-ANNOTATION = backups.SAVED_ANNOTATION
 WRITE_TIMEOUT_S = 2.0
 """How long to wait for the write. A cluster that accepts no writes can still be backed up."""
 
 
 async def record(client: Client, taken_at: float) -> bool:
     """Record a backup taken at `taken_at` (Unix seconds). Return False if the write fails."""
-    annotations = {ANNOTATION: times.time_text(int(taken_at))}
+    annotations = {backups.SAVED_ANNOTATION: times.time_text(int(taken_at))}
     body = json.dumps({"metadata": {"annotations": annotations}}).encode()
     try:
         async with asyncio.timeout(WRITE_TIMEOUT_S):

@@ -14,6 +14,7 @@ from holdfast.api.features.backups import backups, restores
 from holdfast.api.features.backups.restore.objects import annotation, describe
 from holdfast.api.features.backups.restore.plan import RestoreAction, RestoreItem, RestorePlan
 from holdfast.api.objects.storage import claims
+from holdfast.api.phrases import size_text
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup
@@ -128,7 +129,7 @@ def _name(item: RestoreItem) -> str:
 def _fill(item: RestoreItem) -> str:
     name, source = f"{item.key.namespace}/{item.key.name}", restores.SOURCE_CLAIM
     origin = annotation(item.tree, source)
-    size = backups.size_text(item.data_bytes or 0)
+    size = size_text(item.data_bytes or 0)
     details = [size, *([] if origin == name else [f"from {origin}"])]
     details += [f"in the backup {item.origin}"] if item.origin else []
     return f"{name} ({', '.join(details)})"

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from holdfast.api.objects.ownership_labels import EXPOSE_MANAGER
 from holdfast.cli import session
 from holdfast.cli.commands import expose
 from holdfast.cli.extensions import ExtensibleCommand
@@ -58,7 +59,7 @@ def _expose_host(target: ClusterTarget, opts: dict[str, Any]) -> bool:
             isolated |= prepare(exposed, opts)
         await expose_host(client, await expose.service_for(client, keys[0], opts), opts, isolated)
 
-    session.run(target, work, expose.MANAGER)
+    session.run(target, work, EXPOSE_MANAGER)
     return True
 
 

@@ -12,10 +12,10 @@ import click
 from holdfast.api.describe.table import format_table
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.escapes import printable
-from holdfast.api.features.backups.backups import size_text
 from holdfast.api.features.storagepool import pools
 from holdfast.api.kinds import cells
 from holdfast.api.objects.storage.replicated import SHARED_PREFIX
+from holdfast.api.phrases import size_text
 from holdfast.api.rpc.v1.storage_reports_pb2 import (
     PoolUsageReply,
     PoolUsageRequest,

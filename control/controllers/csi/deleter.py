@@ -37,8 +37,6 @@ if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.control.cache import CacheEntry, CacheUpdate
 
-VOLUMES = claims.VOLUMES
-
 
 class CsiDeleter:
     """Deletes CSI volumes. A key names a PersistentVolume."""
@@ -48,14 +46,14 @@ class CsiDeleter:
 
     def __init__(self) -> None:
         self.event_handlers: Mapping[str, EventHandler] = {
-            VOLUMES: own_key,
+            claims.VOLUMES: own_key,
             csi.ATTACHMENTS: detached_volume,
             csi.NODES: _drivers_changed,
         }
 
     def reconcile(self, view: ClusterView, key: ReconcileKey, now: float) -> Decision:
         """Take the next step in deleting the volume."""
-        entry = view.get(VOLUMES, "", key.name)
+        entry = view.get(claims.VOLUMES, "", key.name)
         if entry is None:
             return NOTHING
         volume: core.PersistentVolume = entry.message
@@ -149,7 +147,9 @@ def _on_deleted(key: Any, view: ClusterView, _reply: Any, _now: float) -> Decisi
 
 
 def _drivers_changed(view: ClusterView, _update: CacheUpdate) -> Iterable[ReconcileKey]:
-    return [updates.key_of(volume) for volume in view.list(VOLUMES) if _is_due(volume.message)]
+    return [
+        updates.key_of(volume) for volume in view.list(claims.VOLUMES) if _is_due(volume.message)
+    ]
 
 
 REGISTRATION = ControllerRegistration(create=lambda _: CsiDeleter(), runs_in_plan=False, order=280)

@@ -17,6 +17,7 @@ from holdfast.api.backoff import backoff_s
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import dependencies, events, last_good, readiness
+from holdfast.api.objects.conditions import set_count
 from holdfast.control.controllers import history
 from holdfast.control.controllers.daemonset import nodes, rollout
 from holdfast.control.controllers.daemonset.nodes import DaemonFit
@@ -32,7 +33,6 @@ from holdfast.control.controllers.reconcile import (
     WriteAction,
     accepts_new_objects,
     own_key,
-    set_count,
 )
 from holdfast.control.controllers.registration import ControllerRegistration, registered
 from holdfast.control.controllers.supervision import (

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api import kinds, selectors
 from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.objects import events, intorstring, owners, readiness, rollouts
+from holdfast.api.objects.conditions import set_count
 from holdfast.api.objects.labels import LEAVING
 from holdfast.control.controllers.deployment import progress, revisions, sizes
 from holdfast.control.controllers.ownership import (
@@ -35,7 +36,6 @@ from holdfast.control.controllers.reconcile import (
     WriteAction,
     accepts_new_objects,
     own_key,
-    set_count,
 )
 from holdfast.control.controllers.registration import ControllerRegistration, registered
 from holdfast.control.controllers.supervision import (

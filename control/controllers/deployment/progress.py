@@ -25,8 +25,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import readiness, rollouts
-from holdfast.api.objects.conditions import remove_conditions
-from holdfast.control.controllers.reconcile import set_count
+from holdfast.api.objects.conditions import remove_conditions, set_count
 from holdfast.control.controllers.supervision import (
     CANARY_STARTING,
     UNSUPERVISED,

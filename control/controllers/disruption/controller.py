@@ -21,6 +21,7 @@ import holdfast.control.cache.served_kinds as served_kinds
 from holdfast.api import kinds
 from holdfast.api.errors import ApiError
 from holdfast.api.objects import events, eviction, intorstring, owners, readiness
+from holdfast.api.objects.conditions import set_count
 from holdfast.control.controllers.pod_tally import PodTally, ReplicaState, TallySlot
 from holdfast.control.controllers.reconcile import (
     NOTHING,
@@ -30,7 +31,6 @@ from holdfast.control.controllers.reconcile import (
     ReconcileKey,
     WriteAction,
     own_key,
-    set_count,
 )
 from holdfast.control.controllers.registration import ControllerRegistration, registered
 from holdfast.control.controllers.updates import event_about

@@ -42,7 +42,6 @@ RESOURCE = "endpointslices.discovery.k8s.io"
 SERVICE_NAME = "kubernetes.io/service-name"
 MANAGED_BY = "endpointslice.kubernetes.io/managed-by"
 MANAGER = "endpointslice-controller.k8s.io"
-HEADLESS = service_proxy.HEADLESS_LABEL
 NAME_PREFIX_MAX = 57
 NO_PODS = slices.SliceGroup(ip_families.IPV4, ())
 """The group of the empty placeholder slice, which shows that a family has no endpoints."""
@@ -344,9 +343,9 @@ def _update(
 
 def _labels(service: core.Service) -> dict[str, str]:
     """Return a slice's labels: those of the Service, and those that identify its owner."""
-    labels = {k: v for k, v in service.metadata.labels.items() if k != HEADLESS}
+    labels = {k: v for k, v in service.metadata.labels.items() if k != service_proxy.HEADLESS_LABEL}
     if service.spec.clusterIP == "None":
-        labels[HEADLESS] = ""
+        labels[service_proxy.HEADLESS_LABEL] = ""
     return {**labels, SERVICE_NAME: service.metadata.name, MANAGED_BY: MANAGER}
 
 

@@ -12,8 +12,8 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.objects.service_proxy import HEADLESS_LABEL
 from holdfast.control.controllers.endpointslice.controller import (
-    HEADLESS,
     MANAGED_BY,
     MANAGER,
     SERVICE_NAME,
@@ -104,9 +104,9 @@ def build_endpoints(
     result = core.Endpoints()
     result.metadata.name = service.metadata.name
     result.metadata.namespace = service.metadata.namespace
-    labels = {key: text for key, text in service.metadata.labels.items() if key != HEADLESS}
+    labels = {key: text for key, text in service.metadata.labels.items() if key != HEADLESS_LABEL}
     if service.spec.clusterIP == "None":
-        labels[HEADLESS] = ""
+        labels[HEADLESS_LABEL] = ""
     labels[MANAGED_BY_LABEL] = CONTROLLER_NAME
     has_selector = bool(service.spec.selector)
     if not has_selector:

@@ -20,6 +20,7 @@ from holdfast.api.batch.v1 import batch_pb2 as batch
 from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import dependencies, events, owners, readiness
+from holdfast.api.objects.conditions import set_count
 from holdfast.control.controllers.job import completion, parallelism, pods, tracking
 from holdfast.control.controllers.job.tracking import JobSnapshot
 from holdfast.control.controllers.ownership import PodOwner, pod_event_handler
@@ -34,7 +35,6 @@ from holdfast.control.controllers.reconcile import (
     WriteAction,
     accepts_new_objects,
     own_key,
-    set_count,
 )
 from holdfast.control.controllers.registration import ControllerRegistration
 from holdfast.control.registry.intents import Intent, IntentVerb

@@ -17,6 +17,7 @@ from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import events, last_good, readiness
+from holdfast.api.objects.conditions import set_count
 from holdfast.api.objects.storage.claims import CLAIMS, used_by
 from holdfast.control.controllers import history
 from holdfast.control.controllers.ownership import PodOwner, pod_event_handler
@@ -31,7 +32,6 @@ from holdfast.control.controllers.reconcile import (
     WriteAction,
     accepts_new_objects,
     own_key,
-    set_count,
 )
 from holdfast.control.controllers.registration import ControllerRegistration, registered
 from holdfast.control.controllers.statefulset import members, rollout

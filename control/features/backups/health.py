@@ -14,6 +14,7 @@ from holdfast.api.features.backups.standbys import StandbyReason
 from holdfast.api.features.operations import operations
 from holdfast.api.objects import conditions
 from holdfast.api.objects.storage import claims
+from holdfast.api.phrases import format_count
 from holdfast.api.recovery_steps import RecoveryStep, shell_line
 from holdfast.control.features.backups import (
     coverage_health,
@@ -24,7 +25,7 @@ from holdfast.control.features.backups import (
     team_health,
 )
 from holdfast.control.planning.diagnosis import nodes, storage
-from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_count, format_names
+from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
 from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState
 from holdfast.control.planning.diagnosis.rules import HealthRules
 from holdfast.control.store.commands import Key

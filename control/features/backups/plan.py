@@ -11,8 +11,9 @@ from typing import TYPE_CHECKING
 from holdfast.api import cron, times
 from holdfast.api.features.backups import backup_retention, backups, restores
 from holdfast.api.objects.storage import claims
+from holdfast.api.phrases import format_count
 from holdfast.control.controllers.reconcile import ClusterView, ReconcileKey
-from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_count, format_names
+from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
 from holdfast.control.planning.simulation.hooks import PlanHooks
 from holdfast.control.planning.simulation.provisioners import SimulatedProvisioner
 

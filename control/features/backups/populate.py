@@ -19,6 +19,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backups, restores
 from holdfast.api.features.backups.restores import RestoreReason
 from holdfast.api.objects.storage import claims
+from holdfast.api.phrases import size_text
 from holdfast.api.rpc.v1.volume_tasks_pb2 import VolumeRestore, VolumeTask, VolumeTaskUpdate
 from holdfast.control.controllers.reconcile import ClusterView, Decision, EventHandler, ReconcileKey
 from holdfast.control.controllers.runner import ControllerRunner
@@ -189,7 +190,7 @@ def _progress_text(order: FillOrder, update: VolumeTaskUpdate) -> str:
     text = f"restoring on the node {order.node}"
     if not update.bytes_total:
         return text
-    done, total = map(backups.size_text, (update.bytes_done, update.bytes_total))
+    done, total = map(size_text, (update.bytes_done, update.bytes_total))
     return f"{text}: {done} of {total}"
 
 

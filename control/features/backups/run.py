@@ -33,6 +33,7 @@ from holdfast.api.features.images import images
 from holdfast.api.features.operations import operations
 from holdfast.api.objects import conditions
 from holdfast.api.objects.storage import claims
+from holdfast.api.phrases import size_text
 from holdfast.api.rpc.v1.volume_tasks_pb2 import VolumeBackupResult, VolumeTask, VolumeTaskUpdate
 from holdfast.control.access import decide
 from holdfast.control.features.backups import (
@@ -407,7 +408,7 @@ class BackupRun:
             if done_bytes is not None and update.bytes_done > done_bytes:
                 progress.advanced_at = self._term.clock()
             done_bytes = update.bytes_done
-            sizes = map(backups.size_text, (update.bytes_done, update.bytes_total))
+            sizes = map(size_text, (update.bytes_done, update.bytes_total))
             progress.describe(f"saving {subject}: {' of '.join(sizes)}")
 
         self._node_tasks[task.id], started_at = group.node, self._term.clock()

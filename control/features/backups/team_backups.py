@@ -24,10 +24,6 @@ if TYPE_CHECKING:
     from holdfast.control.cache import Cache, CacheEntry
     from holdfast.control.registry import Registry
 
-OFFER = backups.OFFER
-TEAM_LABEL = backups.TEAM_LABEL
-KEPT_MAX = backups.TEAM_KEPT_MAX
-
 
 class TeamBackups:
     """Writes the Backups and the schedules of teams, one at a time. The methods raise ApiError."""

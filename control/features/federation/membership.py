@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from holdfast.api.client import Client, Endpoint
@@ -27,7 +26,7 @@ from holdfast.control.informer import wait_until
 if TYPE_CHECKING:
     from holdfast.control.access.ca import SecureRandom
     from holdfast.control.access.join_tokens import JoinTokens
-    from holdfast.control.cache import CacheEntry, CacheUpdate
+    from holdfast.control.cache import CacheEntry
     from holdfast.control.features.federation.local_cluster import LocalCluster
     from holdfast.control.recorder import EventRecorder
     from holdfast.control.registry import Intent
@@ -87,15 +86,6 @@ class Membership:
             for name in others
             if not reports.knows_keys(received.get(name), local.key.name, generation)
         ]
-
-    def on_member_removed(self, listener: Callable[[], None]) -> None:
-        """Call `listener` after a FederationMember is deleted, to end that cluster's calls."""
-
-        def on_updates(updates: list[CacheUpdate]) -> None:
-            if any(update.new is None for update in updates):
-                asyncio.get_running_loop().call_soon(listener)
-
-        self.cluster.cache.subscribe(federation.RESOURCE, on_updates)
 
     async def init(self, request: wire.FederationInitRequest) -> wire.FederationReply:
         """Create a federation, unless this cluster is in one under the same name already."""

@@ -21,6 +21,7 @@ from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, INGRE
 from holdfast.api.features.gateway.ingress.problems import IngressProblem, IngressReason
 from holdfast.api.features.gateway.routing.keys import backend_references
 from holdfast.api.objects import network_policy, template_namespaces
+from holdfast.api.phrases import format_count
 from holdfast.api.rpc.v1.gateways_pb2 import ClientValidation, RouteRule, RoutingItem
 from holdfast.control.cache import CacheEventType, CacheUpdate
 from holdfast.control.features.gateway.certificates import issuers, requesters
@@ -48,7 +49,7 @@ from holdfast.control.features.gateway.controllers.ingress.translation import tr
 from holdfast.control.features.gateway.health import entrances, ingresses, wording
 from holdfast.control.features.gateway.health.requests import item_owner
 from holdfast.control.features.gateway.ingress_claims import stored_classes
-from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_count
+from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.simulation.hooks import PlanHooks, SimulatedChange
 from holdfast.control.store.commands import Key
 from holdfast.control.timeslice import Slices, collect

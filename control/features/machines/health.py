@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from holdfast.api import times
 from holdfast.api.features.machines import machines, windows
 from holdfast.api.features.machines.machines import MachineCondition, RebootPhase
+from holdfast.api.member_rules import member_steps
 from holdfast.api.objects import readiness
 from holdfast.api.objects.conditions import condition
 from holdfast.api.outside_programs import HAPROXY_UPDATE_ADVICE
@@ -190,7 +191,7 @@ def _check_readiness(
         "ControlNodeDown",
         ready.message,
         "check that the machine is up, and that it reaches the other control nodes",
-        steps=member_health.member_steps(name),
+        steps=member_steps(name),
         state=context.lasting_after(since),
         since=since,
         origins=origins,

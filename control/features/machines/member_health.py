@@ -9,8 +9,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api import release
 from holdfast.api.features.machines import machines
-from holdfast.api.member_rules import VoterCount, version_problems
-from holdfast.api.member_rules import member_steps as member_steps
+from holdfast.api.member_rules import VoterCount, member_steps, version_problems
 from holdfast.api.objects import readiness
 from holdfast.api.recovery_steps import Precondition
 from holdfast.control.features.machines.member_history import MemberHistory

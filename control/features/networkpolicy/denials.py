@@ -25,7 +25,6 @@ if TYPE_CHECKING:
     from holdfast.api.rpc.v1 import policies_pb2 as wire
     from holdfast.control.features.networkpolicy.index import PolicyIndex
 
-REASON = fault_events.DENIED
 POLICIES_SHOWN_MAX = 5
 REPORTS_MAX = 20
 """The most denied connections that are accepted from one node in `WINDOW_S`."""
@@ -89,7 +88,9 @@ def denial_event(
     denial = fault_events.ReportedDenial(denied.port, denied.egress, names)
     denied_ends = fault_events.DeniedEnds(client, server, denied.protocol)
     annotations = fault_events.denial_annotations(denial, denied_ends)
-    info = events.AnnotatedEventInfo(events.EventSeverity.WARNING, REASON, message, annotations)
+    info = events.AnnotatedEventInfo(
+        events.EventSeverity.WARNING, fault_events.DENIED, message, annotations
+    )
     return RecordedEvent(involved_object, info, events.EventSource("netproxy", node))
 
 

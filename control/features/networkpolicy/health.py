@@ -28,10 +28,11 @@ from holdfast.api.network_defaults import CLUSTER_DNS_IP
 from holdfast.api.objects import fault_events, intorstring, network_policy, owners, readiness
 from holdfast.api.objects.network_policy import EGRESS, INGRESS
 from holdfast.api.objects.rollouts import ROLLED_BACK
+from holdfast.api.phrases import format_count
 from holdfast.control.features.networkpolicy import service_references
 from holdfast.control.planning import event_history, workloads
 from holdfast.control.planning.diagnosis import generic, services
-from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_count, format_names
+from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
 from holdfast.control.planning.diagnosis.result import (
     Diagnosis,
     DiagnosisHint,

@@ -25,9 +25,10 @@ from holdfast.api.features.networkpolicy.connectivity import (
     PolicyEvaluator,
 )
 from holdfast.api.objects import network_policy, readiness
+from holdfast.api.phrases import format_count
 from holdfast.control.features.networkpolicy import health as network_policies
 from holdfast.control.planning import snippets
-from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_count, format_names
+from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
 from holdfast.control.planning.simulation.hooks import PlanHooks, SimulatedChange
 from holdfast.control.timeslice import Slices
 

@@ -12,8 +12,9 @@ from holdfast.api import kinds
 from holdfast.api.features.objectives import slo
 from holdfast.api.objects import cost
 from holdfast.api.objects.conditions import condition
+from holdfast.api.phrases import format_count
 from holdfast.control.features.objectives.policy import ScalingReason
-from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_count, format_names
+from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
 from holdfast.control.planning.diagnosis.result import (
     Diagnosis,
     HealthProblem,

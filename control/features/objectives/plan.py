@@ -9,8 +9,9 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from holdfast.api.features.objectives import slo
 from holdfast.api.objects.conditions import condition
+from holdfast.api.phrases import format_count
 from holdfast.control.features.objectives.policy import ScalingReason
-from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_count, format_names
+from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
 from holdfast.control.planning.simulation.hooks import PlanHooks
 
 

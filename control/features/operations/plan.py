@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.features.operations import operations
 from holdfast.api.objects import eviction
-from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_count, format_names
+from holdfast.api.phrases import format_count
+from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
 from holdfast.control.planning.simulation.hooks import PlanHooks
 
 if TYPE_CHECKING:

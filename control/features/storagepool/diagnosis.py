@@ -10,11 +10,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api.features.backups.backups import size_text
 from holdfast.api.features.storagepool import describe, disks, disruption, pools, progress
 from holdfast.api.features.storagepool.pools import PoolDiskState, PoolPhase, PoolSpace
 from holdfast.api.objects import readiness
-from holdfast.api.phrases import list_first
+from holdfast.api.phrases import list_first, size_text
 from holdfast.api.recovery_steps import RecoveryStep, repair_step, shell_line
 from holdfast.control.features.storagepool import engine_warnings, space_advice, version_health
 from holdfast.control.planning.diagnosis import nodes

@@ -15,10 +15,10 @@ from collections.abc import Collection, Iterator
 from typing import TYPE_CHECKING
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.backups.backups import size_text
 from holdfast.api.features.volumes import snapshots
 from holdfast.api.objects.quotas import names
 from holdfast.api.objects.storage import claims, matching, replicated
+from holdfast.api.phrases import size_text
 from holdfast.control.admission.quota_usage import hard_limit
 from holdfast.control.features.storagepool.usage import pool_contents, volume_of
 

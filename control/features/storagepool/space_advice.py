@@ -9,10 +9,10 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from holdfast.api.features.backups.backups import size_text
 from holdfast.api.features.storagepool import pools
 from holdfast.api.features.volumes import snapshots
 from holdfast.api.objects.storage import claims
+from holdfast.api.phrases import size_text
 from holdfast.api.recovery_steps import RecoveryStep, shell_line
 from holdfast.api.rpc.v1.storage_reports_pb2 import PoolMeasurement, PoolVolumeUsage
 from holdfast.control.features.storagepool import usage

@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api import kinds
 from holdfast.api.objects import readiness
+from holdfast.api.phrases import format_count
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis.context import (
     DiagnosisContext,
     detail_suffix,
-    format_count,
     format_names,
 )
 from holdfast.control.planning.diagnosis.result import Diagnosis, first_of, reason_code

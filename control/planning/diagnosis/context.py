@@ -10,7 +10,7 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Seq
 from functools import cache
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from holdfast.api import kinds
+from holdfast.api import kinds, phrases
 from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.kinds.cells import duration
 from holdfast.control.cache.indexes import OWNER
@@ -204,16 +204,9 @@ class DiagnosisContext:
                 yield entry
 
 
-def format_count(count: int, noun: str) -> str:
-    """Return a number with its noun, as in "1 pod" or "2 pods"."""
-    return f"{count} {noun}{'' if count == 1 else 's'}"
-
-
 def format_names(names: Iterable[str]) -> str:
     """Join the first few names, and add how many more there are."""
-    all_names = list(names)
-    omitted = len(all_names) - NAMED_MAX
-    return ", ".join(all_names[:NAMED_MAX]) + (f" and {omitted} more" if omitted > 0 else "")
+    return phrases.join_first(list(names), NAMED_MAX)
 
 
 def detail_suffix(message: str) -> str:

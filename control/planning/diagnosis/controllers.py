@@ -7,8 +7,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from holdfast.api.phrases import format_count
 from holdfast.control.controllers.failures import ControllerFailures
-from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_count
+from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.diagnosis.result import Diagnosis
 
 if TYPE_CHECKING:

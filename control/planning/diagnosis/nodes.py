@@ -16,7 +16,7 @@ from holdfast.api.objects import conditions, readiness, requests, taints, unreac
 from holdfast.api.objects.node_network import CLONES, DIVERGED, NETPROXY_DOWN
 from holdfast.api.objects.storage import claims
 from holdfast.api.outside_programs import RUNTIME_ROOT
-from holdfast.api.phrases import join_first
+from holdfast.api.phrases import format_count, join_first
 from holdfast.api.recovery_steps import (
     RecoveryStep,
     disk_usage_step,
@@ -27,11 +27,7 @@ from holdfast.api.recovery_steps import (
 from holdfast.control.cache.indexes import NODE
 from holdfast.control.planning.candidates import SYSTEM_TAINT_PREFIXES
 from holdfast.control.planning.diagnosis import generic
-from holdfast.control.planning.diagnosis.context import (
-    DiagnosisContext,
-    detail_suffix,
-    format_count,
-)
+from holdfast.control.planning.diagnosis.context import DiagnosisContext, detail_suffix
 from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState, reason_code
 
 if TYPE_CHECKING:

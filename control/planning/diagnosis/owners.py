@@ -17,15 +17,12 @@ from holdfast.api.errors import ApiError
 from holdfast.api.kinds.cells import duration
 from holdfast.api.objects import readiness, terminations
 from holdfast.api.objects.rollouts import ROLLED_BACK
+from holdfast.api.phrases import format_count
 from holdfast.control.cache.indexes import OWNER
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import controllers, cron_runs, pod_states, revisions
 from holdfast.control.planning.diagnosis import pods as pod_rule
-from holdfast.control.planning.diagnosis.context import (
-    GRACE_S,
-    DiagnosisContext,
-    format_count,
-)
+from holdfast.control.planning.diagnosis.context import GRACE_S, DiagnosisContext
 from holdfast.control.planning.diagnosis.result import (
     Diagnosis,
     ProblemState,
@@ -37,7 +34,6 @@ if TYPE_CHECKING:
     from holdfast.api.batch.v1.batch_pb2 import CronJob, Job
     from holdfast.control.cache import CacheEntry
 
-LATE_S = cron_runs.LATE_S
 PODS_MISSING = "PodsMissing"
 """The reason for a shortfall of ready pods that nothing else explains."""
 
@@ -284,7 +280,7 @@ def cron_job(
     last_run_at = (
         status.lastScheduleTime.seconds or entry.message.metadata.creationTimestamp.seconds
     )
-    due = schedule.latest(last_run_at, context.now - LATE_S, zone)
+    due = schedule.latest(last_run_at, context.now - cron_runs.LATE_S, zone)
     upcoming = schedule.after((due or last_run_at) if schedule.every_s else context.now, zone)
     if upcoming is None:
         diagnosis.note("NoFutureRun", f'its schedule "{spec.schedule}" matches no future date')

@@ -11,8 +11,9 @@ from typing import TYPE_CHECKING
 
 from holdfast.api import quantity
 from holdfast.api.objects import eviction, readiness
+from holdfast.api.phrases import format_count
 from holdfast.control.planning.diagnosis import generic
-from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_count
+from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.diagnosis.result import Diagnosis
 
 if TYPE_CHECKING:

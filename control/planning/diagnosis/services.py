@@ -15,11 +15,12 @@ from typing import TYPE_CHECKING, Any
 from holdfast.api.objects import dns_service, intorstring, load_balancer_pool, readiness
 from holdfast.api.objects.references import SIMILAR_MIN, format_labels, selects, similarity
 from holdfast.api.objects.service_proxy import PROXY_NAME_LABEL
+from holdfast.api.phrases import format_count
 from holdfast.api.recovery_steps import RecoveryStep
 from holdfast.control.cache.indexes import SERVICE
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import generic
-from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_count, format_names
+from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
 from holdfast.control.planning.diagnosis.result import Diagnosis
 from holdfast.control.registry.addresses.services import DNS_OWNER, SERVICE_IPS
 

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.errors import ApiError
 from holdfast.api.objects import completion, readiness
+from holdfast.api.phrases import format_count
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import pods as pod_rule
 from holdfast.control.planning.diagnosis import revisions, signals
-from holdfast.control.planning.diagnosis.context import format_count
 from holdfast.control.planning.diagnosis.result import Diagnosis, HealthProblem
 from holdfast.control.planning.overview.scope import (
     HEALTH_ORDER,

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.objects.application_labels import PROJECTS, SITES, application_in
 from holdfast.api.objects.storage import claims
+from holdfast.api.phrases import format_count
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.control.planning import workloads
-from holdfast.control.planning.diagnosis.context import format_count
 from holdfast.control.planning.overview import applications
 from holdfast.control.planning.overview.applications import ApplicationState
 from holdfast.control.planning.overview.scope import (

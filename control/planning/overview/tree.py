@@ -12,12 +12,12 @@ from holdfast.api.kinds.columns.storage import class_of
 from holdfast.api.objects import intorstring, readiness
 from holdfast.api.objects.references import selects
 from holdfast.api.objects.storage import claims, matching
+from holdfast.api.phrases import format_count
 from holdfast.api.rollout import status as rollout_status
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.control.cache.indexes import OWNER
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import services
-from holdfast.control.planning.diagnosis.context import format_count
 from holdfast.control.planning.diagnosis.result import ProblemState
 from holdfast.control.planning.overview import applications
 from holdfast.control.planning.overview.applications import ApplicationState, SuspectPods

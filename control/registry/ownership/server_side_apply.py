@@ -18,6 +18,7 @@ from holdfast.api.crd.kind import CustomKind
 from holdfast.api.errors import ApiError, Cause, CauseReason, Reason, invalid, not_found
 from holdfast.api.kinds import Kind
 from holdfast.api.managedfields import owners
+from holdfast.api.managedfields.derived import UNKNOWN_MANAGER
 from holdfast.api.managedfields.shapes import MergeShape, shape_of
 from holdfast.control.access.authorization import authorize
 from holdfast.control.fieldmanager import apply
@@ -58,7 +59,7 @@ def resolve(
         field_owners = {
             owner: fields
             for owner, fields in field_owners.items()
-            if owner.manager not in (*MANAGERS, apply.BEFORE)
+            if owner.manager not in (*MANAGERS, UNKNOWN_MANAGER)
         }
     if subresource == "scale":
         count = _applied_replicas(config, key.name)

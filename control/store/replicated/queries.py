@@ -11,21 +11,17 @@ reading the saved state, because the history below it may be deleted meanwhile.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import chain, count
 
 from holdfast.control.raft.shell.interfaces import MemberState
 from holdfast.control.store import epochs, image
-from holdfast.control.store.commands import Change, CommitResult, Key, StoreRow
+from holdfast.control.store.commands import Change, Key, StoreRow
 from holdfast.control.store.engine import (
     EngineStatus,
     ExpiredError,
     StoreError,
-    UnknownOutcomeError,
 )
-from holdfast.control.store.group_commit import join, part_id
 from holdfast.control.store.history import overlay
 from holdfast.control.store.replicated.loader import OpenStore
-from holdfast.control.store.replicated.machine import RESULT_PRUNED
 
 
 def status(store: OpenStore, view: MemberState, file_bytes: int) -> EngineStatus:
@@ -86,29 +82,3 @@ def check_floor(store: OpenStore, revision: int) -> None:
         raise ExpiredError(f"revision {revision} is too old: history is kept from {floor}")
     if epochs.gap_with(epochs.gaps(store.state.row), revision):
         raise ExpiredError(f"revision {revision} is no part of this cluster's history")
-
-
-def find_commit_result(store: OpenStore, commit_id: bytes, writes: int) -> CommitResult | None:
-    """Return the stored result of a retried commit, or None if its ID has not been seen before.
-
-    `writes` is the number of writes in the commit. A large batch is applied in parts, each with its
-    own ID, so the results of its parts are joined.
-
-    Raises UnknownOutcomeError if the result was pruned or only part of the batch was applied.
-    """
-    retries = store.state.retries
-    results: list[CommitResult] = []
-    for lookup_id in chain((commit_id,), (part_id(commit_id, n) for n in count())):
-        if retries.is_result_pruned(lookup_id):
-            raise UnknownOutcomeError(RESULT_PRUNED)
-        result = retries.find(lookup_id)
-        if result is not None:
-            results.append(result)
-        elif lookup_id != commit_id:
-            break
-    writes_done = sum(len(result.outcomes) for result in results)
-    if writes_done not in (0, writes):
-        raise UnknownOutcomeError(
-            "only part of this batch was applied, or its id belongs to another batch"
-        )
-    return join(results) if results else None

@@ -5,13 +5,8 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from holdfast.api.features.federation.peer_nodes import (
-    RESOURCE,
-    PeerRouting,
-    parse_address,
-    parse_range,
-)
-from holdfast.api.ip_families import is_subrange
+from holdfast.api.features.federation.peer_nodes import RESOURCE, PeerRouting, parse_range
+from holdfast.api.ip_families import is_subrange, parse_unicast
 from holdfast.api.objects.node_network import report_of
 from holdfast.api.peernodes.v1.peernodes_pb2 import PeerNode
 from holdfast.netproxy.extensions import PeerSource, ProxyHooks
@@ -33,7 +28,7 @@ def peer_routes(message: PeerNode) -> PeerRoutes:
     ]
     node = RoutedNode(
         f"{spec.member}/{spec.nodeName}",
-        tuple(str(address) for address in map(parse_address, spec.addresses) if address),
+        tuple(str(address) for address in map(parse_unicast, spec.addresses) if address),
         tuple(pod_ranges),
         forces_tunnel=spec.routing == PeerRouting.TUNNEL,
         serving=spec.ready,

@@ -137,8 +137,6 @@ def test_events() -> None:
     assert not event.involvedObject.HasField("resourceVersion")
     assert (event.type, event.count, event.source.host) == ("Warning", 1, "n1")
     assert len(event.message.encode()) <= events.MESSAGE_BYTES_MAX
-    repeated = events.build(reference, info, source, 2000.0, "def")
-    assert events.aggregation_key(event) == events.aggregation_key(repeated)
     events.increment_count(event, 2000.9, 3)
     assert (event.count, event.firstTimestamp.seconds, event.lastTimestamp.seconds) == (
         4,

@@ -15,7 +15,12 @@ from pathlib import Path
 import pytest
 
 from holdfast.control.cluster import api_endpoints
-from holdfast.control.cluster.api_endpoints import SLICES, ApiEndpointsReconciler, desired_slices
+from holdfast.control.cluster.api_endpoints import (
+    SLICES,
+    ApiEndpointsReconciler,
+    build_slices,
+    rest_servers,
+)
 from tests.support.registry import RegistryLab, registry_lab
 
 SliceSummary = dict[str, tuple[int, list[str]]]
@@ -28,7 +33,7 @@ def _summarize(addresses: tuple[str, ...], rest_port: int | None = None) -> Slic
             endpoint_slice.ports[0].port,
             [endpoint.addresses[0] for endpoint in endpoint_slice.endpoints],
         )
-        for name, endpoint_slice in desired_slices(addresses, rest_port).items()
+        for name, endpoint_slice in build_slices(rest_servers(addresses, rest_port, "IPv4")).items()
     }
 
 

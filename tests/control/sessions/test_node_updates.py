@@ -12,10 +12,10 @@ import pytest
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.node_network import NAT_ADDRESS
+from holdfast.api.objects.taints import UNREACHABLE
 from holdfast.control.sessions.liveness import NodeLiveness
 from holdfast.control.sessions.node_updates import (
     REASON,
-    UNREACHABLE,
     desired_nat_address,
     desired_status,
     desired_taints,

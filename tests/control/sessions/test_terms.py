@@ -13,9 +13,10 @@ import pytest
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import Reason
+from holdfast.api.objects.taints import UNREACHABLE
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.control.sessions import liveness, node_writer, sessions
-from holdfast.control.sessions.node_updates import REASON, UNREACHABLE
+from holdfast.control.sessions.node_updates import REASON
 from holdfast.control.sessions.session import ACK_EVERY
 from tests.control.sessions.conftest import Control, hello, stream_error
 from tests.support.async_waiting import until

@@ -104,8 +104,6 @@ async def test_commit_retried_after_a_crash_is_applied_once(
     for path in (copy, later):
         reopened = RaftEngine(path, randbelow)
         await reopened.start()
-        # `recall` looks up a commit's result by its ID and its number of writes.
-        assert reopened.recall(commit.id, 1) == first
         assert await reopened.commit(commit) == first
         await reopened.stop()
 
@@ -135,11 +133,10 @@ async def test_commit_ids_older_than_the_retry_table_have_an_unknown_outcome(
 async def test_the_full_result_of_a_large_batch_is_remembered(engine: RaftEngine) -> None:
     writes = [put(f"{n:05}") for n in range(600)]
     commit = batch(*writes, commit_id=b"0123456789abcdef")
-    assert engine.recall(commit.id, 600) is None
     first = await engine.commit(commit)
-    assert engine.recall(commit.id, 600) == first
-    with pytest.raises(UnknownOutcomeError, match="another batch"):
-        engine.recall(commit.id, 601)
+    assert await engine.commit(commit) == first
+    with pytest.raises(UnknownOutcomeError, match="part of the batch"):
+        await engine.commit(batch(*writes, put("more"), commit_id=commit.id))
 
 
 async def test_reusing_a_commit_id_for_other_writes_raises_an_error(engine: RaftEngine) -> None:

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from holdfast.api.member_rules import member_steps
 from holdfast.api.recovery_steps import repair_step
 from holdfast.control.features.machines import member_health
 from holdfast.control.features.machines.member_history import MemberHistory
@@ -90,7 +91,7 @@ async def test_the_only_member_is_never_to_be_removed(others: list, is_offered: 
     history, diagnosis = MemberHistory(), Diagnosis()
     leader = MemberStatus(RaftMember(1, "c1", "192.0.2.1:6447"), MemberRole.VOTER, True, 1.0)
     history.sample([leader, *others], 0)
-    diagnosis.report("ControlNodeDown", "it is silent", steps=member_health.member_steps("c1"))
+    diagnosis.report("ControlNodeDown", "it is silent", steps=member_steps("c1"))
     context = context_of(World(), history, 0)
     context.rules.drop_impossible_steps(context, diagnosis)
     assert diagnosis.problems[0].steps[0] == repair_step("c1")

@@ -12,9 +12,10 @@ import pytest
 from google.protobuf.message import Message
 
 from holdfast.api.features.gateway.gateway import SERVICE_LABEL
+from holdfast.api.objects.network_access import NETWORKS
 from holdfast.api.objects.node_network import REPORT, NetworkReport
 from holdfast.netproxy import snapshot
-from holdfast.netproxy.cluster_state import ENDPOINT_SLICES, NETWORKS, NODES, SERVICES
+from holdfast.netproxy.cluster_state import ENDPOINT_SLICES, NODES, SERVICES
 from holdfast.netproxy.routes import tunnel
 from tests.integration.netproxy import topology
 from tests.integration.netproxy.topology import PODS, Topology, serve, stream_socket

@@ -12,7 +12,7 @@ import pytest
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.log_retention import ArchiveBudget
 from holdfast.node import host, nodestatus
-from holdfast.node.__main__ import parse_config
+from holdfast.node.__main__ import build_config, command
 from holdfast.node.agent import cni, log_rotation
 from holdfast.node.cgroups import CgroupManager, shares_to_weight
 from holdfast.node.logs.archive import LogArchive
@@ -242,7 +242,8 @@ def test_flags(tmp_path):
     token = tmp_path / "token"
     token.write_text("abc\n")
     flags = ["--name", "n", "--dir", str(tmp_path), "--join-file", str(token), "--server", "h:1"]
-    config, level = parse_config([*flags, "--label", "a=b", "--taint", "k=v:NoSchedule"])
+    options = command.parse([*flags, "--label", "a=b", "--taint", "k=v:NoSchedule"])
+    config = build_config(options)
     assert config.join == "abc@h:1"
     assert config.labels == {"a": "b"}
     assert config.taints == (NodeTaint("k", "v", "NoSchedule"),)
@@ -251,9 +252,9 @@ def test_flags(tmp_path):
     own_socket = tmp_path / "containerd" / "containerd.sock"
     own_socket.parent.mkdir()
     own_socket.touch()
-    assert parse_config(flags)[0].socket == own_socket
+    assert build_config(command.parse(flags)).socket == own_socket
     assert config.cni is None
-    assert level == "info"
+    assert options.log_level == "info"
 
 
 @pytest.mark.parametrize(
@@ -269,7 +270,7 @@ def test_flags(tmp_path):
 )
 def test_invalid_flags_are_named_in_the_error(flags, message):
     with pytest.raises(ValueError, match=message):
-        parse_config(flags)
+        build_config(command.parse(flags))
 
 
 def test_cgroup_removed_during_listing_is_skipped(tmp_path: Path) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from holdfast.node.__main__ import parse_config
+from holdfast.node.__main__ import build_config, command
 from holdfast.node.eviction import manager, pressure, thresholds
 from holdfast.node.eviction.pressure import (
     DISK,
@@ -59,7 +59,7 @@ def test_soft_thresholds_and_reclaims():
 )
 def test_invalid_flags_are_named_in_the_error(flags, message):
     with pytest.raises(ValueError, match=message):
-        parse_config(flags)
+        build_config(command.parse(flags))
 
 
 HARD = EvictionThreshold(EvictionSignal.MEMORY, ThresholdValue(100), reclaim=ThresholdValue(50))

@@ -17,6 +17,7 @@ from holdfast.api.features.backups.restore import combination, copy_checks, plan
 from holdfast.api.features.backups.restore.choice import RestoreSources
 from holdfast.api.features.backups.restore.objects import BackupContents, JsonObject, RestoreScope
 from holdfast.api.objects.storage import claims, replicated
+from holdfast.api.phrases import size_text
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup
@@ -96,7 +97,7 @@ async def _read_backup(
     async for reply in backup_calls.read_objects(client, name, namespaces):
         left_bytes -= reply.ByteSize()
         if left_bytes < 0:
-            limit = backups.size_text(OBJECTS_BYTES_MAX)
+            limit = size_text(OBJECTS_BYTES_MAX)
             message = f"the objects exceed {limit}: restore a few namespaces at a time"
             raise ApiError(Reason.BAD_REQUEST, message)
         for item in reply.objects:

@@ -18,9 +18,10 @@ from holdfast.api.backups.v1.backups_pb2 import Backup
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.core.v1.core_pb2 import Secret
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.backups import backups, standbys
+from holdfast.api.features.backups import standbys
 from holdfast.api.features.backups.restore.objects import JsonObject, is_server_side_applied
 from holdfast.api.features.backups.restore.reading import OBJECTS_BYTES_MAX
+from holdfast.api.phrases import size_text
 from holdfast.control.features.backups.archive import ArchiveSelection
 from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.timeslice import Slices
@@ -119,7 +120,7 @@ class ObjectStash:
 
 
 def _too_large(limit_bytes: int) -> ApiError:
-    message = f"its objects exceed {backups.size_text(limit_bytes)}"
+    message = f"its objects exceed {size_text(limit_bytes)}"
     return ApiError(Reason.BAD_REQUEST, f"{message}: divide the namespaces among several standbys")
 
 

@@ -16,8 +16,8 @@ from typing import NamedTuple
 
 from holdfast.api import ip_families, names, node_addresses
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.features.federation.peer_nodes import PeerRouting, parse_address, parse_range
-from holdfast.api.ip_families import FAMILIES, IpRange, is_subrange
+from holdfast.api.features.federation.peer_nodes import PeerRouting, parse_range
+from holdfast.api.ip_families import FAMILIES, IpRange, is_subrange, parse_unicast
 from holdfast.api.objects import node_network, readiness, topology
 from holdfast.api.peernodes.v1.peernodes_pb2 import PeerNode
 from holdfast.control.features.federation.members import FederationView
@@ -77,7 +77,7 @@ def remote_network(node: core.Node) -> RemoteNetwork:
     return RemoteNetwork(
         _first_addresses(node, "ExternalIP"),
         node_network.stage_of(annotations),
-        str(parse_address(annotations.get(node_network.NAT_ADDRESS, "")) or ""),
+        str(parse_unicast(annotations.get(node_network.NAT_ADDRESS, "")) or ""),
         # The report's free text concerns only the node's own leader.
         replace(report, rotation="", unreachable=(), pool_problem="", broken=()),
     )
@@ -86,7 +86,7 @@ def remote_network(node: core.Node) -> RemoteNetwork:
 def _first_addresses(node: core.Node, address_type: str) -> tuple[str, ...]:
     texts = node_addresses.of_type(node, address_type)
     addresses: dict[int, str] = {}
-    for address in filter(None, map(parse_address, texts)):
+    for address in filter(None, map(parse_unicast, texts)):
         addresses.setdefault(address.version, str(address))
     return tuple(addresses.values())
 
@@ -147,7 +147,7 @@ def peer_node(
 
 def _add_network(desired: PeerNode, routing: MemberRouting, network: RemoteNetwork) -> None:
     def is_allowed(text: str) -> bool:
-        address = parse_address(text)
+        address = parse_unicast(text)
         return address is not None and not any(address in cidr for cidr in routing.reserved)
 
     report = network.report

@@ -18,6 +18,7 @@ from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.api.objects import owners, readiness
 from holdfast.api.objects.references import selects
 from holdfast.api.objects.stalled_requests import STALLED_MS
+from holdfast.api.phrases import format_count
 from holdfast.control.cache.indexes import OWNER
 from holdfast.control.features.gateway.health import gateway_api, ingresses, policies
 from holdfast.control.features.gateway.health.wording import owner_key
@@ -25,7 +26,7 @@ from holdfast.control.features.gateway.traffic.series import SeriesTable
 from holdfast.control.features.networkpolicy import health as network_policies
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import services
-from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_count, format_names
+from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
 from holdfast.control.planning.diagnosis.result import Diagnosis, LogSource
 from holdfast.control.planning.diagnosis.rules import HealthRules
 from holdfast.control.store.commands import Key

@@ -13,6 +13,7 @@ from holdfast.api.crd.objects import content_of
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.ingress import protections
 from holdfast.api.features.gateway.ingress.annotations import parse_route_options
+from holdfast.api.phrases import format_count
 from holdfast.control.features.gateway.controllers import certificates
 from holdfast.control.features.gateway.controllers.gateway_api.backend_tls import policy_targets
 from holdfast.control.features.gateway.controllers.gateway_api.objects import (
@@ -35,7 +36,6 @@ from holdfast.control.planning.diagnosis import generic
 from holdfast.control.planning.diagnosis.context import (
     DiagnosisContext,
     detail_suffix,
-    format_count,
     format_names,
 )
 from holdfast.control.planning.diagnosis.result import Diagnosis, reason_code

@@ -21,11 +21,12 @@ from holdfast.api.errors import ApiError, Reason, not_found
 from holdfast.api.features.networkpolicy import connectivity
 from holdfast.api.features.networkpolicy.connectivity import ConnectionEnd
 from holdfast.api.objects import intorstring, network_policy, readiness
+from holdfast.api.phrases import format_count
 from holdfast.control.cache.indexes import SERVICE
 from holdfast.control.features.networkpolicy import health as network_policies
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import services
-from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_count, format_names
+from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
 from holdfast.control.planning.diagnosis.result import Diagnosis
 from holdfast.control.timeslice import Slices, collect
 

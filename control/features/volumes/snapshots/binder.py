@@ -42,7 +42,6 @@ if TYPE_CHECKING:
     from holdfast.api.meta.v1.custom_pb2 import CustomObject
     from holdfast.control.cache import CacheEntry, CacheUpdate
 
-CLAIMS = claims.CLAIMS
 _CREATION_FAILED = "SnapshotContentCreationFailed"
 
 
@@ -65,7 +64,7 @@ class SnapshotBinder:
         """The snapshots that are not ready, by their source claim."""
         self.event_handlers: Mapping[str, EventHandler] = {
             kinds.CUSTOM: self._custom_object_changed,
-            CLAIMS: self._claim_changed,
+            claims.CLAIMS: self._claim_changed,
             claims.VOLUMES: self._volume_changed,
         }
 
@@ -74,7 +73,7 @@ class SnapshotBinder:
         entry = view.get(key.resource or SNAPSHOTS, key.namespace, key.name)
         if entry is None or key in self._unready:
             return NOTHING
-        if key.resource == CLAIMS:
+        if key.resource == claims.CLAIMS:
             return updates.remove_finalizer(entry, snapshots.CLAIM_FINALIZER)
         snapshot = snapshots.read_snapshot(entry.message)
         content = view.get(CONTENTS, "", snapshot.content)
@@ -102,7 +101,7 @@ class SnapshotBinder:
         if entry.key.resource != SNAPSHOTS:
             return ()
         key, snapshot = updates.key_of(entry), snapshots.read_snapshot(entry.message)
-        claim = ReconcileKey(key.namespace, snapshot.claim, resource=CLAIMS)
+        claim = ReconcileKey(key.namespace, snapshot.claim, resource=claims.CLAIMS)
         unready = self._unready.setdefault(claim, {})
         if update.new is None or snapshot.is_ready:
             unready.pop(key, None)
@@ -114,7 +113,7 @@ class SnapshotBinder:
 
     def _claim_changed(self, _view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
         entry = update.entry
-        key = ReconcileKey(entry.key.namespace, entry.key.name, resource=CLAIMS)
+        key = ReconcileKey(entry.key.namespace, entry.key.name, resource=claims.CLAIMS)
         yield from self._unready.get(key, ())
         if snapshots.CLAIM_FINALIZER in entry.message.metadata.finalizers:
             yield key
@@ -126,9 +125,9 @@ class SnapshotBinder:
             return ()
         volume, reference = update.old.message, update.old.message.spec.claimRef
         if claims.holding_move(volume):
-            key = ReconcileKey(reference.namespace, reference.name, resource=CLAIMS)
+            key = ReconcileKey(reference.namespace, reference.name, resource=claims.CLAIMS)
             return list(self._unready.get(key, ()))
-        claim = view.get(CLAIMS, reference.namespace, reference.name)
+        claim = view.get(claims.CLAIMS, reference.namespace, reference.name)
         return _source_snapshot(claim) if claim and data_sources.is_populating(volume) else ()
 
 
@@ -141,7 +140,7 @@ def _driver_of(view: ClusterView, snapshot: VolumeSnapshotInfo, content: CacheEn
     """Return the driver that has or will have the snapshot's data, or "" if that is unknown."""
     if content is not None:
         return snapshots.read_content(content.message).driver
-    claim = view.get(CLAIMS, snapshot.metadata.namespace, snapshot.claim)
+    claim = view.get(claims.CLAIMS, snapshot.metadata.namespace, snapshot.claim)
     volume = data_sources.bound_volume(view, claim.message) if claim else None
     return _driver_and_handle(volume)[0] if volume else ""
 
@@ -246,7 +245,7 @@ def _find_source(
 ) -> tuple[CacheEntry, core.PersistentVolume]:
     """Return the snapshot's claim and its volume. Raises _BindingError."""
     subject = f'the claim "{snapshot.claim}" (spec.source.persistentVolumeClaimName)'
-    claim = view.get(CLAIMS, snapshot.metadata.namespace, snapshot.claim)
+    claim = view.get(claims.CLAIMS, snapshot.metadata.namespace, snapshot.claim)
     if claim is None:
         raise _BindingError(_CREATION_FAILED, f"{subject} does not exist")
     meta = claim.message.metadata

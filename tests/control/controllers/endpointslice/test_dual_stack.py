@@ -8,7 +8,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.rules import endpoints as rules
-from holdfast.control.cluster.api_endpoints import desired_slices
+from holdfast.control.cluster.api_endpoints import build_slices, rest_servers
 from holdfast.control.controllers.endpointslice import members
 from holdfast.control.controllers.endpointslice.controller import desired_endpoints
 
@@ -50,6 +50,7 @@ def test_invalid_slice_addresses(family: str, address: str, message: str) -> Non
 
 
 def test_kubernetes_service_uses_the_listeners_of_its_family() -> None:
-    desired_slice = desired_slices(["10.0.0.1:6444", "[fd00::1]:6444"], None, "IPv6")["kubernetes"]
+    servers = rest_servers(["10.0.0.1:6444", "[fd00::1]:6444"], None, "IPv6")
+    desired_slice = build_slices(servers)["kubernetes"]
     assert desired_slice.addressType == "IPv6"
     assert [endpoint.addresses[0] for endpoint in desired_slice.endpoints] == ["fd00::1"]

@@ -16,6 +16,7 @@ from holdfast.api.features.backups.restore.objects import RestoreScope
 from holdfast.api.features.federation import placements
 from holdfast.api.features.releases import records
 from holdfast.api.objects import labels
+from holdfast.api.objects.applysets import ID, NAMESPACES, PART_OF
 from holdfast.api.objects.storage import claims
 from holdfast.cli.apply import applyset
 from holdfast.cli.features.backups.restore_output import plan_lines
@@ -203,15 +204,15 @@ def test_no_claim_waits_for_a_pod_that_is_held_back():
 
 def test_the_copy_is_an_applyset_of_its_own():
     old, new = (applyset.ApplySet("secrets", "set", name).id for name in ("shop", "copy"))
-    parent = {"labels": {applyset.ID: old}, "annotations": {applyset.NAMESPACES: "other"}}
+    parent = {"labels": {ID: old}, "annotations": {NAMESPACES: "other"}}
     applied = json.dumps({"metadata": {"namespace": "shop"}})
-    member = {"labels": {applyset.PART_OF: old}, "annotations": {labels.LAST_APPLIED: applied}}
+    member = {"labels": {PART_OF: old}, "annotations": {labels.LAST_APPLIED: applied}}
     objects = saved("secrets", "set", metadata=parent, kind="Secret")
     objects |= saved("configmaps", "x", metadata=member) | saved("namespaces", "shop", "", member)
     metadata = {name: tree["metadata"] for name, tree in copied(objects).items()}
-    assert metadata["set"]["labels"] == {applyset.ID: new}
-    assert applyset.NAMESPACES not in metadata["set"]["annotations"]
-    assert metadata["x"]["labels"] == {applyset.PART_OF: new}
+    assert metadata["set"]["labels"] == {ID: new}
+    assert NAMESPACES not in metadata["set"]["annotations"]
+    assert metadata["x"]["labels"] == {PART_OF: new}
     assert '"namespace":"copy"' in metadata["x"]["annotations"][labels.LAST_APPLIED]
     assert not metadata["copy"]["labels"]
 
