@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
-from holdfast.api.features.machines import clocks
+from holdfast.api import clocks
 from holdfast.api.features.machines.machines import CONTROL, CONTROL_SILENT, NODE, MachineCondition
 from holdfast.api.kinds import cells
 from holdfast.api.machines.v1.machines_pb2 import MachineStatus

@@ -10,10 +10,10 @@ import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api import identity
+from holdfast.api import clocks, identity
 from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.machines import clocks, machines
+from holdfast.api.features.machines import machines
 from holdfast.api.features.machines.machines import CONTROL, NODE, RESOURCE
 from holdfast.api.features.machines.reporter import INTERVAL_MIN_S
 from holdfast.api.machines.v1.machines_pb2 import Machine

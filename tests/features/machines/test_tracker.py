@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
+from holdfast.api.clocks import ClockSample, cluster_offset_s
 from holdfast.api.concurrency import in_background
 from holdfast.api.errors import ApiError
 from holdfast.api.features.machines import machines
-from holdfast.api.features.machines.clocks import ClockSample, cluster_offset_s
 from holdfast.api.features.machines.machines import CONTROL, NODE, RESOURCE
 from holdfast.api.machines.v1.machines_pb2 import Machine
 from holdfast.api.rpc.v1.machine_reports_pb2 import MachineReport
