@@ -1,6 +1,8 @@
 """Identifies the build that is running, from its bundle, its clone or its package's metadata.
 
-The package's build runs this file to get the version, so it needs only the standard library.
+The package's build runs this file to get the version, so it needs only the standard library. A
+clone asks Git at the first use, so a commit needs no reinstall. `git describe` and hatch-vcs would
+give one commit different versions in shallow clones and in clones without tags.
 """
 
 from __future__ import annotations

@@ -4,6 +4,8 @@ The agent records its machine in the node's directory once the leader has admitt
 a clone if its boot, its hardware and its address all differ from that record, or if the leader has
 found the node alive elsewhere. Every program of a node checks this before it uses saved state,
 which needs no control plane. Without a readable record, only the leader can recognize a clone.
+
+A clone never takes over after a timeout, because its data is older than the original's.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
 Times are Unix seconds (and nanoseconds), never datetime objects. Conversions are cached, because
 the objects of a cluster have few distinct timestamps.
 
+A bare number means seconds only in the command line's flags. Fields, the node agent's flags and
+`--keep-for` need a unit, because `--keep-for 30` would delete backups after 30 seconds.
+
 Pure module: no I/O, clock or randomness.
 """
 

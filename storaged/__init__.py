@@ -6,4 +6,6 @@
 `csi` is the driver. The leader sends the controller service's calls to a node with a monitor, and
 names a Ceph user for each attachment. `clients` connects a volume through the kernel, or else
 through FUSE.
+
+Only nodes talk to Ceph, so a control node needs none of its packages.
 """

@@ -1,8 +1,9 @@
 """Notices a watch that has stopped or skipped changes, by comparing its objects with a list.
 
 A watch that delivers nothing looks like a cluster in which nothing changes. A list is linearizable
-and shares no state with the watch, so the comparison does not depend on what went wrong. The node
-agent and netproxy answer `StaleWatchError` by restarting their watches.
+and shares no state with the watch, so the comparison does not depend on what went wrong. Comparing
+revisions would not do, because a watch that has skipped changes has a current one. The node agent
+and netproxy answer `StaleWatchError` by restarting their watches.
 """
 
 from __future__ import annotations

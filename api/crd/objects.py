@@ -1,6 +1,8 @@
 """Decoding, pruning and defaulting of whole custom resources.
 
-A custom resource is a message with typed metadata and everything else as JSON.
+A custom resource is a message with typed metadata and everything else as JSON. All kinds share that
+message, because the field numbers of one message for each schema would have to survive every change
+of the CRD.
 
 Pure module: no I/O, clock or randomness.
 """

@@ -5,6 +5,9 @@ controller then keeps immutable copies of its sources (the ConfigMaps and Secret
 reads), and lists them in the annotation `RECORD`. The workload's revisions refer to the copies.
 The API server lets only that controller write `RECORD` and `COPY_OF`.
 
+Automatic rollbacks do not imply `ROLL_ON_CHANGE`, because that would end the live updates of
+mounted configuration.
+
 Pure module: no I/O, clock or randomness.
 """
 

@@ -4,6 +4,8 @@ Every node sends the traffic for an external IP to the Service that names it, so
 Service could capture traffic to any address (CVE-2020-8554). No address is therefore allowed until
 an administrator lists ranges in an annotation on the kube-system namespace.
 
+An address is checked only when it is added, so narrowing the ranges stops no Service.
+
 Pure module: no I/O, clock or randomness.
 """
 

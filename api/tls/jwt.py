@@ -3,6 +3,8 @@
 PyJWT handles the format and the signature. The caller validates the claims, including the expiry,
 against its own clock. The control plane signs and verifies tokens. See RFC 7519 and RFC 7518.
 
+ES256 is used because signing with RSA takes thirty times as long.
+
 Pure module: no I/O, clock or randomness.
 """
 

@@ -8,6 +8,8 @@ client delays nobody.
 Thousands of nodes connect at once after a leader change, and each gives up after a few seconds. In
 order of arrival, every handshake would begin just as its client gives up. So handshakes that have
 begun come first, and while the queue is overloaded, the newest connection is served next.
+
+This relies on the undocumented `SSLProtocol`, so the tests cover both uvloop and asyncio.
 """
 
 from __future__ import annotations

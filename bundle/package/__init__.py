@@ -14,4 +14,8 @@ HAProxy is Debian 13's build with private libraries, as the module `haproxy` des
 the other programs are Debian 12's builds. They use the machine's OpenSSL, SQLite and CA
 certificates, which therefore get the distribution's security updates. The package has no units and
 no maintainer scripts, so installing or removing it does not touch a running cluster.
+
+Debian 12's builds need only glibc 2.35, and are those that the tests run. conda-forge's Python
+lacks `os.memfd_create`, and has an OpenSSL that the distribution would not update. The versions are
+not pinned, because Debian's mirrors drop superseded ones, but are part of the release's digest.
 """

@@ -1,4 +1,7 @@
-"""Download Debian's packages on any supported distribution. apt verifies their signatures."""
+"""Download Debian's packages on any supported distribution. apt verifies their signatures.
+
+Debian 12's archive keys are in the repository, because Ubuntu 22.04's keyring predates them.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Copy this checkout's source into a release, and name the release. This needs no apt or root."""
+"""Copy this checkout's source into a release, and name the release. This needs no apt or root.
+
+The release is named after the source alone, so that an update of Debian's Python does not make the
+next run of the playbook restart the cluster.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""`holdfast drain`: cordon nodes and evict their pods in preparation for maintenance."""
+"""`holdfast drain`: cordon nodes and evict their pods in preparation for maintenance.
+
+Pods that fit nowhere else cause only a warning, so that a script can drain the only node.
+"""
 
 from __future__ import annotations
 

@@ -4,7 +4,8 @@ A server opens a `MonitoredRequest` for each watch or stream. Like the audit con
 the request's task and to the tasks that this starts. The authenticator and `authorize_continuously`
 attach checks to it, and the `AccessMonitor` notes which objects those read: bindings, roles, a
 token's service account, a certificate's revocation row. RBAC has no rules that deny, so only a
-change to one of these objects can take the access away, and only then do the checks run again.
+change to one of these objects can take the access away, and only then do the checks run again. A
+check for each event would miss idle shells, and a periodic one would visit every watch.
 
 Sending an event therefore costs nothing, and a write costs one lookup. Checks run in time slices,
 never inside a commit. Each control node and API worker has a monitor on its own cache.

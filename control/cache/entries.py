@@ -11,6 +11,9 @@ repeatedly, such as the pods that a controller reads in every reconcile. To sear
 Large objects of all resources share a third pool. Threads that prepare writes read entries too, so
 the pools must stay consistent wherever a call lets another thread run.
 
+An entry shares the store's bytes, and decrypts a Secret at each use, so a large object is in memory
+once. Reading it from SQLite instead would make every reconcile wait for the disk.
+
 Pure module: no I/O, clock or randomness.
 """
 

@@ -4,6 +4,9 @@ The leader runs this. The version rises automatically and never goes back, and r
 support it are rejected from then on. The leader therefore waits until all control nodes have
 supported the new version for SETTLED_S. During that time, you can still roll any or all of them
 back to the previous release. After `holdfast upgrade`, it waits for the administrator instead.
+
+A control node announces its newest format in the metadata of its Raft streams, or with etcd in the
+member list.
 """
 
 from __future__ import annotations

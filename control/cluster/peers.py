@@ -1,9 +1,10 @@
 """The listener for Raft messages from other control nodes, and the credentials for calling them.
 
 The listener is separate from the API server's, so that Raft can start as soon as the store is open
-and stop after the API server has stopped. Each control node is a member of the Raft group, and its
-certificate contains its member ID. Every control node holds the CA, so each issues its own
-certificate in memory and renews it before it expires.
+and stop after the API server has stopped. A port of its own also lets a firewall admit only the
+control nodes. Each control node is a member of the Raft group, and its certificate contains its
+member ID. Every control node holds the CA, so each issues its own certificate in memory and renews
+it before it expires.
 """
 
 from __future__ import annotations

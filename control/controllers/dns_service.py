@@ -1,7 +1,9 @@
 """The DNS Service controller: keeps the Service "kube-dns" in kube-system.
 
 Programs find the cluster DNS by this Service's name. It has no selector and no endpoints, because
-netproxy answers on its address on every node. An existing Service of that name is never changed.
+netproxy answers on its address on every node. An existing Service of that name is never changed. A
+controller creates it, instead of the leader's bootstrap, so that no webhook can block a leader's
+start.
 
 Pure module: no I/O, clock or randomness.
 """

@@ -2,9 +2,10 @@
 
 It does what `holdfast rebalance` would, so nodes that have joined or returned fill up by
 themselves. A move starts when the pod gets the label `LEAVING`: its ReplicaSet then creates a
-replacement, and deletes the pod once that is available. The start time is recorded on the pod too,
-so the next leader can continue the move. If the replacement does not become ready in time, the pod
-stays and is not tried again for a while.
+replacement, and deletes the pod once that is available. Scaling the ReplicaSet up and down instead
+could leave the wrong count after an interruption. The start time is recorded on the pod too, so the
+next leader can continue the move. If the replacement does not become ready in time, the pod stays
+and is not tried again for a while.
 """
 
 from __future__ import annotations

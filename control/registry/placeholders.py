@@ -7,6 +7,8 @@ the cluster's own. Kubernetes has none of them, so an add-on's installer expects
 - The new CRD need not keep the placeholder's storage version, but it must fit the stored objects.
 - Helm, which refuses to take over an existing object, does not see an unused placeholder.
 
+A CRD that has objects stays visible to Helm, so that no release comes to own them unasked.
+
 Pure module: no I/O, clock or randomness.
 """
 

@@ -9,6 +9,10 @@ A shape is a set of scheduling requirements, shared by all pods that have the sa
 shape's ranking holds the score of every node for that shape. A pod's traits are its namespace and
 labels, which affinity rules match. A slot is a node's index in the scheduler's per-node arrays.
 
+A node of a large cluster gets its share of a ReplicaSet's pods together. If the ReplicaSet stops
+growing halfway, it is uneven by up to eight pods a node, so this is not done in namespaces with a
+quota.
+
 Pure module: no I/O, clock or randomness.
 """
 

@@ -3,6 +3,7 @@
 The other batches wait in order of arrival, and a waiting node collects further writes for its next
 batch. A node gives up on a batch after 30 s, reconnects and sends more. So the gate also reports
 when batches wait for long, and the scheduler and the controllers then start fewer pods.
+A longer timeout would leave readiness stale, and slowing down sooner costs more CPU time per pod.
 """
 
 from __future__ import annotations

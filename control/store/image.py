@@ -17,6 +17,10 @@ gives this module its name. It has nothing to do with container images.
 The functions take a connection and run on its thread. One transaction writes new log entries
 together with the rows of previously applied ones, so `applied` always matches the rows. An incoming
 snapshot is staged in separate tables until one small transaction renames them.
+
+Each object is a row, because reads and compaction need keys, although a blob for each commit would
+halve the database's CPU time. Pages have 4 kB, because 8 kB make single writes 50 % larger. A
+snapshot does not replace the file, because SQLite would replay the old write-ahead log into it.
 """
 
 from __future__ import annotations

@@ -2,7 +2,8 @@
 
 Most of the cost of a small write is in its commit, not in its object. A user's requests are grouped
 only with that user's other requests, so that no user waits for another. Requests from different
-nodes may share a group.
+nodes may share a group. Only requests without a request ID can share a commit, so a REST request
+gets an ID only if another control node could take over.
 
 An intent is one requested write.
 """

@@ -2,7 +2,8 @@
 
 The control process keeps the listening sockets, and passes each accepted connection to the next
 worker in turn. While no worker accepts connections it serves them itself, so the port stays open
-whatever happens to the workers.
+whatever happens to the workers. `SO_REUSEPORT` would spread the connections unevenly, and stall
+them while workers restart.
 """
 
 from __future__ import annotations

@@ -2,6 +2,8 @@
 
 The router sends "HASH PASSWORD", both percent-encoded, and gets "yes" or "no". It caches correct
 passwords. bcrypt and crypt hashes go to the system's libcrypt, which HAProxy itself depends on.
+HAProxy does not check the hashes itself, because they are slow, and it knows only those of its
+configuration.
 """
 
 from __future__ import annotations

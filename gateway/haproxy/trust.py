@@ -3,7 +3,9 @@
 A file is named after its content, and HAProxy reads it only at a start or reload.
 
 Each ClientValidation of a port has its own socket that terminates TLS, with its own crt-list. A
-number identifies such a terminator. That of a port's other hosts is the port itself.
+number identifies such a terminator. That of a port's other hosts is the port itself. Separate
+sockets are needed because the hosts of one share TLS sessions, so that one host's verification
+would count for another.
 
 Pure module: no I/O, clock or randomness.
 """

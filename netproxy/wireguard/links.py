@@ -12,6 +12,9 @@ relay's answer says which other nodes it reaches. Both take the first relay that
 A node that rotates its key waits until the answers show that every linked peer has the next key.
 Its first hello with that key then makes the peer move the pod ranges over.
 
+A relay is an ordinary peer that routes, so its kernel sees the packets. Hiding them from it would
+need a second tunnel inside the first, or a relay in user space.
+
 Pure module: no I/O, clock or randomness.
 """
 

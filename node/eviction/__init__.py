@@ -2,5 +2,6 @@
 
 `manager` reads the available resources, and `pressure` compares them with `thresholds`. The manager
 then sets the node's conditions, reclaims unused resources, and evicts the pod that `ranking` puts
-first.
+first. System pods are evicted last rather than never, because the OOM killer would otherwise
+choose.
 """

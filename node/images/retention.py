@@ -1,7 +1,8 @@
 """Decide which images garbage collection must keep, because the node could not get them back.
 
 Every image that the agent has not pulled counts as imported, so an import needs no record. Such an
-image is removed only after the control plane has confirmed that nothing names it.
+image is removed only after the control plane has confirmed that nothing names it. Pinning every
+import would fill the disk, and a node may not list the workloads itself (I9).
 """
 
 from __future__ import annotations

@@ -3,8 +3,9 @@
 The copy keeps owners, modes, times, extended attributes, hard links, holes and special files. A
 later pass looks at the status of every entry, and reads only the files that have changed. A pod
 could replace any entry with a symlink or a device while root reads it, so the source is only
-reached through descriptors, without following symlinks. Memory grows with the number of directories
-and of files with several links.
+reached through descriptors, without following symlinks. `cp` and rsync offer no such protection,
+and rsync makes no reflinks. Memory grows with the number of directories and of files with several
+links.
 
 Everything here blocks, and raises OSError.
 """

@@ -1,5 +1,9 @@
 """Ceph's configuration, and the names that Holdfast gives to things in Ceph.
 
+The caches are small and fixed, which slows the metadata of very large disks. librbd's cache is off,
+although it doubles the FUSE client's random writes. Its policy `writeback` is no way out: it slows
+random reads, and would answer the read that probes for a broken mount.
+
 Pure module: no I/O, clock or randomness.
 """
 

@@ -1,4 +1,8 @@
-"""The kernel's own clients, `rbd` and `ceph`, which need no process."""
+"""The kernel's own clients, `rbd` and `ceph`, which need no process.
+
+A shared volume is mounted with `sync`, because `nopagecache` would also give up the cache for
+reads.
+"""
 
 from __future__ import annotations
 

@@ -10,6 +10,9 @@ succeeded, it came before (a), so (2) came before (b). This holds wherever the n
 
 Before it connects, a node also blocklists all earlier clients, including its own from before a
 crash. An image thus has one writer even if the control plane has forgotten an attachment.
+
+The blocklist has instances, not addresses. The machine's own servers and other machines behind the
+same NAT are thus unaffected, and nothing has to be lifted when the machine returns.
 """
 
 from __future__ import annotations

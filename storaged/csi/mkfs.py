@@ -3,6 +3,10 @@
 The defaults of mkfs follow the kernel of its own distribution, but a volume must also fail over to
 a node with an older one. The features here need Linux 5.10, and the tools of Ubuntu 22.04.
 
+XFS is the default, because it grows while mounted without `CAP_SYS_RESOURCE`. Rook advises against
+it beside OSDs (rook/rook#3132), because older kernels waited for I/O to reclaim inodes, which could
+deadlock. Current kernels do not, by a reading of their source that no test confirms.
+
 Pure module: no I/O, clock or randomness.
 """
 

@@ -1,7 +1,10 @@
 """Decides whether a volume that is not a claim may hold data that its owner expects in a backup.
 
 Backups save only claims. A writable directory of a node or of an NFS server therefore makes a
-backup incomplete, unless it belongs to the system or its owner has excluded it.
+backup incomplete, unless it belongs to the system or its owner has excluded it. Such directories
+are not saved, because a restore could not know on which machine to put them, and a node would read
+and write paths that a namespace chose. An `emptyDir` causes no warning, because most charts have
+one.
 
 Pure module: no I/O, clock or randomness.
 """

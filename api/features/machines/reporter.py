@@ -1,4 +1,7 @@
-"""The loop in which a control node or node agent reports its machine, and gets its requests."""
+"""The loop in which a control node or node agent reports its machine, and gets its requests.
+
+The same call shows that a control node is alive and measures its clock, without a write.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
 """Claims that belong on one node, although no pod may use all of them at the moment.
 
-The scheduler places their pods together, and a move or a standby keeps their volumes together.
+The scheduler places their pods together, and a move or a standby keeps their volumes together. Pod
+affinity could not do this, because it forgets the node when the last pod has gone.
 
 Pure module: no I/O, clock or randomness.
 """

@@ -7,6 +7,10 @@ node to return, unless the storage pool can shut that node out of the pod's data
 A pod can opt in to self-fencing instead. Its node then holds a lease, which the control plane's
 leader renews. If the lease expires, the node stops the pod, and the leader replaces it afterwards.
 A node cannot distinguish a partition from a control-plane outage, so such a pod stops in both.
+Asking other nodes would not help, because a failed switch would still stop every such pod.
+
+A self-fencing pod starts only after its node has a lease and has read the pod again. A node gets no
+lease while it has the taint `holdfast.dev/lease-over`, so no deletion can be in progress.
 
 Pure module: no I/O, clock or randomness.
 """

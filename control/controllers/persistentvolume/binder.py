@@ -4,7 +4,8 @@ Binding takes three steps: the volume references the claim, the claim names the 
 claim's status reports the volume's properties. A claim whose class has WaitForFirstConsumer is
 bound once the scheduler has annotated it with a node, or a pod was assigned to a node directly. If
 no volume can be found or provisioned on that node, the annotation is removed and the scheduler
-chooses again. A deleted claim remains while a scheduled pod uses it. The rules are those of
+chooses again. Binding the claim and its pod at once would save two commits, but could not wait for
+a slow driver. A deleted claim remains while a scheduled pod uses it. The rules are those of
 Kubernetes' persistent volume controller.
 
 A built-in volume is a directory on one node, created by Holdfast's own provisioner

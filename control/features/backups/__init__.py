@@ -13,4 +13,6 @@ The client plans a restore and creates the objects, with `api.features.backups.r
 `copies` separates a renamed namespace from its original. `populate` then has nodes fill each claim
 whose data source is a Backup. No pod can mount the volume until one write to the PersistentVolume
 has recorded that it is complete. `standby` keeps restoring another cluster's backups.
+
+The repository decides which backups exist, so a new cluster needs only its URL and password.
 """

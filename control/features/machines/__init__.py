@@ -8,4 +8,7 @@ carries the caller's own request. The program saves that as a file, a systemd pa
 `reboots` derives each step of a rolling reboot from the stored objects, and `rebooter` performs it.
 `api.features.machines.disruption` says whether the cluster can spare a machine, for reboots and
 upgrades alike.
+
+A Machine records its cluster's ID. A restored store has a new ID, so it discards the original's
+Machines and replays none of their requests.
 """

@@ -12,4 +12,9 @@ The package is loaded once a pool exists. In each round of `autoscaler`, `lifecy
 NodeClaims, and `scale_up` and `scale_down` decide on a copy of the scheduler's table that includes
 the expected machines (`forecast`). `holdfast plan` runs the same `scale_up`. `provisioner` has one
 task for each claim.
+
+Because no creation is repeated, a user's program need not be idempotent, but a new leader may wait
+minutes for a machine. A pool names a program, not a command line, because the right to write an
+object must not run code on a control node. It states its price and resources, so that `plan` calls
+no provider.
 """

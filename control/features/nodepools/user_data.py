@@ -1,5 +1,8 @@
 """Writes the cloud-init data of a new machine. It is a shell script, so SSH can run it too.
 
+The machine downloads the package from a URL, because a control node keeps one only after an
+upgrade, and may have another architecture.
+
 Pure module: no I/O, clock or randomness.
 """
 

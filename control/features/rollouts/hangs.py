@@ -7,6 +7,9 @@
 2. If it leaves clearly more requests unanswered than the last good revision, the step or window
    stays open. Long polls then end with an answer, and hangs with a timeout, which is an error.
 
+The gateways read unanswered requests from HAProxy's list of streams, because its log has only
+finished ones.
+
 Pure module: no I/O, clock or randomness.
 """
 

@@ -12,6 +12,9 @@
 Whoever holds the state of one row can talk to whoever holds that of the next. Each step is one
 atomic commit of the phase and the keys, so any leader can continue from the store.
 
+The new CA is not cross-signed, because existing CAs have a path length of 0, which rules out an
+intermediate for Go's clients.
+
 Pure module: no I/O, clock or randomness.
 """
 

@@ -3,6 +3,10 @@
 Dashboards add these series up, so each must reach Prometheus once. Only the leader serves them,
 unless the request has `stale=true`, which is for a scraper that reaches all control nodes through
 one address. Nobody serves the `kube_*` series while kube-state-metrics is installed.
+
+That is recognized by its ClusterRoleBinding, because a tenant could fake its pod. The series name
+every object, so they have a permission of their own. Requiring `list` instead would give Prometheus
+all Secrets.
 """
 
 from __future__ import annotations

@@ -13,6 +13,9 @@ core sees it, and finds two cases that a correct group never produces:
 A restored group can use a term for a second time, so that different entries have the same index and
 term. Each append therefore carries the chained checksum of the entry that it follows.
 
+A diverged member keeps its log until the snapshot has arrived, because with an empty one it would
+vote for any candidate.
+
 Pure module: no I/O, clock or randomness.
 """
 

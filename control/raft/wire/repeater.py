@@ -5,7 +5,8 @@ messages carry neither a commit index nor a read's context, so Raft cannot tell 
 heartbeats that the network has duplicated. They only reset timers, on peers of any release.
 
 The loop is busy if it is late and its thread still uses the CPU. One that is stopped or blocked
-gets no help, so its member is replaced after the ordinary election timeout.
+gets no help, so its member is replaced after the ordinary election timeout. Moving all of Raft to a
+thread would add two handoffs to every commit, and keep a hung leader in office.
 """
 
 from __future__ import annotations

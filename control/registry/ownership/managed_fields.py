@@ -4,7 +4,9 @@ An object has two parts: its status, and everything else. It is "untracked" as l
 been written by at most one field manager. Its managedFields entries are then stored without field
 sets, which are derived when a client reads the object (see `holdfast.api.managedfields.derived`).
 Tracking, which stores the field sets, starts with the first apply, the first write to a part by a
-second manager, or the first edit of managedFields.
+second manager, or the first edit of managedFields. Tracking every object would add 0.25 to 0.5 ms
+to each write. The price is that gRPC, admission and the audit log see no `fieldsV1` in an untracked
+one.
 
 An intent is one requested write.
 

@@ -2,6 +2,10 @@
 
 That protocol needs a stage because HAProxy's own listeners cannot make its header optional.
 
+A client may leave packets unanswered for 50 s, and the kernel starts that time again when the pod
+sends something. A strict minute would need 30 s, which would end a phone's connections after a
+short loss of signal.
+
 Pure module: no I/O, clock or randomness.
 """
 

@@ -1,7 +1,8 @@
 """The stages that count or copy a request's body, and the frontends for Lua's own requests.
 
 A Lua filter costs time on every request of its section, so only the requests that need one come
-here. The router has chosen their slot, and passes it on in headers.
+here. The router has chosen their slot, and passes it on in headers. Each thread has its own Lua
+state for the filters, because HAProxy 2.6 crashes if they share one.
 
 Pure module: no I/O, clock or randomness.
 """

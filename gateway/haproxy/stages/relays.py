@@ -4,6 +4,8 @@ A worker that a reload has replaced gets no more changes, so it relays the reque
 it to the new worker. An upload takes the same way through the collector (collector.lua), and is
 therefore routed by the table of the moment at which it is complete. The second pass logs a request.
 
+Uploads wait in HAProxy's memory. The agent could use a disk, but its restart would fail them.
+
 Pure module: no I/O, clock or randomness.
 """
 

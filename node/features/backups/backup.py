@@ -5,8 +5,9 @@
    node's disk, and the pods are paused only for the last pass of that copy.
 3. restic saves the stages while the pods run again.
 
-If the disk has no room for the stages, restic saves the changes within the pause instead. The base
-snapshots stay in the repository, with the same tags, as the parents of the next backup.
+If the disk has no room for the stages, restic saves the changes within the pause instead. Staging a
+whole copy would need the volume's size in free space. The base snapshots stay in the repository,
+with the same tags, as the parents of the next backup.
 """
 
 from __future__ import annotations

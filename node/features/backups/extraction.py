@@ -9,6 +9,9 @@ restic allocates the whole size of a file, which for a sparse one can exceed the
 
 If files changed during the backup, the supplement can be older than the data. The contents of a
 regular file always come from the snapshot, and an entry that no longer matches it is skipped.
+
+`restic restore --sparse` is missing in restic 0.14, and would also put holes into files that a
+database has filled with zeros.
 """
 
 from __future__ import annotations

@@ -5,6 +5,9 @@ reported. An invalid value is reported and ignored, unless the annotation protec
 Ingress then fails closed, as it does for the annotations that `protections` recognizes. An
 HTTPRoute takes a few of the same annotations.
 
+An untranslated snippet fails closed only if it may restrict access, because failing all of them
+would take working sites down.
+
 Pure module: no I/O, clock or randomness.
 """
 

@@ -4,6 +4,9 @@ The issuer's root is derived from the cluster's own CA, and a restored cluster h
 leader therefore copies the root to a Secret, which backups hold. A restored Secret takes the place
 of the derived root until the CA is rotated.
 
+The root is separate from the cluster's CA, because clients trust that for the API server, whose
+future names no list could forbid.
+
 Pure module: no I/O, clock or randomness.
 """
 
