@@ -6,6 +6,9 @@ coordination, and when a node fails only its addresses move. With externalTraffi
 holder is a node that has endpoints. A node that misses its heartbeats is not Ready, so another
 takes over at once. If no node is Ready, nodes that are not considered down are preferred.
 
+Leases would cost writes, and fail over no sooner. A node that loses only the control plane keeps
+announcing its addresses.
+
 Pure module: no I/O, clock or randomness.
 """
 

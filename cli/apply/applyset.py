@@ -3,6 +3,8 @@
 Each member has a label with the set's ID. A parent Secret or ConfigMap lists the kinds and
 namespaces in which members may exist. The lists are extended before the first member is written,
 and shortened only after pruning has succeeded, so an interrupted apply loses no member.
+
+A set names `kubectl` as its tooling, because kubectl rejects any other.
 """
 
 from __future__ import annotations

@@ -4,7 +4,8 @@ It connects the components in `replicated`: `loader` opens the store, `proposals
 the Raft driver replicates them, `machine` applies them and `maintenance` keeps the files small.
 
 A failure that leaves the disk or the replicated state unknown is fatal and is never retried.
-`until_failed` reports it to the owner, which must exit the process.
+`until_failed` reports it to the owner, which must exit the process. A full disk is not fatal: the
+member discards what is not durable, as after a crash, so Raft needs no special case for it.
 """
 
 from __future__ import annotations

@@ -3,7 +3,8 @@
 The runtime is the source of truth for what is running, and its attempt numbers are the restart
 counts. The pod's last status supplies the rest: readiness, condition transition times, and the
 exits of containers that the runtime has lost. Checkpoints on disk record container starts that both
-the runtime and the status may have missed. A container that may have run counts as having run.
+the runtime and the status may have missed. A container that may have run counts as having run. A
+failed Job can be retried, but a migration that ran twice cannot be undone.
 
 Pure module: no I/O, clock or randomness.
 """

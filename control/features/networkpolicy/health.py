@@ -2,6 +2,8 @@
 
 It also names the policies that keep a failing pod from a Service that it is meant to reach.
 
+Blocked DNS is reported only after denied queries, because many isolated pods need none.
+
 Pure module: no I/O, clock or randomness.
 """
 

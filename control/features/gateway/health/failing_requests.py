@@ -3,7 +3,8 @@
 Whoever may read one of those objects learns how many of its requests fail. The other objects and
 the cause are named only as far as the caller may read them.
 
-`find_failures` is the only rule that decides from the gateways' reports whether requests fail.
+`find_failures` is the only rule that decides from the gateways' reports whether requests fail. It
+runs when somebody asks, because a status condition would turn errors into writes.
 
 Pure module: no I/O, clock or randomness.
 """
