@@ -4,7 +4,8 @@ It connects the components in `replicated`: `loader` opens the store, `proposals
 the Raft driver replicates them, `machine` applies them and `maintenance` keeps the files small.
 
 A failure that leaves the disk or the replicated state unknown is fatal and is never retried.
-`until_failed` reports it to the owner, which must exit the process.
+`until_failed` reports it to the owner, which must exit the process. A full disk is not fatal: the
+member discards what is not durable, as after a crash, so Raft needs no special case for it.
 """
 
 from __future__ import annotations
@@ -377,13 +378,6 @@ class RaftEngine:
     async def compact(self, floor: int) -> None:
         """See Engine.compact."""
         await self._require_leader().proposals.add(Compact(floor), 0, 64)
-
-    def recall(self, commit_id: bytes, writes: int) -> CommitResult | None:
-        """Look up the result of an earlier commit by its ID. `writes` is its number of writes.
-
-        Returns None if the ID is new. Raises UnknownOutcomeError if the result is no longer known.
-        """
-        return queries.find_commit_result(self._store, commit_id, writes)
 
     async def barrier(self) -> int:
         """See Engine.barrier. This uses ReadIndex, and raises StoreError if no leader confirms it.

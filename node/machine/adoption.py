@@ -3,7 +3,8 @@
 The runtime is the source of truth for what is running, and its attempt numbers are the restart
 counts. The pod's last status supplies the rest: readiness, condition transition times, and the
 exits of containers that the runtime has lost. Checkpoints on disk record container starts that both
-the runtime and the status may have missed. A container that may have run counts as having run.
+the runtime and the status may have missed. A container that may have run counts as having run. A
+failed Job can be retried, but a migration that ran twice cannot be undone.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -15,12 +16,12 @@ from types import MappingProxyType
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.conditions import NODE_OWNED
+from holdfast.api.objects.readiness import NODE_STOPPED
+from holdfast.api.objects.terminations import STATUS_UNKNOWN
 from holdfast.node.machine import pod_resize, restarts, transitions
 from holdfast.node.machine.backoff import CRASH_FIRST_S, CRASH_MAX_S, crash_delay_after
 from holdfast.node.machine.containers import (
-    NODE_STOPPED,
     RESTARTING_ALL,
-    STATUS_UNKNOWN,
     UNKNOWN_CODE,
     ContainerExit,
     ContainerRecord,
