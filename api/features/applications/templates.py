@@ -87,7 +87,8 @@ class Interpolator:
     def text(self, template: str, depth: int = 0) -> str:
         """Return the text of a template. Raises ValueError."""
         _check_depth(depth)
-        parts, offset = [], 0
+        parts: list[str] = []
+        offset = 0
         for start, end in references_in(template):
             body = template[start + 1 : end]
             if body[0] == "{":

@@ -26,8 +26,9 @@ from holdfast.api.features.applications.descriptions import (
     ServiceMode,
     VolumeOrigin,
 )
-from holdfast.api.features.gateway import exposure
+from holdfast.api.features.gateway import exposure, rules
 from holdfast.api.messages import set_defaults
+from holdfast.api.networking.v1.networking_pb2 import HTTPIngressPath
 from holdfast.api.objects.field_errors import IMMUTABLE, FieldErrors
 from holdfast.api.objects.pods import defaults, volumes
 from holdfast.api.objects.pods import spec as pod_spec
@@ -473,10 +474,9 @@ def _gateway(
         errors.name(f"{item_path}.name", route.name, name_rules.label(route.name))
         errors.unique(f"{item_path}.name", route.name, seen)
         errors.rule(f"{item_path}.host", route.host, route.host and _host(route.host))
-        if not route.path.startswith("/"):
-            errors.invalid(f"{item_path}.path", route.path, 'must start with "/"')
-        path_types = ("Exact", "Prefix", "ImplementationSpecific")
-        errors.one_of(f"{item_path}.pathType", route.pathType, path_types)
+        entry = HTTPIngressPath(path=route.path, pathType=route.pathType)
+        entry.backend.service.name, entry.backend.service.port.number = "backend", 1
+        rules.validate_path(entry, item_path, errors)
         errors.rule(f"{item_path}.port", route.port, name_rules.port(route.port))
         _annotations(f"{item_path}.annotations", route.annotations, errors)
     if not service.HasField("http"):

@@ -201,8 +201,8 @@ def _code_of(project: ComposeProject, name: str) -> str:
     """Return the folder from which a service's image is built, relative to the project's."""
     image = image_name(project, name)
     builders = (other for other in (name, *project.services) if image_name(project, other) == image)
-    builds = (project.services[other].get("build") for other in builders)
-    context = next(filter(None, builds), {}).get("context", "")
+    contexts = (project.services[other].get("build", {}).get("context") for other in builders)
+    context: str = next(filter(None, contexts), "")
     if context.startswith("/"):
         return posixpath.relpath(context, project.directory)
     return digest(context or image)  # A repository's URL may have a password.

@@ -115,7 +115,8 @@ class InterpolatedText(str):
 def _split_template(template: str, split: Callable[[str], list[str]]) -> list[str]:
     """Return the words of a template, in which each reference counts as a letter, or []."""
     references: dict[str, str] = {}
-    masked, offset = [], 0
+    masked: list[str] = []
+    offset = 0
     try:
         for start, end in templates.references_in(template):
             reference, mask = template[start:end], f"\0{len(references)}\0"

@@ -132,10 +132,11 @@ def _rule(rule: networking.IngressRule, rule_path: str, errors: FieldErrors) -> 
     if not value.http.paths:
         errors.required(f"{rule_path}.http.paths")
     for index, path in enumerate(value.http.paths):
-        _path(path, f"{rule_path}.http.paths[{index}]", errors)
+        validate_path(path, f"{rule_path}.http.paths[{index}]", errors)
 
 
-def _path(path: networking.HTTPIngressPath, field_path: str, errors: FieldErrors) -> None:
+def validate_path(path: networking.HTTPIngressPath, field_path: str, errors: FieldErrors) -> None:
+    """Validate one path of an Ingress."""
     if not path.HasField("pathType"):
         errors.required(f"{field_path}.pathType", "pathType must be specified")
         return

@@ -6,21 +6,19 @@ import subprocess
 import pytest
 
 from holdfast.api.errors import ApiError
-from holdfast.api.features.compose import conversion, loader, names
-from holdfast.api.features.compose.context import ConvertOptions
-from holdfast.api.features.releases import objects
-from tests.features.releases.applications import OneFile
+from holdfast.api.features.applications import descriptions
+from holdfast.api.features.compose.description import DescribeOptions
+from tests.features.compose import compiling
 
 
-def convert(service):
-    files = OneFile({"base": {"image": "web"} | service, "web": {"extends": "base"}})
-    project = loader.load(loader.LoadOptions("/shop", {}, ["compose.yaml"]), files, print)
-    return conversion.convert(project, ["web"], ConvertOptions("shop"), files)
+def convert(directory, service):
+    services = {"base": service | {"profiles": ["none"]}, "web": {"extends": "base"}}
+    return compiling.project(compiling.write(directory, services), DescribeOptions(["web"]))
 
 
-def release_command(text):
-    deployment = convert({"x-holdfast": {"release": text}}).objects["Deployment", "web"]
-    return shlex.split(objects.annotations_of(deployment)[names.RELEASE_COMMAND_ANNOTATION])
+def release_command(directory, text):
+    description = convert(directory, {"x-holdfast": {"release": text}}).description
+    return descriptions.commands_of(description, "web")[-1]
 
 
 @pytest.mark.parametrize(
@@ -35,19 +33,23 @@ def release_command(text):
         ("false; echo b", 1, ""),
     ],
 )
-def test_a_release_command_runs_whole(text, code, output):
-    result = subprocess.run(release_command(text), capture_output=True, text=True, check=False)
+def test_a_release_command_runs_whole(tmp_path, text, code, output):
+    result = subprocess.run(
+        release_command(tmp_path, text), capture_output=True, text=True, check=False
+    )
     assert (result.returncode, result.stdout) == (code, output)
 
 
 @pytest.mark.parametrize("text", ["migrate --all\n", "sh -c 'a && b\nc'", ["a", "&&", "b"]])
-def test_a_single_release_command_needs_no_shell(text):
-    assert release_command(text) == (text if isinstance(text, list) else shlex.split(text))
+def test_a_single_release_command_needs_no_shell(tmp_path, text):
+    assert release_command(tmp_path, text) == (
+        text if isinstance(text, list) else shlex.split(text)
+    )
 
 
 @pytest.mark.parametrize("key", ["command", "entrypoint"])
-def test_only_a_service_that_docker_runs_too_is_cut_short(key):
+def test_only_a_service_that_docker_runs_too_is_cut_short(tmp_path, key):
     with pytest.raises(ApiError, match=rf"services\.web\.{key}: .* sh -c"):
-        convert({key: "dump && upload", "x-holdfast": {"schedule": "@daily"}})
-    (warning,) = convert({key: "dump && upload"}).warnings
+        convert(tmp_path, {key: "dump && upload", "x-holdfast": {"schedule": "@daily"}})
+    (warning,) = convert(tmp_path, {key: "dump && upload"}).warnings
     assert warning.startswith(f"services.web.{key}: it ends at")

@@ -9,54 +9,55 @@ from typing import Any
 import pytest
 
 from holdfast.api.errors import ApiError
-from holdfast.api.features.compose import containers, conversion, names
-from holdfast.api.features.compose.context import ComposeConversion, ConvertOptions
-from holdfast.cli.features.compose import builds, startup
-from holdfast.cli.features.compose.files import LocalFiles
+from holdfast.api.features.applications import names
+from holdfast.api.features.applications.compiler import ExistingClaim, context
+from holdfast.api.features.compose.description import DescribeOptions
+from holdfast.api.objects.dependencies import DEPENDS_ON
+from holdfast.cli.features.compose import builds
 from holdfast.node.specs import environment
 from holdfast.runtime.images import builtin
-from tests.features.compose import corpus
+from tests.features.compose import compiling, corpus
+from tests.features.compose.compiling import Compiled
 
 
-def _convert(directory: Path, **options: Any) -> ComposeConversion:
-    project = corpus.load(directory)
-    target = ConvertOptions("test", **options)
-    return conversion.convert(project, project.select(), target, LocalFiles())
+def _convert(directory: Path, *, shares_files: bool = False, **facts: Any) -> Compiled:
+    options = DescribeOptions(shares_files=shares_files)
+    return compiling.project(directory, options, **compiling.PORTABLE | facts)
 
 
-def _convert_service(directory: Path, service: dict[str, Any], **options: Any) -> ComposeConversion:
+def _convert_service(directory: Path, service: dict[str, Any], **options: Any) -> Compiled:
     services = {"web": {"image": "web"} | service}
     (directory / "compose.yaml").write_text(json.dumps({"name": "p", "services": services}))
     return _convert(directory, **options)
 
 
-def _pod(converted: ComposeConversion, name: str = "web") -> Any:
+def _pod(converted: Compiled, name: str = "web") -> Any:
     return converted.objects["Deployment", name]["spec"]["template"]["spec"]
 
 
 @pytest.fixture(scope="module")
-def runtime() -> ComposeConversion:
+def runtime() -> Compiled:
     return _convert(corpus.ROOT / "tricky/runtime")
 
 
 def test_the_tools_image_is_built_in() -> None:
-    assert startup.TOOLS_IMAGE == builtin.DEMO
+    assert names.TOOLS_IMAGE == builtin.DEMO
 
 
 @pytest.mark.parametrize("text", ["$(A)", "$$(A)", "$$", "$$$", "a$b$", "$($(A))"])
 def test_the_node_expands_an_escaped_value_to_itself(text: str) -> None:
-    assert environment.expand(containers.escape(text), lambda _name: "expanded") == text
+    assert environment.expand(context.escape(text), lambda _name: "expanded") == text
 
 
-def test_each_condition_becomes_a_dependency(runtime: ComposeConversion) -> None:
+def test_each_condition_becomes_a_dependency(runtime: Compiled) -> None:
     web, job = runtime.objects["Deployment", "my-web"], runtime.objects["Job", "migrate"]
-    key = conversion.DEPENDS_ON
+    key = DEPENDS_ON
     assert web["metadata"]["annotations"][key] == "deployment/db, job/migrate"
     assert job["metadata"]["annotations"][key] == "deployment/db:started"
     assert job["spec"]["backoffLimit"] == 3
 
 
-def test_every_name_of_a_service_resolves(runtime: ComposeConversion) -> None:
+def test_every_name_of_a_service_resolves(runtime: Compiled) -> None:
     own = runtime.objects["Service", "my-web"]
     assert own["metadata"]["annotations"] == {"holdfast.dev/dns-aliases": "my_web,web.local"}
     labels = runtime.objects["Deployment", "my-web"]["spec"]["template"]["metadata"]["labels"]
@@ -66,7 +67,7 @@ def test_every_name_of_a_service_resolves(runtime: ComposeConversion) -> None:
         assert spec["selector"].items() <= labels.items()
 
 
-def test_published_ports_are_open_unless_bound_to_loopback(runtime: ComposeConversion) -> None:
+def test_published_ports_are_open_unless_bound_to_loopback(runtime: Compiled) -> None:
     assert _pod(runtime, "my-web")["containers"][0]["ports"] == [
         {"containerPort": 80, "hostPort": 18080, "hostIP": "127.0.0.1", "protocol": "TCP"},
         {"containerPort": 443, "hostPort": 18443, "protocol": "TCP"},
@@ -81,15 +82,15 @@ def test_published_ports_are_open_unless_bound_to_loopback(runtime: ComposeConve
     [("my-web", ["Ingress"]), ("db", ["Egress"]), ("offline", ["Ingress", "Egress"])],
 )
 def test_only_a_service_without_an_outside_network_loses_egress(
-    runtime: ComposeConversion, name: str, types: list[str]
+    runtime: Compiled, name: str, types: list[str]
 ) -> None:
     assert runtime.objects["NetworkPolicy", name]["spec"]["policyTypes"] == types
 
 
-def test_limits_reserve_nothing_and_a_volume_needs_recreate(runtime: ComposeConversion) -> None:
+def test_limits_reserve_nothing_and_a_volume_needs_recreate(runtime: Compiled) -> None:
     assert _pod(runtime, "db")["containers"][0]["resources"] == {
         "limits": {"cpu": "250m", "memory": "67108864"},
-        "requests": {"cpu": "0m", "memory": "0"},
+        "requests": {"cpu": "0", "memory": "0"},
     }
     assert runtime.objects["Deployment", "db"]["spec"]["strategy"] == {"type": "Recreate"}
     assert runtime.objects["Deployment", "offline"]["spec"]["strategy"] == {"type": "RollingUpdate"}
@@ -217,7 +218,7 @@ def test_build_arguments_and_secrets_stay_out_of_the_command(tmp_path: Path, bui
     assert {"--build-arg=TOKEN", "--build-arg=PATH=/x", "--target=dev"} <= {*command.flags}
 
 
-_EXISTS = {"claim_sizes": {"p-files": "3Gi"}}
+_EXISTS = {"claims": {"p-files": ExistingClaim("3Gi")}}
 _LOCAL = ("ReadWriteOnce", None, "1Gi")
 _SHARED = {"x-holdfast": {"shared": True}}
 
@@ -232,7 +233,7 @@ _SHARED = {"x-holdfast": {"shared": True}}
         (_SHARED, _EXISTS, ("ReadWriteOnce", None, "3Gi")),
         (
             {},
-            _EXISTS | {"shared_claims": {"p-files": "standard"}},
+            {"claims": {"p-files": ExistingClaim("3Gi", "standard")}},
             ("ReadWriteMany", "standard", "3Gi"),
         ),
     ],

@@ -5,10 +5,8 @@ import json
 import pytest
 
 from holdfast.api.errors import ApiError
-from holdfast.api.features.compose import conversion, env_files
-from holdfast.api.features.compose.context import ConvertOptions
-from holdfast.cli.features.compose.files import LocalFiles
-from tests.features.compose import corpus
+from holdfast.api.features.compose import env_files
+from tests.features.compose import compiling, corpus
 
 VALUES = {"A": "Winter!2027", "B": "it's `$HOME`\n", "C": "a\\b\\", "D": "007", "E": "$$ #"}
 
@@ -16,8 +14,8 @@ VALUES = {"A": "Winter!2027", "B": "it's `$HOME`\n", "C": "a\\b\\", "D": "007", 
 def convert(directory, text):
     (directory / "app.env").write_text(text)
     (directory / "compose.yaml").write_text("services: {web: {image: a, env_file: app.env}}")
-    project = corpus.load(directory)
-    return conversion.convert(project, ["web"], ConvertOptions("shop"), LocalFiles()).project
+    compiling.project(directory)
+    return corpus.load(directory)
 
 
 @pytest.mark.parametrize(

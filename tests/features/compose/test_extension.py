@@ -2,25 +2,22 @@
 
 import pytest
 
+from holdfast.api import codec
 from holdfast.api.errors import ApiError
-from holdfast.api.features.compose import conversion, loader, steps
-from holdfast.api.features.compose.context import ConvertOptions
-from holdfast.api.features.releases import objects
+from holdfast.api.features.gateway.ingress.annotations import parse_options
 from holdfast.api.objects.rollouts import PROGRESS_DEADLINE
-from tests.features.releases.applications import OneFile
+from tests.features.compose import compiling
 
 HOSTS = {"hosts": "a.test"}
 
 
-def load(services):
-    files = OneFile(services)
-    return loader.load(loader.LoadOptions("/shop", {}, ["compose.yaml"]), files, print), files
+@pytest.fixture
+def convert(tmp_path):
+    def convert(settings, others=None, **keys):
+        compiling.write(tmp_path, {"web": {"x-holdfast": settings, **keys}, **(others or {})})
+        return compiling.project(tmp_path, rolls_back=True).objects
 
-
-def convert(settings, **keys):
-    project, files = load({"web": {"image": "web", "x-holdfast": settings, **keys}})
-    options = ConvertOptions("shop", rolls_back=True, secret_variables={"web"})
-    return conversion.convert(project, ["web"], options, files).objects
+    return convert
 
 
 @pytest.mark.parametrize(
@@ -38,51 +35,57 @@ def convert(settings, **keys):
         (HOSTS, {"deploy": {"mode": "replicated-job"}}, "hosts: the service runs to completion"),
     ],
 )
-def test_a_mistake_names_its_key(settings, keys, message):
+def test_a_mistake_names_its_key(convert, settings, keys, message):
     with pytest.raises(ApiError, match=message):
         convert(settings, **keys)
 
 
+WRITER = {"volumes": ["data:/data"]}
+
+
 @pytest.mark.parametrize(
-    ("settings", "order", "strategy"),
+    ("settings", "keys", "other", "strategy"),
     [
-        (HOSTS, "", "RollingUpdate"),
-        (HOSTS, "stop-first", "Recreate"),
-        ({}, "", "Recreate"),
-        ({}, "start-first", "RollingUpdate"),
+        (HOSTS, {}, {}, "Recreate"),
+        (HOSTS, {"order": "start-first"}, {}, "RollingUpdate"),
+        (HOSTS, {"scale": 2}, {}, "RollingUpdate"),
+        (HOSTS, {"scale": 2, "order": "stop-first"}, {}, "Recreate"),
+        (HOSTS, {"volumes": ["data:/data:ro"]}, WRITER, "RollingUpdate"),
+        (HOSTS, {}, WRITER, "RollingUpdate"),
+        (HOSTS, {"volumes": ["data:/data", "/own"]}, WRITER, "Recreate"),
+        (HOSTS, {}, {"volumes": ["data:/data:ro"]}, "Recreate"),
+        (HOSTS, {}, WRITER | {"scale": 0}, "Recreate"),
+        (HOSTS, {}, WRITER | {"x-holdfast": {"schedule": "@daily"}}, "Recreate"),
+        (HOSTS, {}, WRITER | {"deploy": {"mode": "replicated-job"}}, "Recreate"),
+        (HOSTS, {}, WRITER | {"network_mode": "service:web"}, "Recreate"),
+        ({}, {}, {}, "Recreate"),
+        ({}, {}, WRITER, "Recreate"),
+        ({}, {"order": "start-first"}, {}, "RollingUpdate"),
     ],
 )
-def test_only_a_web_service_shares_its_volume_by_default(settings, order, strategy):
-    deploy = {"update_config": {"order": order}} if order else {}
-    converted = convert(settings, volumes=["data:/data"], deploy=deploy)
+def test_old_and_new_pods_share_only_a_volume_with_several_writers(
+    convert, settings, keys, other, strategy
+):
+    keys = WRITER | keys
+    deploy = {"update_config": {"order": keys.pop("order")}} if "order" in keys else {}
+    converted = convert(settings, {"other": other}, deploy=deploy, **keys)
     assert converted["Deployment", "web"]["spec"]["strategy"]["type"] == strategy
 
 
-def test_a_health_check_allows_a_long_start():
+def test_a_redirect_keeps_the_method(convert):
+    ingress = convert(HOSTS | {"redirects": "b.test"})["Ingress", "web-redirects"]
+    options = parse_options(codec.decode_object(ingress)[1])
+    assert not options.problems and options.rule.redirect.status == 308
+
+
+def test_a_health_check_allows_a_long_start(convert):
     check = {"test": "true", "start_period": "10m", "interval": "10s", "retries": 6}
     deployment = convert(HOSTS, healthcheck=check)["Deployment", "web"]
-    assert objects.annotations_of(deployment)[PROGRESS_DEADLINE] == "11m"
+    assert deployment["metadata"]["annotations"][PROGRESS_DEADLINE] == "11m"
 
 
-def test_a_route_of_traefik_waits_for_the_port():
+def test_a_route_of_traefik_waits_for_the_port(convert):
     labels = {"traefik.http.routers.a.rule": "Host(`a.test`)"}
     deployment = convert({}, labels=labels, expose=[8000])["Deployment", "web"]
-    assert objects.containers_of(deployment)[0]["readinessProbe"]["tcpSocket"] == {"port": 8000}
-
-
-def test_no_new_code_starts_before_the_release_command():
-    project, _ = load(
-        {
-            "web": {
-                "build": ".",
-                "depends_on": ["db", "worker"],
-                "x-holdfast": {"release": "migrate"},
-            },
-            "worker": {"build": "."},
-            "frontend": {"build": "frontend"},
-            "proxy": {"image": "nginx", "depends_on": ["web"]},
-            "db": {"build": "db"},
-            "cache": {"image": "redis"},
-        }
-    )
-    assert steps.backing_services(project, project.select(())) == {"db", "cache"}
+    (container,) = deployment["spec"]["template"]["spec"]["containers"]
+    assert container["readinessProbe"]["tcpSocket"] == {"port": 8000}

@@ -5,11 +5,7 @@ import json
 import pytest
 
 from holdfast.api.errors import ApiError
-from holdfast.api.features.compose import conversion
-from holdfast.api.features.compose.context import ConvertOptions
-from holdfast.api.features.releases import objects
-from holdfast.cli.features.compose.files import LocalFiles
-from tests.features.compose import corpus
+from tests.features.compose import compiling
 
 NFS = {"type": "nfs", "device": ":/export"}
 CIFS = {"type": "cifs", "device": "//nas/files", "o": "password=hidden"}
@@ -25,12 +21,11 @@ def convert(directory, service=None, *, volume=None, network=None, **services):
         "networks": {"default": network},
     }
     (directory / "compose.yaml").write_text(json.dumps(project))
-    loaded = corpus.load(directory)
-    return conversion.convert(loaded, loaded.select(), ConvertOptions("shop"), LocalFiles())
+    return compiling.project(directory, **compiling.PORTABLE)
 
 
 def container(converted):
-    return objects.containers_of(converted.objects["Deployment", "web"])[-1]
+    return converted.container()
 
 
 @pytest.mark.parametrize(

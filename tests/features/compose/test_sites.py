@@ -1,113 +1,120 @@
-"""What a site's flags, Procfile, env file and image become, and how an older site is taken over."""
+"""What a site's flags, Procfile and env file become."""
 
 import base64
 import json
-from dataclasses import replace
 
 import pytest
 
 from holdfast.api.errors import ApiError
-from holdfast.api.features.compose import env_files, procfiles, serving, sites
-from holdfast.api.features.compose.context import ConvertOptions, ServiceBuild
-from holdfast.api.features.compose.drafts import DraftOptions
-from holdfast.api.features.releases import changes, objects
-from holdfast.api.features.releases.records import StepPurpose
+from holdfast.api.features.applications import descriptions
+from holdfast.api.features.compose import env_files, procfiles
+from holdfast.api.features.compose.description import SiteFlags, describe_site
 from holdfast.api.objects.first_request import FIRST_REQUEST
 from holdfast.api.objects.rollouts import PROGRESS_DEADLINE
-
-WEB = "Deployment", "web"
-
-
-def draft(live, start_s=0.0, **flags):
-    omitted = dict.fromkeys(("host", "issuer", "port", "health_path", "replicas", "variables"))
-    site = sites.Site(name="web", namespace="shop", **{"image": "web:1", **omitted, **flags})
-    return sites.draft(site, ConvertOptions("shop", start_s=start_s), live, DraftOptions())
+from tests.features.compose import compiling
 
 
-def released(live, **flags):
-    trees = live | {change.key: change.after for change in draft(live, **flags).changes}
-    return {key: tree for key, tree in trees.items() if tree is not None}
+def deploy(previous=None, facts=None, image="web:1", **flags):
+    flags = SiteFlags("web", image, namespace="shop", **flags)
+    description, warnings = describe_site(flags, previous and previous.description)
+    site = compiling.compiled(description, rolls_back=True, **facts or {})
+    return site._replace(warnings=warnings + site.warnings)
 
 
-def container(live, key=WEB):
-    return objects.containers_of(live[key])[-1]
+def hosts(site):
+    return [rule["host"] for rule in site.objects["Ingress", "web"]["spec"]["rules"]]
 
 
 @pytest.fixture
-def live():
-    return released({}, host="shop.test")
+def site():
+    return deploy(host="shop.test")
 
 
-@pytest.fixture
-def older(live):
-    """Return a site with the pod template that `deploy` wrote before it made releases."""
-    web = {
-        "name": "web",
-        "image": "web:1",
-        "ports": [{"name": "http", "containerPort": 8000}],
-        "envFrom": [{"secretRef": {"name": "web-env", "optional": True}}],
-        "readinessProbe": {"tcpSocket": {"port": "http"}, "periodSeconds": 1, "timeoutSeconds": 3},
-    }
-    template = {"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [web]}}
-    live[WEB]["spec"]["template"] = template
-    live[WEB] = objects.normalized(objects.without_bookkeeping(live[WEB]))
-    return live
+def test_omitted_flags_keep_their_values():
+    flags = {"issuer": "none", "port": 81, "health_path": "/up", "replicas": 2}
+    flags |= {"variables": {"A": b"$x"}, "volumes": ["/a"], "redirects": ["b.test"]}
+    first = deploy(host="a.test", processes=procfiles.parse("w: x"), architecture="arm64", **flags)
+    assert deploy(first).objects == first.objects
+    assert "nodeSelector" not in deploy(first, image="web:2").template()["spec"]
 
 
-def test_an_older_site_changes_only_with_its_pods(older):
-    assert not any(map(changes.is_material, draft(older).changes))
-    moved = released(older, host="moved.test", more_hosts=["other.test"])
-    assert objects.template_of(moved[WEB]) == objects.template_of(older[WEB])
-    for flags in ({"image": "web:2"}, {"variables": {"A": b"1"}}):
-        template = objects.template_of(released(moved, **flags)[WEB])
-        assert template["metadata"]["annotations"][FIRST_REQUEST] == "web=https://moved.test:8000/"
-        assert template["spec"]["containers"][0]["env"] == [{"name": "PORT", "value": "8000"}]
-        assert "automountServiceAccountToken" not in template["spec"]
+def test_a_new_site_needs_a_host():
+    with pytest.raises(ApiError, match="needs --host"):
+        deploy()
 
 
-def test_a_procfile_adds_workers_and_a_release_command(live):
+def test_a_new_host_replaces_one_but_joins_several(site):
+    assert hosts(deploy(site, host="new.test")) == ["new.test"]
+    two = deploy(site, host="shop.test", more_hosts=["b.test"])
+    three = deploy(two, host="c.test")
+    assert hosts(three) == ["shop.test", "b.test", "c.test"]
+    assert three.template() == site.template()
+    assert site.template()["metadata"]["annotations"][FIRST_REQUEST].endswith("shop.test:8080/")
+    assert not two.warnings and "app host remove HOST -a web -n shop" in three.warnings[0]
+
+
+def test_a_procfile_adds_workers_and_a_release_command(site):
     text = "# Heroku\nweb: gunicorn -b :$PORT app\r\nrelease: a && b\nQueue_1: work\n"
-    first = draft(live, processes=procfiles.parse(text), volumes=["/app/media"])
-    steps = first.plan_steps(
-        changes.complete(first.changes, live, None, "web-release-2"), "web-release-2"
-    )
-    assert [step.purpose for step in steps] == [
-        purpose for purpose in StepPurpose if purpose is not StepPurpose.BACKUP
-    ]
-    assert [change.key for change in steps[0].changes] == [
-        ("PersistentVolumeClaim", "web-app-media")
-    ]
-    assert objects.containers_of(steps[1].changes[-1].after)[-1]["args"] == [
-        "/bin/sh",
-        "-c",
-        "a && b",
-    ]
-
-    live = released(live, processes=procfiles.parse(text), volumes=["/app/media"])
-    worker = "Deployment", "web-queue-1"
-    assert container(live)["args"][-1] == "exec gunicorn -b :$PORT app"
-    assert objects.claims_of(live[worker]) == objects.claims_of(live[WEB]) == {"web-app-media"}
-    assert [live[key]["spec"]["strategy"]["type"] for key in (WEB, worker)] == [
-        "RollingUpdate",
-        "Recreate",
-    ]
-    live[worker]["spec"]["replicas"] = 3
-    kept = released(live, image="web:2")
-    assert (container(kept, worker)["image"], kept[worker]["spec"]["replicas"]) == ("web:2", 3)
-    without = released(kept, image="web:2", processes={})
-    assert worker not in without and "args" not in container(without)
+    site = deploy(site, processes=procfiles.parse(text), volumes=["/app/media"])
+    assert descriptions.commands_of(site.description, "web")[-1] == ["/bin/sh", "-c", "a && b"]
+    assert site.container()["args"][-1] == "exec gunicorn -b :$PORT app"
+    writers = descriptions.volume_writers(site.description.spec)
+    assert writers == {"web-app-media": [("web", 1), ("web-queue-1", 0)]}
+    assert site.objects["Deployment", "web"]["spec"]["strategy"] == {"type": "Recreate"}
+    assert deploy(site, image="web:2").container("web-queue-1")["image"] == "web:2"
+    without = deploy(site, processes={})
+    assert ("Deployment", "web-queue-1") not in without.objects
+    assert "args" not in without.container()
 
 
-def test_a_new_process_type_has_no_pods_until_it_is_scaled(live):
-    processes = procfiles.parse("web: serve\nworker: work\nseed: fill")
-    command = "holdfast scale deployment/web-seed --replicas=1 -n shop"
-    assert sum(command in text for text in draft(live, processes=processes).warnings) == 1
-    live = released(live, processes=processes)
-    live["Deployment", "web-worker"]["spec"]["replicas"] = 1
-    assert not draft(live, image="web:2", processes=processes).warnings
-    live = released(live, image="web:2", processes=processes)
-    replicas = {name: live[kind, name]["spec"]["replicas"] for kind, name in live if kind == WEB[0]}
-    assert replicas == {"web": 1, "web-worker": 1, "web-seed": 0}
+def test_a_new_process_type_has_no_pods_until_it_is_scaled(site):
+    processes = procfiles.parse("web: serve\nseed: fill")
+    site = deploy(site, processes=processes)
+    (warning,) = site.warnings
+    assert "holdfast scale deployment/web-seed --replicas=1 -n shop" in warning
+    assert site.objects["Deployment", "web-seed"]["spec"]["replicas"] == 0
+    assert not deploy(site, image="web:2", processes=processes).warnings
+
+
+def test_redirects_follow_the_host_and_the_issuer(site):
+    site = deploy(deploy(site, redirects=["www.shop.test"]), host="new.test", issuer="none")
+    redirects = site.objects["Ingress", "web-redirects"]
+    assert "http://new.test$request_uri" in redirects["metadata"]["annotations"].values()
+    assert "tls" not in redirects["spec"]
+
+
+@pytest.mark.parametrize(("start_s", "deadline"), [(0, "5m"), (1, "5m"), (1200, "20m")])
+def test_the_time_for_a_start_stays(site, start_s, deadline):
+    site.description.spec.services[0].update.startSeconds = start_s
+    web = deploy(site).objects["Deployment", "web"]
+    assert web["metadata"]["annotations"][PROGRESS_DEADLINE] == deadline
+    assert web["spec"].get("progressDeadlineSeconds") == (1200 if start_s > 600 else None)
+
+
+def test_a_volume_spans_nodes_only_on_request():
+    flags = {"replicas": 2, "volumes": ["/db", "/media"], "shared_volumes": ["/media"]}
+    objects = deploy(facts={"has_pool": True}, host="a.test", **flags).objects
+    modes = {name: tree["spec"].get("accessModes") for (_, name), tree in objects.items()}
+    assert (modes["web-db"], modes["web-media"]) == (["ReadWriteOnce"], ["ReadWriteMany"])
+
+
+@pytest.mark.parametrize(
+    ("flags", "exposed", "live", "port", "warning"),
+    [
+        ({}, 3000, None, 3000, ""),
+        ({}, 0, None, 8080, "nothing names the port"),
+        ({}, 3000, 8080, 8080, "the image exposes port 3000, but the site uses 8080"),
+        ({"port": 82}, 3000, 8080, 82, ""),
+        ({"variables": {"PORT": b"81"}}, 0, None, 81, ""),
+    ],
+)
+def test_the_port_of_a_site(flags, exposed, live, port, warning):
+    description = deploy(host="a.test", is_built=True, **flags).description
+    description.spec.services[0].resolvedImage.httpPort = exposed
+    site = compiling.compiled(description, ports={"web": live})
+    assert site.container()["ports"][0]["containerPort"] == port
+    assert ("env" in site.container()) == ("variables" not in flags)
+    assert [text[: len(warning)] for text in site.warnings] == [*filter(None, [warning])]
 
 
 @pytest.mark.parametrize(
@@ -120,71 +127,6 @@ def test_a_new_process_type_has_no_pods_until_it_is_scaled(live):
 def test_a_wrong_procfile(text, message):
     with pytest.raises(ApiError, match=message):
         procfiles.parse(text)
-
-
-def test_redirects_follow_the_host_and_the_issuer(live):
-    live = released(released(live, redirects=["www.shop.test"]), host="new.test", issuer="none")
-    redirects = live["Ingress", "web-redirects"]
-    assert "http://new.test$request_uri" in objects.annotations_of(redirects).values()
-    assert "tls" not in redirects["spec"]
-
-
-def test_the_time_for_a_start_only_grows(live):
-    def deadline(trees):
-        return objects.annotations_of(trees[WEB])[PROGRESS_DEADLINE]
-
-    assert deadline(live) == deadline(released(live, start_s=1.0)) == "5m"
-    patient = released(live, start_s=1200.0)
-    assert deadline(patient) == deadline(released(patient)) == "20m"
-    assert patient[WEB]["spec"]["progressDeadlineSeconds"] == 1200
-
-
-def test_a_volume_spans_nodes_only_on_request():
-    flags = dict.fromkeys(("issuer", "port", "health_path", "variables"))
-    flags |= {"replicas": 2, "volumes": ["/db", "/media"], "shared_volumes": ["/media"]}
-    site = sites.Site(name="web", namespace="shop", image="web:1", host="a.test", **flags)
-    first = sites.draft(site, ConvertOptions("shop", has_pool=True), {}, DraftOptions())
-    modes = {each.name: each.after["spec"].get("accessModes") for each in first.changes}
-    assert (modes["web-db"], modes["web-media"]) == (["ReadWriteOnce"], ["ReadWriteMany"])
-
-
-def test_the_port_and_the_volumes_of_a_build():
-    build = ServiceBuild("web:1", "", "", 3000, ["/data", "/app/media/x"])
-    lost = (
-        "the image of web has a VOLUME at /data, whose files are lost with each pod:"
-        " give --volume /data"
-    )
-    with pytest.raises(ApiError, match=f"^{lost}$"):
-        draft({}, host="a.test", build=build, volumes=["/app/media"])
-    running = released({}, host="a.test", port=3000, volumes=["/app/media"])
-    assert draft(running, build=build).warnings == [lost]
-    build = replace(build, volumes=["/tmp", "/var/cache/nginx"])
-    assert container(released({}, host="a.test", build=build))["env"][0]["value"] == "3000"
-    own = container(released({}, host="a.test", build=build, variables={"PORT": b"81"}))
-    assert own["ports"][0]["containerPort"] == 81 and "env" not in own
-
-
-@pytest.mark.parametrize(
-    ("exposed", "history", "variables", "port"),
-    [
-        (
-            [80, 3000],
-            ["EXPOSE map[80/tcp:{}]", "RUN x", "/bin/sh -c #(nop) EXPOSE 3000", "CMD"],
-            [],
-            3000,
-        ),
-        ([22, 3000], ["EXPOSE [22/tcp 3000/tcp]"], [], 3000),
-        ([80, 443], [], [], 80),
-        ([80, 4000], ["/bin/sh -c #(nop) EXPOSE $PORT"], ["PORT=4000"], 4000),
-        ([], [], ["PORT=4000"], 4000),
-        ([1, 2], [], [], None),
-        ([], [], ["PORT=none"], None),
-    ],
-)
-def test_the_port_of_an_image(exposed, history, variables, port):
-    config = {"ExposedPorts": {f"{number}/tcp": {} for number in exposed}, "Env": variables}
-    image = {"config": config, "history": [{"created_by": line} for line in history]}
-    assert serving.exposed_port(json.dumps(image).encode()) == port
 
 
 def test_an_env_file_is_read_as_compose_reads_it_but_stored_quotes_stay():
@@ -209,24 +151,24 @@ def test_printed_variables_can_be_read_again(value):
     assert env_files.parse(env_files.format_line("A", value), {}, {}, print) == {"A": value}
 
 
-def test_variables_are_only_in_the_secret(live):
-    live = released(live, variables={"TOKEN": b"hidden"})
-    assert [
-        key for key in live if base64.b64encode(b"hidden").decode() in json.dumps(live[key])
-    ] == [("Secret", "web-env")]
+def test_all_processes_read_the_variables_from_one_secret(site):
+    site = deploy(site, variables={"TOKEN": b"hidden$x"}, processes={"worker": ["work"]})
+    encoded = base64.b64encode(b"hidden$x").decode()
+    having = [key for key, tree in site.objects.items() if encoded in json.dumps(tree)]
+    assert having == [("Secret", "web-env")]
+    assert site.container("web-worker")["envFrom"] == site.container()["envFrom"]
+    assert b"hidden" not in site.description.spec.SerializeToString()
 
 
-def test_a_backup_before_the_release_command_stays_until_it_is_turned_off(live):
-    def is_backed_up(**flags):
-        planned = draft(live, image="web:3", processes=processes, **flags)
-        steps = planned.plan_steps(planned.changes, "web-release-3")
-        return StepPurpose.BACKUP in [step.purpose for step in steps]
+def test_a_backup_before_the_release_command_stays_until_it_is_turned_off(site):
+    def is_backed_up(deployed):
+        return deployed.description.spec.services[0].backup
 
     with pytest.raises(ApiError, match="--backup needs a line release in the Procfile"):
-        draft(live, backup=True)
-    processes = {"release": ["migrate"]}
-    assert not is_backed_up() and is_backed_up(backup=True)
-    live = released(live, image="web:2", processes=processes, backup=True)
-    assert is_backed_up() and not is_backed_up(backup=False)
-    live = released(live, image="web:2", processes=processes, backup=False)
-    assert not is_backed_up()
+        deploy(site, backup=True)
+    site = deploy(site, processes={"release": ["migrate"]})
+    assert not is_backed_up(site)
+    site = deploy(deploy(site, backup=True))
+    assert is_backed_up(site)
+    assert not is_backed_up(deploy(deploy(site, backup=False)))
+    assert not is_backed_up(deploy(site, processes={}))

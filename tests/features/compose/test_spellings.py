@@ -16,11 +16,10 @@ import pytest
 
 from holdfast.api import codec
 from holdfast.api.errors import ApiError
-from holdfast.api.features.compose import conversion, projects
-from holdfast.api.features.compose.context import ConvertOptions
-from holdfast.cli.features.compose.files import LocalFiles
+from holdfast.api.features.compose import projects
+from holdfast.api.features.compose.description import DescribeOptions
 from tests.clients import conda
-from tests.features.compose import corpus
+from tests.features.compose import compiling, corpus
 from tests.support.world import World
 
 pytestmark = [
@@ -93,10 +92,11 @@ def _compare(directory: Path, services: Sequence[Sequence[str]]) -> None:
     assert actual == expected
 
 
-async def _create_objects(directory: Path, *, shares_files: bool = False) -> None:
-    project, world = corpus.load(directory), await World().boot()
-    options = ConvertOptions("default", shares_files)
-    converted = conversion.convert(project, project.select(), options, LocalFiles())
+async def _create_objects(
+    directory: Path, *, shares_files: bool = False, is_portable: bool = False
+) -> None:
+    options, world = DescribeOptions(shares_files=shares_files), await World().boot()
+    converted = compiling.project(directory, options, **compiling.PORTABLE if is_portable else {})
     for tree in converted.objects.values():
         await world.create(codec.decode_object(tree)[0].resource, tree)
 
@@ -121,7 +121,7 @@ async def test_combinations_of_spellings(tmp_path: Path, seed: int) -> None:
         [rng.choice(lines) for lines in choices.values() if rng.random() < 0.5] for _ in range(40)
     ]
     _compare(tmp_path, services)
-    await _create_objects(tmp_path, shares_files=bool(seed % 2))
+    await _create_objects(tmp_path, shares_files=bool(seed % 2), is_portable=seed < 2)
 
 
 @pytest.mark.parametrize("seed", range(2))

@@ -10,15 +10,15 @@ from typing import Any
 import pytest
 
 from holdfast.api import codec
+from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
 from holdfast.api.errors import ApiError
-from holdfast.api.features.compose import conversion
-from holdfast.api.features.compose.context import ComposeConversion, ConvertOptions
+from holdfast.api.features.applications.compiler import CompileFacts
+from holdfast.api.features.compose.description import DescribeOptions
 from holdfast.api.features.gateway.gateway import COMPRESSION_ANNOTATION
 from holdfast.api.features.gateway.ingress.annotations import NGINX_PREFIX, parse_options
 from holdfast.api.objects.dependencies import DEPENDS_ON
-from holdfast.cli.features.compose import inventory
-from holdfast.cli.features.compose.files import LocalFiles
-from tests.features.compose import corpus
+from tests.features.compose import compiling
+from tests.features.compose.compiling import Compiled
 from tests.support.world import World
 
 TRAEFIK = {
@@ -44,19 +44,14 @@ TRAEFIK = {
 ROUTER = "http.routers.a.rule=Host(`a.test`)"
 
 
-async def _convert(
-    directory: Path, *labels: str, **others: Any
-) -> tuple[ComposeConversion, list[Any]]:
+async def _convert(directory: Path, *labels: str, **others: Any) -> tuple[Compiled, list[Any]]:
     """Return the conversion and its Ingresses, which the API server and the gateway accept."""
     app = {"image": "app", "expose": [9000, 8000], "depends_on": ["proxy"]}
     app["labels"] = [f"traefik.{label}" for label in ("enable=true", *labels)]
     (directory / "compose.yaml").write_text(
         json.dumps({"services": {"proxy": TRAEFIK, "app": app, **others}})
     )
-    project, world = corpus.load(directory), await World().boot()
-    converted = conversion.convert(
-        project, project.select(), ConvertOptions("default"), LocalFiles()
-    )
+    converted, world = compiling.project(directory), await World().boot()
     for tree in converted.objects.values():
         await world.create(codec.decode_object(tree)[0].resource, tree)
     ingresses = world.all("ingresses.networking.k8s.io")
@@ -164,13 +159,12 @@ async def test_no_route_bypasses_a_router_that_cannot_be_served(
 async def test_only_a_new_service_gets_compression(tmp_path: Path) -> None:
     first, (ingress,) = await _convert(tmp_path, ROUTER)
     assert ingress.metadata.annotations.pop(COMPRESSION_ANNOTATION) == "true"
-    name, project = ingress.metadata.name, first.project
+    name = ingress.metadata.name
     for live_name, value in ((name, None), (name, "true"), (name, "false"), ("moved", "false")):
         ingress.metadata.name = live_name
         ingress.metadata.annotations.update({COMPRESSION_ANNOTATION: value} if value else {})
-        live = inventory.compression([inventory.ProjectObject("Ingress", ingress)])
-        options = ConvertOptions("default", compression=live)
-        again = conversion.convert(project, project.select(), options, LocalFiles())
+        live = CompileFacts("default").with_live({("Ingress", live_name): ingress}).compression
+        again = compiling.compiled(first.description, compression=live)
         annotations = again.objects["Ingress", name]["metadata"]["annotations"]
         assert annotations.get(COMPRESSION_ANNOTATION) == value
 
@@ -229,9 +223,9 @@ async def test_unknown_protection_means_no_route(
     proxy = _with_files(tmp_path, files, **keys)
     converted, ingresses = await _convert(tmp_path, ROUTER, proxy=proxy)
     assert not ingresses and reason in converted.warnings[-1]
-    served = ConvertOptions("default", compression={"app": {"app-1": ""}})
+    served = ApplicationSpec(services=[{"name": "app", "routes": [{"name": "app-1"}]}])
     with pytest.raises(ApiError, match=r"app\.labels: .*traefik\.enable=false"):
-        conversion.convert(converted.project, ["app"], served, LocalFiles())
+        compiling.project(tmp_path, DescribeOptions(previous=served))
 
 
 async def test_no_route_bypasses_a_router_of_another_service(tmp_path: Path) -> None:

@@ -19,7 +19,12 @@ from holdfast.api.features.applications.compiler import (
     volumes,
     workloads,
 )
-from holdfast.api.features.applications.compiler.context import Compilation, PodDraft
+from holdfast.api.features.applications.compiler.context import (
+    OUTPUT_BYTES_MAX,
+    Compilation,
+    OutputLimitError,
+    PodDraft,
+)
 from holdfast.api.features.applications.compiler.facts import CompileFacts as CompileFacts
 from holdfast.api.features.applications.compiler.facts import ExistingClaim as ExistingClaim
 from holdfast.api.messages import copy_of
@@ -54,16 +59,11 @@ def compile_application(description: Description, facts: CompileFacts) -> Compil
             {}, {}, [], [_sentence(spec, c.field, c.message) for c in causes]
         )
     compilation = Compilation(description._replace(spec=spec), facts)
-    pods = [_compile_pod(compilation, name) for name in sorted(compilation.services)]
-    guests: dict[str, list[PodDraft]] = {}
-    for pod in pods:
-        if (owner := descriptions.pod_of(pod.service)) != pod.name and descriptions.replicas_of(
-            pod.service
-        ):
-            guests.setdefault(owner, []).append(pod)
-    for pod in pods:
-        if descriptions.pod_of(pod.service) == pod.name:
-            workloads.compile_workload(pod, guests.get(pod.name, ()))
+    try:
+        _compile_services(compilation)
+    except OutputLimitError:
+        reason = f"services: their variables and files exceed {OUTPUT_BYTES_MAX >> 20} MiB in all"
+        return CompiledApplication({}, {}, [], [reason])
     volumes.colocate_claims(compilation)
     if facts.copied_from and any(each.http.hosts or each.routes for each in spec.services):
         compilation.warn(
@@ -80,6 +80,19 @@ def compile_application(description: Description, facts: CompileFacts) -> Compil
     return CompiledApplication(
         objects, compilation.owners, [*compilation.warnings], [*compilation.errors]
     )
+
+
+def _compile_services(compilation: Compilation) -> None:
+    pods = [_compile_pod(compilation, name) for name in sorted(compilation.services)]
+    guests: dict[str, list[PodDraft]] = {}
+    for pod in pods:
+        if (owner := descriptions.pod_of(pod.service)) != pod.name and descriptions.replicas_of(
+            pod.service
+        ):
+            guests.setdefault(owner, []).append(pod)
+    for pod in pods:
+        if descriptions.pod_of(pod.service) == pod.name:
+            workloads.compile_workload(pod, guests.get(pod.name, ()))
 
 
 def _compile_pod(compilation: Compilation, name: str) -> PodDraft:

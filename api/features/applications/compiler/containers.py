@@ -151,6 +151,7 @@ def _set_pod_fields(pod: PodDraft) -> None:
 def _set_variables(pod: PodDraft, words: SecretWords) -> None:
     compilation, container = pod.compilation, pod.container
     pod.variables = descriptions.variables_of(compilation.description, pod.name)
+    compilation.count_output(sum(map(len, pod.variables.values())))
     if compilation.facts.is_portable and not compilation.is_site:
         for name, value in sorted(pod.variables.items()):
             container.env.add(name=name, value=escape(value.decode(errors="replace")) or None)
@@ -183,6 +184,7 @@ def _add_variables_secret(pod: PodDraft, data: Mapping[str, bytes]) -> None:
 def _set_commands(pod: PodDraft, words: SecretWords) -> None:
     container = pod.container
     expanded = descriptions.commands_of(pod.compilation.description, pod.name)
+    pod.compilation.count_output(sum(len(text) for texts in expanded for text in texts))
     written = descriptions.command_templates(pod.service)
     if pod.compilation.facts.is_portable:
         written = [[*map(templates.literal, texts)] for texts in expanded]

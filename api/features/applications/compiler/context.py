@@ -20,7 +20,13 @@ if TYPE_CHECKING:
     from holdfast.api.features.applications.descriptions import Description
     from holdfast.api.messages import ApiObject
 
+OUTPUT_BYTES_MAX = 32 << 20
+"""The limit on all objects together. A small description can use a large value many times."""
 _Object = TypeVar("_Object", bound="ApiObject")
+
+
+class OutputLimitError(Exception):
+    """Ends a compilation whose objects exceed `OUTPUT_BYTES_MAX`."""
 
 
 class Compilation:
@@ -40,7 +46,16 @@ class Compilation:
         """The service of each object that is not shared."""
         self.warnings: dict[str, None] = {}
         self.errors: dict[str, None] = {}
+        self.process_digests: dict[str, bytes] = {}
+        """The digest of each service with which another one restarts, once it is known."""
         self._origins: dict[names.ObjectName, str] = {}
+        self._output_bytes = 0
+
+    def count_output(self, size_bytes: int) -> None:
+        """Count the size of a value that goes into an object. Raises OutputLimitError."""
+        self._output_bytes += size_bytes
+        if self._output_bytes > OUTPUT_BYTES_MAX:
+            raise OutputLimitError
 
     def warn(self, key: str, reason: str) -> None:
         """Record that a key, such as "services.db.init", is not honored as written."""

@@ -190,6 +190,7 @@ def _add_route(pod: PodDraft, route: ServiceRoute, backend: str) -> None:
         if route.usersKey not in files:
             pod.refuse("labels", f'the values have no file "{route.usersKey}" with the users')
         secret = core.Secret(data={"auth": files.get(route.usersKey, b"")})
+        compilation.count_output(secret.ByteSize())
         compilation.add(origin, route.name, secret, pod.name)
         annotations[NGINX_PREFIX + "auth-type"] = "basic"
         annotations[NGINX_PREFIX + "auth-secret"] = route.name

@@ -191,7 +191,8 @@ def _files_source(pod: PodDraft, mount: ServiceMount) -> core.VolumeSource:
     for file in mount.files:
         if file.key not in contents:
             pod.refuse("volumes", f'the values have no file "{file.key}" for {mount.path}')
-        data[_data_key(file.key)] = contents.get(file.key, b"")
+        data[_data_key(file.key)] = content = contents.get(file.key, b"")
+        compilation.count_output(len(content))
     if sum(map(len, data.values())) > FILES_BYTES_MAX:
         pod.refuse("volumes", f"the files at {mount.path} exceed {FILES_BYTES_MAX >> 20} MiB")
     items = [

@@ -20,7 +20,6 @@ from holdfast.api import times
 from holdfast.api.apps.v1.apps_pb2 import Deployment, DeploymentStrategy
 from holdfast.api.batch.v1.batch_pb2 import CronJob, Job, JobSpec
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.errors import ApiError
 from holdfast.api.features.applications import descriptions, names
 from holdfast.api.features.applications.compiler import networks
 from holdfast.api.features.applications.compiler.context import PodDraft, selecting
@@ -284,12 +283,14 @@ def _dependencies(pod: PodDraft) -> Iterator[str]:
 
 def _restart_digest(pod: PodDraft) -> str:
     """Return a digest that changes with each dependency that has `restart: true`, or ""."""
-    compilation, processes = pod.compilation, []
-    for dependency in sorted(pod.service.dependsOn, key=lambda each: each.name):
-        if dependency.restart and dependency.name in compilation.services:
-            with contextlib.suppress(ApiError):  # It is reported for that service.
-                processes.append(descriptions.process_of(compilation.description, dependency.name))
-    return _digest(processes) if processes else ""
+    compilation, digests = pod.compilation, pod.compilation.process_digests
+    restarting = {each.name for each in pod.service.dependsOn if each.restart}
+    if not (others := sorted(restarting & compilation.services.keys())) or compilation.errors:
+        return ""
+    for name in {*others} - digests.keys():
+        process = descriptions.process_of(compilation.description, name)
+        digests[name] = hashlib.sha256(process).digest()
+    return _digest([digests[name] for name in others])
 
 
 def _digest(parts: Sequence[bytes]) -> str:
