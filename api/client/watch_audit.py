@@ -4,6 +4,8 @@ A watch that delivers nothing looks like a cluster in which nothing changes. A l
 and shares no state with the watch, so the comparison does not depend on what went wrong. Comparing
 revisions would not do, because a watch that has skipped changes has a current one. The node agent
 and netproxy answer `StaleWatchError` by restarting their watches.
+
+A stale watch taints no node, because a false alarm must move no pod.
 """
 
 from __future__ import annotations
