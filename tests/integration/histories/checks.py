@@ -101,7 +101,7 @@ def _check_members_agree(disks: Mapping[int, Disk]) -> Iterator[str]:
 def _until_shutdown(disk: Disk) -> Sequence[Change]:
     """Return the changes without the epochs at their end.
 
-    The members stop one after another, so the last ones may elect a leader, which begins an epoch.
+    The members do not stop in the same instant, so two may elect a leader, which begins an epoch.
     """
     changes = list(disk.changes)
     while changes and changes[-1].key == epochs.KEY:

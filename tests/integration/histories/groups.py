@@ -10,6 +10,7 @@ import asyncio
 import shutil
 import sys
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Protocol
 
@@ -102,9 +103,9 @@ class RaftGroup:
         self._token.unlink()
 
     def stop(self) -> None:
-        """See Group."""
-        for program in self.controls:
-            program.stop()
+        """Stop all members at once, or the other two could record the first one's absence."""
+        with ThreadPoolExecutor(len(self.controls)) as pool:
+            list(pool.map(Program.stop, self.controls))
 
     def kill(self) -> None:
         """See Group."""
