@@ -96,6 +96,7 @@ from holdfast.control.rpc.leader_gate import LeaderGate
 from holdfast.control.rpc.request_meter import with_metrics
 from holdfast.control.rpc.server import ControlGrpcServer, GrpcListener, ListenError, serve
 from holdfast.control.sessions.drivers import SessionCsiCaller
+from holdfast.control.sessions.image_pulls import SessionNodeImages
 from holdfast.control.sessions.sessions import NodeSessions
 from holdfast.control.sessions.streams import StreamBroker
 from holdfast.control.sessions.volume_tasks import VolumeTaskCaller
@@ -416,6 +417,7 @@ class ControlNode:
             sessions=sessions,
             streams=streams,
             drivers=SessionCsiCaller(streams),
+            node_images=SessionNodeImages(streams),
             volume_agents=VolumeTaskCaller(streams),
             catalog=DiscoveryCatalog(cache, extensions),
             planner=Planner(cache, simulation, self._tolerations, hooks=planner_hooks),

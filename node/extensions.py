@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from holdfast.node.agent.settings import AgentSettings
     from holdfast.node.dependencies import NodeDependencies
     from holdfast.node.hollow import HollowNode
+    from holdfast.node.images.puller import ImagePuller
     from holdfast.node.machine.pod import PodMachine
     from holdfast.node.pod_manager import PodManager
     from holdfast.node.stats.collector import UsageRecorder
@@ -45,6 +46,8 @@ class AgentParts:
     """Waits until no proxy sends new connections to the pod with this UID."""
     writer: StatusWriter
     """Records Events."""
+    image_puller: Callable[[], ImagePuller]
+    """Returns what pulls the pods' images, once the agent is built."""
     credentials_dir: Path = field(default_factory=Path, kw_only=True)
     """The directory with the node's certificate, and with netproxy's sockets."""
     claim_observers: list[ClaimObserver] = field(default_factory=list)

@@ -474,11 +474,33 @@ class CriRuntime:
 
     async def image_status(self, image: str) -> RuntimeImage | None:
         """Return the image, or None if it is not on the node."""
-        request = cri.ImageStatusRequest(image=cri.ImageSpec(image=image), verbose=True)
+        request = cri.ImageStatusRequest(image=cri.ImageSpec(image=image))
         reply = await self._call(self._images.ImageStatus(request, timeout=CALL_TIMEOUT_S))
+        return translate.image(reply.image) if reply.HasField("image") else None
+
+    async def image_config(self, image_id: str) -> bytes:
+        """Return an image's configuration. CRI's own copy lacks Docker's health check."""
+        from holdfast.api.containerd.v1 import content_pb2, content_pb2_grpc
+
+        async def read_blob() -> bytes:
+            stub = content_pb2_grpc.ContentStub(self._channel)
+            blob = content_pb2.ReadContentRequest(digest=image_id)
+            pieces = stub.Read(blob, metadata=NAMESPACE, timeout=CALL_TIMEOUT_S)
+            return b"".join([piece.data async for piece in pieces])
+
+        with contextlib.suppress(ContainerRuntimeError):  # Only containerd has this service.
+            return await self._call(read_blob())
+        return translate.image_config((await self._verbose_image_status(image_id)).info)
+
+    async def _verbose_image_status(self, image: str) -> cri.ImageStatusResponse:
+        request = cri.ImageStatusRequest(image=cri.ImageSpec(image=image), verbose=True)
+        reply: cri.ImageStatusResponse = await self._call(
+            self._images.ImageStatus(request, timeout=CALL_TIMEOUT_S)
+        )
         if not reply.HasField("image"):
-            return None
-        return translate.image(reply.image)._replace(volumes=translate.image_volumes(reply.info))
+            message = f'image "{image}" is not on the machine'
+            raise ContainerRuntimeError(RuntimeErrorCode.NOT_FOUND, message)
+        return reply
 
     async def pull_image(self, image: str, credentials: RegistryCredentials | None = None) -> str:
         """Pull an image and return its reference."""
@@ -528,12 +550,7 @@ class CriRuntime:
 
     async def view_image(self, image: str, key: str) -> ImageMount:
         """Return a mount for an image's files, which stay available until `release_image(key)`."""
-        request = cri.ImageStatusRequest(image=cri.ImageSpec(image=image), verbose=True)
-        reply = await self._call(self._images.ImageStatus(request, timeout=CALL_TIMEOUT_S))
-        if not reply.HasField("image"):
-            raise ContainerRuntimeError(
-                RuntimeErrorCode.NOT_FOUND, f'image "{image}" is not on the machine'
-            )
+        reply = await self._verbose_image_status(image)
         snapshotter = (await self.setup()).snapshotter
         with _if_supported():
             return await self._views.make(snapshotter, snapshots.chain(reply.info), key)

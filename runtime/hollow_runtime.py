@@ -265,6 +265,11 @@ class HollowRuntime:
         await self._simulate_call()
         return self._machine.find_image(image)
 
+    async def image_config(self, image_id: str) -> bytes:  # noqa: ARG002
+        """Return a configuration that declares nothing."""
+        await self._simulate_call()
+        return b"{}"
+
     async def pull_image(self, image: str, credentials: RegistryCredentials | None = None) -> str:
         """Pull an image and return its reference."""
         await self._simulate_call(self._timings.pull_s)

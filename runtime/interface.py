@@ -201,8 +201,6 @@ class RuntimeImage(NamedTuple):
     username: str = ""
     pinned: bool = False
     """Whether the runtime itself needs the image."""
-    volumes: tuple[str, ...] = ()
-    """The paths of its VOLUME instructions. Only `image_status` reports them."""
 
     @property
     def reference(self) -> str:
@@ -409,6 +407,9 @@ class Runtime(Protocol):
 
     async def image_status(self, image: str) -> RuntimeImage | None:
         """Return the image, or None if it is not on the node."""
+
+    async def image_config(self, image_id: str) -> bytes:
+        """Return the OCI configuration of an image on the node, as JSON."""
 
     async def pull_image(self, image: str, credentials: RegistryCredentials | None = None) -> str:
         """Pull an image and return its reference. Without `credentials` the pull is anonymous."""

@@ -317,10 +317,9 @@ def process_id(info: Mapping[str, str]) -> int:
     return pid if isinstance(pid, int) else 0
 
 
-def image_volumes(info: Mapping[str, str]) -> tuple[str, ...]:
-    """Return the paths of the VOLUME instructions from the `info` of a verbose image status."""
-    spec = json.loads(info.get("info", "{}")).get("imageSpec") or {}
-    return tuple(sorted((spec.get("config") or {}).get("Volumes") or ()))
+def image_config(info: Mapping[str, str]) -> bytes:
+    """Return the OCI configuration in the `info` of a verbose image status."""
+    return json.dumps(json.loads(info.get("info", "{}")).get("imageSpec") or {}).encode()
 
 
 def network_namespace(info: Mapping[str, str]) -> Path | None:

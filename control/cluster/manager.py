@@ -49,6 +49,7 @@ if TYPE_CHECKING:
     from holdfast.control.rpc.leader_gate import LeaderGate
     from holdfast.control.scheduler.table import NodeTable
     from holdfast.control.sessions.drivers import CsiCaller
+    from holdfast.control.sessions.image_pulls import SessionNodeImages
     from holdfast.control.sessions.request_metrics import RequestMetrics
     from holdfast.control.sessions.session import PolicyChecker
     from holdfast.control.sessions.sessions import NodeSessions
@@ -186,6 +187,7 @@ class ControlManager:
     streams: StreamBroker
     """Opens streams to node agents, such as for exec and logs."""
     drivers: CsiCaller
+    node_images: SessionNodeImages
     volume_agents: VolumeTaskCaller
     """Has the nodes save, restore and copy the data of volumes."""
     catalog: DiscoveryCatalog

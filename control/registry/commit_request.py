@@ -31,6 +31,8 @@ class WriteBatch:
     dry_run: bool
     atomic: bool
     """Whether all intents must succeed or fail together."""
+    ignores_quotas: bool = False
+    """Whether a dry run leaves out the ResourceQuotas."""
     mutated: Mapping[int, MutatedIntent | ApiError] = field(default_factory=dict)
     """The mutated intents of the current attempt, or the errors of denied ones, by position."""
 

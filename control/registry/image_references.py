@@ -9,8 +9,10 @@ import re
 from typing import TYPE_CHECKING
 
 from holdfast.api.kinds.table import declarations
+from holdfast.api.objects.release_marks import RELEASES
 
 if TYPE_CHECKING:
+    from holdfast.api.applications.v1.applications_pb2 import ApplicationRelease
     from holdfast.api.core.v1.core_pb2 import PodSpec
     from holdfast.control.cache import CacheEntry
 
@@ -21,7 +23,7 @@ _TEMPLATES = {
 }
 _IMAGE_FIELD = re.compile(rb'(?:[iI]mage|[iI]mageName|"reference)"\s*:\s*"([\w./:@-]{1,512})"')
 """Finds the images in JSON whose schema is not known."""
-RESOURCES = (*_TEMPLATES, _REVISIONS, "pods")
+RESOURCES = (*_TEMPLATES, _REVISIONS, RELEASES, "pods")
 """The built-in resources that name images."""
 
 
@@ -31,10 +33,22 @@ def images_of(entry: CacheEntry) -> list[str]:
     if resource == "pods":
         has_finished = message.status.phase in ("Succeeded", "Failed")
         return [] if has_finished else images_in(message.spec)
+    if resource == RELEASES:
+        return _images_of_release(message)
     if resource in _TEMPLATES:
         return images_in(_TEMPLATES[resource](message).spec)
     text = message.data.raw if resource == _REVISIONS else message.json
     return [image.decode() for image in _IMAGE_FIELD.findall(text)]
+
+
+def _images_of_release(release: ApplicationRelease) -> list[str]:
+    """An undo needs all images of a kept release, and a queued one will need those it names."""
+    spec = release.status.spec if release.status.HasField("spec") else release.spec.description
+    return [
+        *(each.resolvedImage.reference or each.image for each in spec.services),
+        *(mount.source.image.reference for each in spec.services for mount in each.mounts),
+        *(volume.seed for volume in spec.volumes),
+    ]
 
 
 def images_in(spec: PodSpec) -> list[str]:

@@ -120,6 +120,7 @@ class Registry:
         atomic: bool = False,
         request_id: bytes = b"",
         dry_run: bool = False,
+        ignores_quotas: bool = False,
         field_manager: str = "",
     ) -> list[WriteResult | ApiError]:
         """Write the intents in order, and return one result for each.
@@ -131,7 +132,7 @@ class Registry:
         - `term` rejects the writes if another leader term has begun. 0 means any term.
         - `request_id` is 16 bytes. A retry with the same id and intents writes nothing, and returns
           the results of the original request.
-        - `dry_run` does everything except the write.
+        - `dry_run` does everything except the write. With `ignores_quotas`, it checks no quota.
         - `field_manager` is recorded in managedFields, and defaults to the caller's name.
 
         Raises ApiError BadRequest for an invalid `request_id` or `field_manager`.
@@ -141,6 +142,7 @@ class Registry:
         context = self._new_context(request_id, manager, identity)
         keys = [key_of(intent) for intent in intents]
         request = WriteBatch(intents, keys, context, term, request_id, dry_run, atomic)
+        request.ignores_quotas = ignores_quotas and dry_run
         warners = [create(request) for create in self._warners]
         results = await (self._commit_atomic(request) if atomic else self._commit_waves(request))
         for warner in warners:
@@ -433,7 +435,7 @@ class Registry:
         try:
             await batch_preparation.prepare(positions, request, drafts, answered)
             await self._validate(positions, request, drafts)
-            if self.quotas.applies_to(drafts, atomic=request.atomic):
+            if self.quotas.applies_to(drafts, atomic=request.atomic) and not request.ignores_quotas:
                 ticket = await self._admit_quotas(positions, request, drafts)
             # Only this leader knows which quota it has reserved for writes in flight, so such a
             # write must not be committed in another leader's term.

@@ -218,6 +218,7 @@ class NodeAgent:
             self._synced_pods,
             self._leave_services,
             self.writer,
+            lambda: self.executor.images,
             credentials_dir=credentials_dir,
         )
         parts.performers["volume_task"] = lambda ticket, stream: parts.volume_tasks.serve(

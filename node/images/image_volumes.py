@@ -17,7 +17,7 @@ from holdfast.node.images.puller import ImagePuller, RecordEvent
 from holdfast.node.machine import events
 from holdfast.node.volumes import mountpoints
 from holdfast.node.volumes.files import VolumeError
-from holdfast.runtime.interface import ContainerRuntimeError, Runtime
+from holdfast.runtime.interface import ContainerRuntimeError, ImageMount, Runtime
 
 FOLDER = "image"
 """The subdirectory of a pod's volumes that holds its image volumes."""
@@ -48,19 +48,27 @@ async def mount(
         return
     if await asyncio.to_thread(mountpoints.list_under, path):  # the volume is already mounted
         return
-    # Create the directory before the snapshot, because `release` finds snapshots by directory.
-    await asyncio.to_thread(path.mkdir, parents=True, exist_ok=True)
     try:
-        image_mount = await runtime.view_image(
-            image_on_node(pod.metadata.namespace, source.reference),
-            _key(pod.metadata.uid, volume.name),
-        )
+        image = image_on_node(pod.metadata.namespace, source.reference)
+        image_mount = await _snapshot(runtime, image, _key(pod.metadata.uid, volume.name), path)
         await images.check_origins([source.reference])
     except ContainerRuntimeError as failure:
         with contextlib.suppress(ContainerRuntimeError):  # The next attempt would reuse the view.
             await runtime.release_image(_key(pod.metadata.uid, volume.name))
         raise VolumeError(failure.message) from None
     await asyncio.to_thread(mountpoints.mount_image, path, image_mount)
+
+
+async def view(runtime: Runtime, image_id: str, uid: str, path: Path) -> None:
+    """Mount an image of the node as a volume of `uid`. Raises ContainerRuntimeError or OSError."""
+    image_mount = await _snapshot(runtime, image_id, _key(uid, path.name), path)
+    await asyncio.to_thread(mountpoints.mount_image, path, image_mount)
+
+
+async def _snapshot(runtime: Runtime, image: str, key: str, path: Path) -> ImageMount:
+    # Create the directory before the snapshot, because `release` finds snapshots by directory.
+    await asyncio.to_thread(path.mkdir, parents=True, exist_ok=True)
+    return await runtime.view_image(image, key)
 
 
 async def release(runtime: Runtime, uid: str, directory: Path) -> None:

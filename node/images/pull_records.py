@@ -114,6 +114,10 @@ class PullRecords:
         granted = self._granted.get(image.id, {})
         return bool(granted) and all(names.image_repository(tag) in granted for tag in image.tags)
 
+    def was_pulled_from(self, image: RuntimeImage, name: str) -> bool:
+        """Return whether the agent has pulled an image from the repository of a name."""
+        return names.image_repository(name) in self._granted.get(image.id, {})
+
     def is_imported(self, image: RuntimeImage) -> bool:
         """Return whether an image has no record, and a name that belongs to no namespace."""
         is_shared = not all(tag.startswith(names.STORED_IMAGES) for tag in image.tags)

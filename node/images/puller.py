@@ -22,8 +22,7 @@ from weakref import WeakValueDictionary
 from holdfast.api.concurrency import shield
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
-from holdfast.api.names import STORED_IMAGES, image_name, image_on_node
-from holdfast.api.objects import image_volumes
+from holdfast.api.names import STORED_IMAGES, image_name, image_on_node, image_repository
 from holdfast.api.times import duration_text
 from holdfast.node.dependencies import StoredImageSource
 from holdfast.node.images import keyring, pull_records
@@ -54,8 +53,6 @@ class PullResult(NamedTuple):
 
     took_s: float
     size_bytes: int
-    volumes: tuple[str, ...] = ()
-    """The paths of the image's VOLUME instructions."""
 
 
 class ImagePuller:
@@ -87,37 +84,39 @@ class ImagePuller:
         self.pulled += 1
 
     async def ensure(
-        self, pod: core.Pod, container: core.Container, report: RecordEvent, used: str = ""
+        self,
+        pod: core.Pod,
+        container: core.Container,
+        report: RecordEvent,
+        used: str = "",
+        secrets: list[core.Secret] | None = None,
     ) -> Event:
         """Return ImageReady or ImageFailed, recording progress through `report`.
 
         `used` is the imageID of the container's last run. The container may reuse that image
         without a check of its pull Secrets, which cannot be read while the control plane is
-        unreachable.
+        unreachable. `secrets` replaces those Secrets, for a pod that does not exist yet.
         """
         name, image = container.name, container.image
         local = image_on_node(pod.metadata.namespace, image)
         owner = [f"namespace:{pod.metadata.namespace}"] if local != image else []
         policy = container.imagePullPolicy or "IfNotPresent"
-
-        def already_present(status: RuntimeImage) -> Event:
-            if not used:
-                _report_unmounted(container, status.volumes, report)
-            message = f'Container image "{image}" already present on machine'
-            return events.ImageReady(name, message, False)
-
+        message = f'Container image "{image}" already present on machine'
+        already_present = events.ImageReady(name, message, False)
         try:
             image_status = None if policy == "Always" else await self._runtime.image_status(local)
             if image_status and (
                 used in (image_status.id, *image_status.digests)
                 or self._records.allows(image_status, local, owner)
             ):
-                return already_present(image_status)
-            secrets = await self._secrets(pod, report) if image_status or policy != "Never" else []
+                return already_present
+            if secrets is None:
+                needs_secrets = image_status or policy != "Never"
+                secrets = await self._secrets(pod, report) if needs_secrets else []
             if image_status and self._records.allows(
                 image_status, local, pull_records.credential_ids(image, secrets)
             ):
-                return already_present(image_status)
+                return already_present
             if policy == "Never":
                 message = f'Container image "{image}" is not present with pull policy of Never'
                 return events.ImageFailed(name, "ErrImageNeverPull", message)
@@ -137,11 +136,16 @@ class ImagePuller:
             return _pull_failed_event(
                 name, image, ContainerRuntimeError(RuntimeErrorCode.FAILED, str(error))
             )
-        if not used:
-            _report_unmounted(container, pulled.volumes, report)
         return events.ImageReady(
             name, _success_message(image, pulled, time.monotonic() - started_at), True
         )
+
+    def registry_digests(self, image: str, status: RuntimeImage) -> list[str]:
+        """Return the digests by which other nodes can pull what a name means on this one."""
+        if not self._records.was_pulled_from(status, image):
+            return []
+        pairs = (reference.partition("@")[::2] for reference in status.digests)
+        return sorted(digest for name, digest in pairs if name == image_repository(image))
 
     async def check_origins(self, images: Iterable[str]) -> None:
         """Raise ContainerRuntimeError if a registry has answered a name with a namespace's image.
@@ -313,15 +317,4 @@ def _pull_failed_event(name: str, image: str, failure: ContainerRuntimeError) ->
 
 
 def _pull_result(status: RuntimeImage | None, took_s: float) -> PullResult:
-    if status is None:
-        return PullResult(took_s, 0)
-    return PullResult(took_s, status.size_bytes, status.volumes)
-
-
-def _report_unmounted(
-    container: core.Container, declared: Iterable[str], report: RecordEvent
-) -> None:
-    """Record an Event for each VOLUME without a volume. Many are caches, so it is no warning."""
-    mount_paths = (mount.mountPath for mount in container.volumeMounts)
-    for path in image_volumes.unmounted(declared, mount_paths):
-        report("Normal", image_volumes.UNMOUNTED, image_volumes.describe(container.name, path))
+    return PullResult(took_s, status.size_bytes if status else 0)

@@ -76,11 +76,12 @@ def _release(target: Path) -> None:
 
 
 @contextlib.contextmanager
-def opened(volume: Path, path: str, *, make: bool = True) -> Iterator[int]:
+def opened(volume: Path, path: str, *, make: bool = True, is_root: bool = False) -> Iterator[int]:
     """Open a path inside a volume and yield its descriptor.
 
-    With `make`, missing directories are created with the volume's mode. Raises OSError, or
-    VolumeError if the path leads out of the volume.
+    With `make`, missing directories are created with the volume's mode. With `is_root`, absolute
+    links start at the volume, as they do in an image. Raises OSError, or VolumeError if the path
+    leads out of the volume.
     """
     root = os.path.realpath(volume)
     descriptors = [os.open(root, _PATH_FLAGS | os.O_DIRECTORY)]
@@ -106,7 +107,7 @@ def opened(volume: Path, path: str, *, make: bool = True) -> Iterator[int]:
                 if links > LINKS_MAX:
                     raise OSError(errno.ELOOP, os.strerror(errno.ELOOP))
                 if target.startswith("/"):
-                    target = _relative_target(target, root)
+                    target = target if is_root else _relative_target(target, root)
                     while len(descriptors) > 1:
                         os.close(descriptors.pop())
                 names += target.split("/")[::-1]

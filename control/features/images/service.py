@@ -41,13 +41,18 @@ class ImageStoreService:
 
     def handlers(self, rpc: RpcGuards) -> Iterator[grpc.GenericRpcHandler]:
         """Yield the handler to register with the gRPC server."""
+        pull_on_leader = leader_only(rpc.require, self._pull)
+
+        async def pull(request: wire.PodImageRequest, caller: Identity) -> wire.BlobChunk:
+            return await (self._pull if request.pod else pull_on_leader)(request, caller)
+
         methods = {
             name: unary(f"ImageStore/{name}", rpc.authenticate, request_type, method)
             for name, request_type, method in (
                 ("FindMissing", wire.BlobDigests, self._find_missing),
                 ("Commit", wire.CommitImageRequest, leader_only(rpc.require, self._commit)),
                 ("Resolve", wire.PodImageRequest, leader_only(rpc.require, self._resolve)),
-                ("Pull", wire.PodImageRequest, self._pull),
+                ("Pull", wire.PodImageRequest, pull),
                 ("Replicate", wire.BlobDigests, self._replicate),
                 ("ReadBlob", wire.BlobChunk, self._read_blob),
             )
@@ -91,16 +96,20 @@ class ImageStoreService:
             return await commits.commit(self._manager, blobs, request, caller)
 
     async def _resolve(self, request: wire.PodImageRequest, caller: Identity) -> StoredImage:
-        entry = self._cache.get("pods", request.namespace, request.pod)
-        if (
-            not caller.node
-            or entry is None
-            or entry.message.spec.nodeName != caller.node
-            or request.image not in image_references.images_in(entry.message.spec)
-        ):
+        if not caller.node or not self._needs_image(caller.node, request):
             raise ApiError(Reason.FORBIDDEN, "a node may read only the images of its own pods")
         home = images.home_of(request.namespace, request.image)
         return policy.find(self._cache, home, names.image_name(request.image))[0]
+
+    def _needs_image(self, node: str, request: wire.PodImageRequest) -> bool:
+        if not request.pod:
+            return self._manager.node_images.is_pulling(node, request.namespace, request.image)
+        entry = self._cache.get("pods", request.namespace, request.pod)
+        return (
+            entry is not None
+            and entry.message.spec.nodeName == node
+            and request.image in image_references.images_in(entry.message.spec)
+        )
 
     async def _pull(self, request: wire.PodImageRequest, caller: Identity) -> wire.BlobChunk:
         stored = await self._resolve(request, caller)

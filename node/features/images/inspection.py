@@ -1,0 +1,148 @@
+"""Pulls an image at the leader's request, and reports what a release needs to know about it."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import re
+import stat
+from collections.abc import Iterable
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import orjson
+
+from holdfast.api import names
+from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.rpc.v1.image_pulls_pb2 import ImagePullRequest, PulledImage
+from holdfast.node.images import image_volumes
+from holdfast.node.machine import events
+from holdfast.node.volumes import subpaths
+from holdfast.node.volumes.files import VolumeError
+
+if TYPE_CHECKING:
+    from holdfast.node.dependencies import NodeDependencies
+    from holdfast.node.images.puller import ImagePuller
+
+DIRECTORY = "image-inspection"
+"""Where an image is mounted, in the agent's directory, while its users are read."""
+ACCOUNTS_BYTES_MAX = 4 << 20
+RESULT_BYTES_MAX = 32 << 10
+"""The limit on what an image declares, which every release of it stores."""
+_EXPOSE = re.compile(r"(?:.*#\(nop\) +)?EXPOSE (.*)")
+_PORT = re.compile("[1-9][0-9]{0,4}")
+_NUMBER = re.compile("[0-9]{1,10}")
+
+
+class ImageInspector:
+    """Serves the ImagePullRequests of one agent."""
+
+    def __init__(self, deps: NodeDependencies, puller: ImagePuller) -> None:
+        self._runtime, self._puller = deps.runtime, puller
+        self._directory = deps.node_context.data / DIRECTORY
+        self._owner = f"{DIRECTORY}-{deps.node_context.node_name}"
+        self._mounting = asyncio.Lock()
+
+    async def pull(self, request: ImagePullRequest) -> PulledImage:
+        """Return an image once it is here. Raises ApiError, ContainerRuntimeError or OSError."""
+        pod, image = core.Pod(), request.image
+        pod.metadata.namespace = request.namespace
+        container = core.Container(image=image, imagePullPolicy=request.policy)
+        secrets = [*map(core.Secret.FromString, request.secrets)]
+        event = await self._puller.ensure(pod, container, lambda *_: None, secrets=secrets)
+        if isinstance(event, events.ImageFailed):
+            is_transient = event.reason == "ImageInspectError"
+            raise ApiError(Reason.UNAVAILABLE if is_transient else Reason.NOT_FOUND, event.message)
+        status = await self._runtime.image_status(names.image_on_node(request.namespace, image))
+        if status is None:
+            raise ApiError(Reason.UNAVAILABLE, f"{image} was removed right after its pull")
+        await self._puller.check_origins([image])
+        result = await asyncio.to_thread(describe, await self._runtime.image_config(status.id))
+        result.id = status.id
+        result.digests.extend(self._puller.registry_digests(image, status))
+        if request.user:
+            result.user = find_user(request.user, *await self._read_accounts(status.id))
+        return result
+
+    async def _read_accounts(self, image_id: str) -> list[str]:
+        """Return an image's /etc/passwd and /etc/group."""
+        root = self._directory / "volumes" / image_volumes.FOLDER / "root"
+        async with self._mounting:
+            # A killed agent may have left another image there.
+            await image_volumes.release(self._runtime, self._owner, self._directory)
+            try:
+                await image_volumes.view(self._runtime, image_id, self._owner, root)
+                paths = "etc/passwd", "etc/group"
+                return [await asyncio.to_thread(read_file, root, path) for path in paths]
+            finally:
+                await image_volumes.release(self._runtime, self._owner, self._directory)
+
+
+def read_file(root: Path, path: str) -> str:
+    """Return a regular file of a mounted image, or "". No link leads out of the image."""
+    try:
+        with subpaths.opened(root, path, make=False, is_root=True) as descriptor:
+            if not stat.S_ISREG(os.fstat(descriptor).st_mode):
+                return ""
+            with Path(f"/proc/self/fd/{descriptor}").open("rb") as file:
+                return file.read(ACCOUNTS_BYTES_MAX).decode(errors="replace")
+    except (FileNotFoundError, NotADirectoryError, VolumeError):
+        return ""
+
+
+def find_user(wanted: str, passwd: str, groups: str) -> str:
+    """Return a user as "UID:GID", as Docker resolves it, or "" if a name is unknown."""
+    user, _, group = wanted.partition(":")
+    user = user or "0"
+    uid, gid = (user, "0") if _NUMBER.fullmatch(user) else ("", "")
+    for fields in (line.split(":") for line in passwd.splitlines()):
+        if len(fields) > 3 and user in (fields[0], fields[2]):
+            uid, gid = fields[2:4]
+            break
+    if _NUMBER.fullmatch(group):
+        gid = group
+    elif group:
+        entries = (line.split(":") for line in groups.splitlines())
+        gid = next((each[2] for each in entries if len(each) > 2 and each[0] == group), "")
+    return f"{uid}:{gid}" if _NUMBER.fullmatch(uid) and _NUMBER.fullmatch(gid) else ""
+
+
+def describe(config: bytes) -> PulledImage:
+    """Return what an image's configuration declares. Raises ApiError."""
+    try:
+        image = orjson.loads(config)
+        settings = image.get("config") or {}
+        ports = _ports(text.removesuffix("/tcp") for text in settings.get("ExposedPorts") or ())
+        history = [entry.get("created_by") or "" for entry in image.get("history") or ()]
+        kind, *words = (settings.get("Healthcheck") or {}).get("Test") or ["NONE"]
+        result = PulledImage(
+            ports=ports,
+            http_ports=_http_ports(ports, settings.get("Env") or (), history),
+            volumes=sorted(settings.get("Volumes") or ()),
+            health_check={"CMD": words, "CMD-SHELL": ["/bin/sh", "-c", *words]}.get(kind, ()),
+        )
+    except (ValueError, TypeError, AttributeError):
+        raise ApiError(Reason.BAD_REQUEST, "the image's configuration is malformed") from None
+    if result.ByteSize() > RESULT_BYTES_MAX:
+        message = f"the image's ports, volumes and health check exceed {RESULT_BYTES_MAX} bytes"
+        raise ApiError(Reason.TOO_LARGE, message)
+    return result
+
+
+def _ports(texts: Iterable[str]) -> list[int]:
+    return sorted({int(text) for text in texts if _PORT.fullmatch(text) and int(text) < 65536})
+
+
+def _http_ports(exposed: list[int], variables: Iterable[str], history: list[str]) -> list[int]:
+    """The last EXPOSE instructions are the user's own, whereas earlier ones may be a base's."""
+    named = _ports([dict(each.partition("=")[::2] for each in variables).get("PORT", "")])
+    if named and (not exposed or named[0] in exposed):
+        return named
+    own: set[int] = set()
+    for instruction in reversed(history):
+        if match := _EXPOSE.match(instruction):
+            own |= {*exposed}.intersection(_ports(re.findall("[0-9]+", match[1])))
+        elif own:
+            break
+    return sorted(own) or exposed
