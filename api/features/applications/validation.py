@@ -133,7 +133,8 @@ def validate_release(release: api.ApplicationRelease, errors: FieldErrors) -> No
     for path, text in (("spec.summary", spec.summary), ("spec.commit", spec.commit)):
         if len(text.encode()) > TEXT_BYTES_MAX:
             errors.too_long(path, TEXT_BYTES_MAX)
-    if spec.HasField("description") + spec.HasField("overrides") + spec.HasField("undo") != 1:
+    has_overrides = spec.HasField("overrides") and not spec.options.adopts
+    if spec.HasField("description") + has_overrides + spec.HasField("undo") != 1:
         errors.invalid_unquoted("spec", "must have exactly one of description, overrides and undo")
     if spec.HasField("description"):
         validate_spec(spec.description, "spec.description", errors)
