@@ -551,6 +551,11 @@ class CriRuntime:
     async def view_image(self, image: str, key: str) -> ImageMount:
         """Return a mount for an image's files, which stay available until `release_image(key)`."""
         reply = await self._verbose_image_status(image)
+        if await self._is_crio():
+            from holdfast.runtime import crio
+
+            config = await crio.read_config(self._socket)
+            return await asyncio.to_thread(crio.image_mount, config, reply.image.id)
         snapshotter = (await self.setup()).snapshotter
         with _if_supported():
             return await self._views.make(snapshotter, snapshots.chain(reply.info), key)

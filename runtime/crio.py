@@ -7,11 +7,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
 import tomllib
 from pathlib import Path
 from typing import Any
 
-from holdfast.runtime.interface import ContainerRuntimeError, RuntimeErrorCode
+from holdfast.runtime.interface import ContainerRuntimeError, ImageMount, RuntimeErrorCode
 from holdfast.runtime.runtime_config import RuntimeConfig
 
 TIMEOUT_S = 5.0
@@ -44,6 +45,28 @@ def to_runtime_config(config: dict[str, Any]) -> RuntimeConfig:
         sandbox_image=config["image"]["pause_image"],
         cdi=True,
     )
+
+
+def image_mount(config: dict[str, Any], image_id: str) -> ImageMount:
+    """Return a mount of an image's layers. This blocks. Raises ContainerRuntimeError.
+
+    CRI-O has no call for that, so this reads the indexes of containers-storage's overlay driver.
+    """
+    root, folders = Path(config["root"]), list[str]()
+    try:
+        images = json.loads((root / "overlay-images/images.json").read_bytes())
+        layers = json.loads((root / "overlay-layers/layers.json").read_bytes())
+        parents = {each["id"]: each.get("parent") for each in layers}
+        layer = {each["id"]: each for each in images}[image_id.removeprefix("sha256:")]["layer"]
+        while layer:
+            folders.append(str(root / "overlay" / layer / "diff"))
+            layer = parents.pop(layer)
+    except (OSError, ValueError, KeyError):
+        message = "CRI-O does not keep the image's files in its own overlay store"
+        raise ContainerRuntimeError(RuntimeErrorCode.NOT_SUPPORTED, message) from None
+    if len(folders) == 1:  # A read-only overlay needs two layers.
+        return ImageMount("bind", folders[0])
+    return ImageMount("overlay", "overlay", (f"lowerdir={':'.join(folders)}",))
 
 
 def image_store(config: dict[str, Any]) -> str:

@@ -429,8 +429,9 @@ class Runtime(Protocol):
     async def view_image(self, image: str, key: str) -> ImageMount:
         """Return a mount for the files of an image on the node.
 
-        The files stay until `release_image(key)`, even if the image is removed. The caller chooses
-        `key`, and the same key returns the same files.
+        The files stay until `release_image(key)`, even if the image is removed, except in CRI-O,
+        which mounts image volumes itself. The caller chooses `key`, and the same key returns the
+        same files.
         """
 
     async def release_image(self, key: str) -> None:

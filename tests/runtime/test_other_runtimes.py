@@ -9,8 +9,9 @@ from pathlib import Path
 import pytest
 
 from holdfast.node.cgroups import CgroupManager, ContainerCgroup
-from holdfast.runtime import endpoints, traits
+from holdfast.runtime import crio, endpoints, traits
 from holdfast.runtime.images import archive, skopeo
+from holdfast.runtime.interface import ContainerRuntimeError
 from holdfast.runtime.polling import EventPoller
 from tests.runtime.hollow_lab import IMAGE, HollowLab, make_runtime
 
@@ -86,6 +87,21 @@ def _archive_with(directory, name, tree):
     with tarfile.open(directory / "a.tar", "w") as tar:
         tar.add(directory / name, name)
     return directory / "a.tar"
+
+
+def test_the_layers_of_an_image_in_cri_o(tmp_path):
+    indexes = {
+        "images": [{"id": "one", "layer": "a"}, {"id": "two", "layer": "b"}],
+        "layers": [{"id": "a"}, {"id": "b", "parent": "a"}],
+    }
+    for name, entries in indexes.items():
+        (tmp_path / f"overlay-{name}").mkdir()
+        (tmp_path / f"overlay-{name}/{name}.json").write_text(json.dumps(entries))
+    config, (a, b) = {"root": tmp_path}, (f"{tmp_path}/overlay/{layer}/diff" for layer in "ab")
+    assert crio.image_mount(config, "sha256:one") == ("bind", a, ())
+    assert crio.image_mount(config, "two").options == (f"lowerdir={b}:{a}",)
+    with pytest.raises(ContainerRuntimeError, match="overlay store"):
+        crio.image_mount(config, "three")
 
 
 def test_names_in_archives(tmp_path):

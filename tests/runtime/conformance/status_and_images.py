@@ -6,6 +6,8 @@ image `lab.image`, and `lab.provide` adds another.
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
 from holdfast.runtime.interface import ContainerRuntimeError
@@ -37,6 +39,7 @@ class StatusAndImages:
         assert image is not None
         assert image.id.startswith("sha256:")
         assert image.size_bytes > 0
+        assert isinstance(json.loads(await runtime.image_config(image.id)), dict)
         assert lab.image in [tag for item in await runtime.list_images() for tag in item.tags]
         assert await runtime.image_status("localhost/none:1") is None
         with pytest.raises(ContainerRuntimeError):
