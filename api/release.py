@@ -25,7 +25,7 @@ FIRST = 1
 """The format of release 0.1.0."""
 OLDEST_FORMAT = 12
 """The format of `OLDEST_VERSION`, which a cluster must write before a rolling upgrade."""
-KNOWN = 12
+KNOWN = 13
 """The newest format that this program reads and writes."""
 
 

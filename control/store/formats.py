@@ -21,6 +21,8 @@ KEY = Key("~formats", "", "cluster")
 """The key of the row that holds the format. The "~" prefix marks an internal resource."""
 PENDING = "~migrations"
 """The resource with a row for each format whose migration of objects has not finished."""
+APPLICATIONS = 13
+"""The format from which a cluster has Applications, and Services with stable addresses."""
 _USER_VERSION_OFFSET = 1
 """The offset between a format and SQLite's `user_version`: format 1 files have version 2."""
 
