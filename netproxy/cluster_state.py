@@ -20,7 +20,13 @@ from holdfast.api import ip_families
 from holdfast.api.clusternetworks.v1.clusternetworks_pb2 import ClusterNetwork
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
-from holdfast.api.objects import load_balancer_pool, network_access, topology, unreachable
+from holdfast.api.objects import (
+    load_balancer_pool,
+    network_access,
+    stable_addresses,
+    topology,
+    unreachable,
+)
 from holdfast.api.objects.address_holder import holder_rank
 from holdfast.api.objects.network_probes import NetworkProbeKind
 from holdfast.api.objects.node_network import report_of
@@ -107,6 +113,9 @@ class ProxyState:
         self._ports: dict[Key, tuple[ServicePort, ...]] = {}
         self._applied: dict[Key, tuple[ServicePort, ...]] = {}
         self._unapplied: set[Key] = set()
+        # The Services that were in use before they got a stable address, until its rules are in the
+        # kernel. Their names lead to their pods meanwhile, so that no connection is refused.
+        self._awaiting_rules: set[Key] = set()
         # Each Service's address from the load balancer pool, and the nodes that can serve it.
         self._pooled: dict[Key, tuple[str, frozenset[str]]] = {}
         self._checks: dict[Key, HealthCheckPort] = {}
@@ -187,6 +196,9 @@ class ProxyState:
                 self._applied[key] = ports
             else:
                 self._applied.pop(key, None)
+            if ports and key in self._awaiting_rules:
+                self._awaiting_rules.remove(key)
+                self._refresh(key)
         self._unapplied = {
             key
             for key in (*self._unapplied, *services)
@@ -265,7 +277,12 @@ class ProxyState:
             self.nodes_version += changed
             return changed
         if resource == SERVICES:
-            return self._refresh(_key(after if before is None else before))
+            key = _key(after if before is None else before)
+            if after is None or not stable_addresses.allocated(after):
+                self._awaiting_rules.discard(key)
+            elif before and key not in self._applied and not stable_addresses.allocated(before):
+                self._awaiting_rules.add(key)
+            return self._refresh(key)
         return True in [self._refresh(service) for service in self._index_slice(before, after)]
 
     def _update_addresses(self, name: str) -> bool:
@@ -324,7 +341,9 @@ class ProxyState:
             # Keep an equal value, which the packet filter holds too, instead of a second copy.
             self._ports[key] = self._applied[key] if self._applied.get(key) == ports else ports
             self._record_load_balancer(key, service, slices)
-        self.zone.put(key, service, slices)
+        usable = () if key in self._awaiting_rules else self._ports.get(key, ())
+        stable = tuple(port.address for port in usable if port.protocol is None)
+        self.zone.put(key, service, slices, stable)
         if self._ports.get(key) == self._applied.get(key):
             self._unapplied.discard(key)
         else:

@@ -54,6 +54,7 @@ class UdpFlow:
     address: str
     """The Service's address, or "" for a NodePort."""
     port: int
+    """The Service's port, or 0 for any port of a stable address."""
     target: str = ""
     """The endpoint's address, or "" for any."""
     target_port: int = 0
@@ -68,7 +69,8 @@ class UdpFlow:
     def command(self) -> tuple[str, ...]:
         """The conntrack(8) command that deletes the entries."""
         assert not self.keep, "the selector must be resolved first"
-        words = ["conntrack", "-D", "-p", "udp", "--orig-port-dst", str(self.port)]
+        words = ["conntrack", "-D", "-p", "udp"]
+        words += ["--orig-port-dst", str(self.port)] if self.port else []
         words += ["--orig-dst", self.address] if self.address else []
         words += ["--reply-src", self.target] if self.target else []
         words += ["--reply-port-src", str(self.target_port)] if self.target_port else []
@@ -144,7 +146,7 @@ def _serving(ports: Iterable[ServicePort]) -> dict[tuple[str, int], frozenset[Se
     """Return the serving endpoints behind each UDP address and port. A NodePort's address is ""."""
     serving: dict[tuple[str, int], frozenset[ServiceEndpoint]] = {}
     for port in ports:
-        if port.protocol is not PortProtocol.UDP:
+        if port.protocol not in (PortProtocol.UDP, None):
             continue
         endpoints = frozenset((*port.targets, *port.terminating, *port.distant))
         addresses = (port.address, *port.load_balancer_ips, *port.external_ips)
@@ -162,9 +164,9 @@ def flows_in(listing: str, selectors: Iterable[UdpFlow]) -> list[UdpFlow]:
     flows: dict[UdpFlow, None] = {}
     for address, port, target, target_port in _FLOW.findall(listing):
         endpoint = ServiceEndpoint(target, int(target_port))
-        for frontend in ((address, int(port)), ("", int(port))):
+        for frontend in ((address, int(port)), (address, 0), ("", int(port))):
             if frontend in keep:
-                if endpoint not in keep[frontend]:
+                if keep[frontend].isdisjoint((endpoint, ServiceEndpoint(target, 0))):
                     flows[UdpFlow(address, int(port), *endpoint)] = None
                 break
     return list(flows)
@@ -197,7 +199,7 @@ def _addresses(ports: Iterable[ServicePort]) -> set[IPv4Address | IPv6Address]:
     texts = {
         target.address
         for port in ports
-        if port.protocol is PortProtocol.TCP
+        if port.protocol in (PortProtocol.TCP, None)
         for target in port.targets
     }
     return set(map(ip_address, texts))

@@ -24,7 +24,7 @@ from holdfast.api import ip_families
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
 from holdfast.api.ip_families import parse_address
-from holdfast.api.objects import backend_weights, topology
+from holdfast.api.objects import backend_weights, stable_addresses, topology
 from holdfast.api.objects.external_ips import is_externally_accessible
 from holdfast.api.objects.network_access import has_private_node_ports
 from holdfast.api.objects.service_proxy import HEADLESS_LABEL, PROXY_NAME_LABEL
@@ -65,6 +65,7 @@ class ServiceEndpoint(NamedTuple):
 
     address: str
     port: int
+    """0 behind a stable address, where a packet keeps its port."""
 
 
 _Endpoints = Mapping[ServiceEndpoint, discovery.Endpoint]
@@ -74,13 +75,17 @@ _Backends = dict[backend_weights.BackendWeight, list[discovery.EndpointSlice]]
 
 @dataclass(frozen=True, slots=True)
 class ServicePort:
-    """One port of one Service in one IP family, to which all of its addresses belong."""
+    """One port of one Service in one IP family, to which all of its addresses belong.
+
+    The stable address of a headless Service is a port without a protocol and a number. It gets all
+    traffic to its address, and has only `targets`, `terminating` and `distant`.
+    """
 
     name: str
     """The text namespace/service:port, as shown in rule comments."""
-    protocol: PortProtocol
+    protocol: PortProtocol | None
     address: str
-    """The cluster IP."""
+    """The cluster IP or the stable address."""
     port: int
     node_port: int = 0
     """The NodePort, or 0 if there is none."""
@@ -231,12 +236,20 @@ def ports_of(
 
     `slices` are the Service's, in any order. `node` is this host's node, or "", and `zone` is that
     node's zone, or "". A host that is not a node uses all endpoints, whatever the traffic policies
-    are. Headless and ExternalName Services have no ports, nor do those without an allocated address
-    and those that are labelled for another proxy.
+    are. ExternalName Services have no ports, nor do those without an allocated address and those
+    that are labelled for another proxy.
     """
-    spec, all_slices = service.spec, _proxied(slices)
+    spec = service.spec
     if spec.type == "ExternalName" or PROXY_NAME_LABEL in service.metadata.labels:
         return ()
+    if stable := stable_addresses.allocated(service):
+        endpoints = [endpoint for item in slices for endpoint in item.endpoints]
+        return tuple(
+            _all_ports(service, address, endpoints, node, zone)
+            for family in families
+            for address in _addresses(stable, family)
+        )
+    all_slices = _proxied(slices)
     return tuple(
         _service_port(service, cluster_ip, port, all_slices, node, zone)
         for family in families
@@ -249,6 +262,44 @@ def ports_of(
 def _proxied(slices: Iterable[discovery.EndpointSlice]) -> list[discovery.EndpointSlice]:
     """Return the slices without those that are labelled as headless."""
     return [item for item in slices if HEADLESS_LABEL not in item.metadata.labels]
+
+
+def _all_ports(
+    service: core.Service, address: str, endpoints: list[discovery.Endpoint], node: str, zone: str
+) -> ServicePort:
+    """Return the port that stands for a stable address.
+
+    As with a cluster IP, connections go to ready endpoints, or else to terminating ones that still
+    serve. With publishNotReadyAddresses, the other endpoints get them if there are none of those.
+    """
+    family = ip_families.family_of(address)
+    serving: dict[ServiceEndpoint, discovery.Endpoint] = {}
+    terminating: set[ServiceEndpoint] = set()
+    unready: set[ServiceEndpoint] = set()
+    for endpoint in endpoints:
+        if not (endpoint.addresses and (text := unicast_address(endpoint.addresses[0], family))):
+            continue
+        target, conditions = ServiceEndpoint(text, 0), endpoint.conditions
+        # publishNotReadyAddresses makes `ready` true for every pod, but leaves `serving` alone.
+        is_serving = conditions.serving or not conditions.HasField("serving")
+        if conditions.terminating:
+            if is_serving:
+                terminating.add(target)
+        elif ready(endpoint, service):
+            if is_serving:
+                serving[target] = endpoint
+            else:
+                unready.add(target)
+    preferred = _preferred(serving, node, zone)
+    return ServicePort(
+        _port_name(service, ""),
+        None,
+        address,
+        0,
+        targets=tuple(sorted(preferred or terminating or unready)),
+        terminating=tuple(sorted(terminating)),
+        distant=tuple(sorted(serving.keys() - preferred)),
+    )
 
 
 def _service_port(

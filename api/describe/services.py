@@ -15,7 +15,7 @@ from holdfast.api.describe import parts
 from holdfast.api.describe.layout import DescribeBlock, DescribeTable, Fields, key_value_lines
 from holdfast.api.describe.related import RelatedObjects
 from holdfast.api.kinds import cells
-from holdfast.api.objects import intorstring, load_balancer_pool
+from holdfast.api.objects import intorstring, load_balancer_pool, stable_addresses
 from holdfast.api.objects.conditions import condition
 
 SHOWN_MAX = 8
@@ -37,6 +37,9 @@ def describe_service(found: Any, related: RelatedObjects, now: float) -> Fields:
         fields.append(("IP Families", ",".join(spec.ipFamilies)))
         fields.append(("IP", spec.clusterIP))
         fields.append(("IPs", list(spec.clusterIPs)))
+    if stable := stable_addresses.allocated(found):
+        fields.append(("Stable Address", f"{','.join(stable)} (all ports)"))
+        fields.append(("Ready Pods", cells.joined(sorted(_serving(related.slices)), SHOWN_MAX)))
     if spec.externalIPs:
         fields.append(("External IPs", ",".join(spec.externalIPs)))
     if spec.type == "LoadBalancer":
@@ -49,6 +52,14 @@ def describe_service(found: Any, related: RelatedObjects, now: float) -> Fields:
         *_traffic(spec),
         ("Events", parts.events_table(related.events, now)),
     ]
+
+
+def _serving(slices: Iterable[Any]) -> Iterable[str]:
+    """Yield the addresses of the pods that are ready, whatever publishNotReadyAddresses says."""
+    for item in slices:
+        for endpoint in item.endpoints:
+            if endpoint.conditions.serving and not endpoint.conditions.terminating:
+                yield from endpoint.addresses
 
 
 def _traffic(spec: Any) -> Fields:

@@ -56,7 +56,9 @@ def resolve_port(remote: str, pod: Any, service: Any | None) -> int:
         if port.targetPort.strVal:
             return _port_by_name(pod, port.targetPort.strVal)
         return int(port.targetPort.intVal or port.port)
-    available = ", ".join(str(port.port) for port in service.spec.ports)
+    if service.spec.clusterIP == "None" and remote.isdecimal():
+        return int(remote)  # Every port of a headless Service leads to the same port of its pods.
+    available = ", ".join(str(port.port) for port in service.spec.ports) or "no named ports"
     raise ApiError(Reason.BAD_REQUEST, f"service {name} has no port {remote}; it has {available}")
 
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api import ip_families
 from holdfast.api.networking.v1 import networking_pb2 as networking
-from holdfast.api.objects import dns_service
+from holdfast.api.objects import dns_service, stable_addresses
 from holdfast.api.objects.rules.addresses import ADDRESSES, ALLOCATOR, MANAGED_BY, is_managed
 from holdfast.control.controllers.reconcile import (
     NOTHING,
@@ -24,7 +24,7 @@ from holdfast.control.controllers.reconcile import (
     own_key,
 )
 from holdfast.control.controllers.registration import ControllerRegistration
-from holdfast.control.registry.addresses.services import DNS_OWNER, HEADLESS, SERVICE_IPS
+from holdfast.control.registry.addresses.services import DNS_OWNER, SERVICE_IPS
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
@@ -84,10 +84,9 @@ def _desired_object(view: ClusterView, address: str) -> networking.IPAddress | N
 
 
 def _service_changed(_view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-    addresses = [
-        ip for entry in (update.old, update.new) if entry for ip in entry.message.spec.clusterIPs
-    ]
-    return [ReconcileKey("", address) for address in addresses if address not in ("", HEADLESS)]
+    services = (entry.message for entry in (update.old, update.new) if entry)
+    addresses = (ip for service in services for ip in stable_addresses.service_ips(service))
+    return [ReconcileKey("", address) for address in addresses if address]
 
 
 REGISTRATION = ControllerRegistration(

@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
+from holdfast.api.objects import stable_addresses
 from holdfast.api.objects.conditions import set_condition
 from holdfast.api.objects.rules.addresses import CIDRS, IN_USE_FINALIZER
 from holdfast.control.controllers import updates
@@ -67,7 +68,7 @@ class ServiceCidrController:
 def _blocking_service(view: ClusterView, entry: CacheEntry) -> str:
     networks, others = cidrs.networks_of(entry), cidrs.active_networks(view.list(CIDRS))
     for service in view.list("services"):
-        for address in service.message.spec.clusterIPs:
+        for address in stable_addresses.service_ips(service.message):
             if any(is_host_address(network, address) for network in networks) and not any(
                 is_host_address(other, address) for other in others
             ):

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import holdfast.control.registry.plugins as plugins
 from holdfast.api.errors import ApiError, Reason, invalid
-from holdfast.api.objects import template_namespaces
+from holdfast.api.objects import stable_addresses, template_namespaces
 from holdfast.api.objects.field_errors import FieldErrors
 
 if TYPE_CHECKING:
@@ -60,6 +60,8 @@ def allocate(
         errors = FieldErrors()
         errors.forbidden("spec.clusterIP", "each cluster allocates the address of a placed Service")
         raise invalid("Service", new.metadata.name, errors)
+    if resource == "services":  # Each cluster allocates its own.
+        new.metadata.annotations.pop(stable_addresses.ALLOCATED_ANNOTATION, None)
     return []
 
 

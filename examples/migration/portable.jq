@@ -9,6 +9,7 @@ def is_generated:
 
 def is_assigned_annotation:
   test("^(kubectl\\.kubernetes\\.io/last-applied-configuration|deployment\\.kubernetes\\.io/revision)$")
+  or . == "holdfast.dev/allocated-addresses"
   or . == "deprecated.daemonset.template.generation"
   or test("^(pv|volume|volume\\.beta)\\.kubernetes\\.io/");
 

@@ -112,7 +112,7 @@ class ServiceNames:
     alias: str = ""
     """The target of an ExternalName Service, which has no other data."""
     cluster_ips: tuple[str, ...] = ()
-    """The cluster IPs in canonical form. A headless Service has none."""
+    """The cluster IPs in canonical form. A headless Service has its stable addresses, or none."""
     ports: tuple[SrvPort, ...] = ()
     slices: tuple[SliceHosts, ...] = ()
 
@@ -203,11 +203,15 @@ def _records(targets: Iterable[_Target]) -> list[DnsRecord]:
 
 
 def names_of(
-    service: core.Service, slices: Iterable[discovery.EndpointSlice], zone: str
+    service: core.Service,
+    slices: Iterable[discovery.EndpointSlice],
+    zone: str,
+    stable: tuple[str, ...] = (),
 ) -> ServiceNames | None:
     """Return a Service's DNS data, or None if it has no valid name, address or alias.
 
     `slices` are the Service's EndpointSlices, and `zone` is a domain such as "cluster.local".
+    `stable` are the stable addresses that this host forwards for a headless Service.
     """
     meta, spec = service.metadata, service.spec
     name = f"{meta.name}.{meta.namespace}.svc.{zone}".lower()
@@ -217,6 +221,8 @@ def names_of(
         target = spec.externalName.rstrip(".").lower()
         return ServiceNames(name, alias=target) if _is_valid(target) else None
     hosts = tuple(filter(None, (slice_hosts(service, endpoint_slice) for endpoint_slice in slices)))
+    if stable:
+        return ServiceNames(name, "", stable, _ports(spec.ports), hosts)
     if spec.clusterIP == HEADLESS:
         return ServiceNames(name, slices=hosts)
     cluster_ips = tuple(filter(None, map(routable_address, spec.clusterIPs or [spec.clusterIP])))

@@ -80,9 +80,16 @@ class DnsZone:
         self._by_block: dict[str, list[Key]] = {}
 
     def put(
-        self, key: Key, service: core.Service | None, slices: Iterable[discovery.EndpointSlice]
+        self,
+        key: Key,
+        service: core.Service | None,
+        slices: Iterable[discovery.EndpointSlice],
+        stable: tuple[str, ...] = (),
     ) -> None:
-        """Replace a Service and its EndpointSlices, or remove it if `service` is None."""
+        """Replace a Service and its EndpointSlices, or remove it if `service` is None.
+
+        A headless Service resolves to the addresses `stable`, or without any to its endpoints.
+        """
         if key == dns_service.KEY:
             annotations = service.metadata.annotations if service else {}
             forwarding = annotations.get(dns_service.FORWARD_ANNOTATION, "")
@@ -96,7 +103,7 @@ class DnsZone:
             if claimed:  # Another name for each endpoint would change the reverse lookups of pods.
                 slices = ()
         old = self._services.get(key)
-        new = names_of(service, slices, self.origin) if service else None
+        new = names_of(service, slices, self.origin, stable) if service else None
         if old == new:
             return
         if new:

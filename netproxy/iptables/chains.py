@@ -44,6 +44,9 @@ The Service range is split into about as many subranges as each has addresses. A
 therefore passes a few hundred rules at most for any number of Services, and adding a Service
 rewrites one short chain. Only the first packet of a connection traverses the nat table.
 
+The stable address of a headless Service has the chains of a Service port, whose rules match no
+protocol and translate only the address.
+
 In this module, a port's `targets` are its endpoints, and `site` holds this host's network settings.
 All addresses are of one IP family, and ip6tables gets the same chains as iptables.
 
@@ -116,7 +119,7 @@ def _lines(*rules: IptablesRule) -> Lines:
 
 def _distinct(ports: Iterable[ServicePort]) -> list[ServicePort]:
     """Return the ports sorted by name, keeping the first if two claim one address and port."""
-    first: dict[tuple[str, str, int], ServicePort] = {}
+    first: dict[tuple[str, str | None, int], ServicePort] = {}
     for port in sorted(ports, key=lambda port: port.name):
         first.setdefault((port.address, port.protocol, port.port), port)
     return list(first.values())
@@ -235,7 +238,7 @@ def _by_address(port: ServicePort) -> str:
             RuleAction.JUMP,
             _service_chain(port) if port.internal_targets is None else _internal_chain(port),
             destination=host_route(port.address),
-            protocol=port.protocol,
+            protocol=port.protocol or "",
             comment=port.name[:COMMENT_MAX],
             port=port.port,
         )
@@ -251,7 +254,11 @@ def _by_node_port(port: ServicePort) -> Lines:
     return _lines(
         *(
             IptablesRule(
-                RuleAction.JUMP, chain, protocol=port.protocol, comment=comment, port=port.node_port
+                RuleAction.JUMP,
+                chain,
+                protocol=port.protocol or "",
+                comment=comment,
+                port=port.node_port,
             )
             for chain in _from_outside(port)
         )
@@ -278,7 +285,7 @@ def _external_jumps(port: ServicePort, addresses: Iterable[str], sources: tuple[
                 chain,
                 source="" if network == ANY_SOURCE else network,
                 destination=host_route(address),
-                protocol=port.protocol,
+                protocol=port.protocol or "",
                 comment=port.name[:COMMENT_MAX],
                 port=port.port,
             )
@@ -329,14 +336,15 @@ def _service_chains(port: ServicePort) -> dict[str, Lines]:
     chains = {_service_chain(port): _lines(*_endpoint_selection_rules(port, port.targets))}
     local = (*(port.local_targets or ()), *(port.internal_targets or ()))
     for target in dict.fromkeys((*port.targets, *local)):
-        destination, chain = ip_families.host_port(*target), _target_chain(port, target)
+        destination = ip_families.host_port(*target) if port.protocol else target.address
+        chain = _target_chain(port, target)
         chains[chain] = _lines(
             # Masquerade hairpin traffic, where a pod reaches itself through its Service.
             IptablesRule(RuleAction.JUMP, MARK, source=host_route(target.address)),
             IptablesRule(
                 RuleAction.DNAT,
                 destination,
-                protocol=port.protocol,
+                protocol=port.protocol or "",
                 recent=chain if port.affinity_s else "",
                 ipv6=is_ipv6(port.address),
             ),
@@ -409,7 +417,10 @@ def _filter(site: ProxySite, ports: list[ServicePort]) -> IptablesTable:
     )
     dns = host_route(site.dns_address) if site.dns_address else ""
     ports_without_endpoint = [
-        port for port in ports if not _has_endpoint(port, port.internal_targets)
+        port
+        for port in ports
+        # A stable address needs both of the final rules of HOLDFAST-UNSERVED.
+        if port.protocol and not _has_endpoint(port, port.internal_targets)
     ]
     chains = {
         **tunnel_rules.chains(site),
@@ -538,7 +549,7 @@ def _reject_rule(
     return IptablesRule(
         verb,
         destination=destination,
-        protocol=port.protocol,
+        protocol=port.protocol or "",
         comment=comment,
         port=number,
         ipv6=is_ipv6(port.address),

@@ -36,7 +36,7 @@ class RuleAction(StrEnum):
     ACCEPT = "ACCEPT"
     DROP = "DROP"
     REJECT = "REJECT"  # Send a TCP reset or "port unreachable".
-    DNAT = "DNAT"  # `to` is "address:port".
+    DNAT = "DNAT"  # `to` is "address:port", or an address alone to keep the port.
     MARK = "mark"  # Set the masquerade bit.
     UNMARK = "unmark"  # Clear the masquerade bit.
     MASQUERADE = "MASQUERADE"
@@ -56,7 +56,7 @@ class IptablesRule:
     verb: RuleAction
     """The rule's action, which iptables calls its target (`-j`)."""
     to: str = ""
-    """The chain to jump to, or the "address:port" of a DNAT, with an IPv6 address in brackets."""
+    """The chain to jump to, or the destination of a DNAT: "address:port" or "address"."""
     source: str = ""
     """A range such as "10.0.0.0/8", negated by a leading "!". The same holds for `destination`."""
     destination: str = ""

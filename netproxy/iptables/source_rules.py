@@ -55,7 +55,7 @@ def chains(table: str, site: ProxySite, ports: Collection[ServicePort]) -> dict[
     private = [
         *(check(destination=cidr) for cidr in (site.service_cidr, *extra_ips)),
         *(
-            check(protocol=port.protocol, port=port.node_port, local=True)
+            check(protocol=port.protocol or "", port=port.node_port, local=True)
             for port in ports
             if port.has_private_node_port
         ),

@@ -120,6 +120,7 @@ class NftablesFilter:
         table = ServiceTable(f"{layout.family.name} {TABLE_PREFIX}{_PROBE}", layout, 0)
         chains = [
             layout.pick_chain(DISPATCHERS[0], PortProtocol.TCP, 2),
+            layout.all_ports_chain(2),
             layout.remember_chain(DISPATCHERS[0], 1),
             *(chain._replace(hook="") for chain in layout.base_chains()),
         ]

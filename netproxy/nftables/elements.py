@@ -15,6 +15,8 @@ from typing import Any, NamedTuple
 
 from holdfast.netproxy.forwarding import PortProtocol, ProxySite, ServiceEndpoint, ServicePort
 from holdfast.netproxy.nftables.layout import (
+    ALL_PORTS,
+    ALL_PORTS_ENDPOINTS,
     EXTRA_CLUSTER_IPS,
     GATEWAY_FOR,
     HAIRPIN,
@@ -44,7 +46,8 @@ class ServiceFrontend(NamedTuple):
 
     address: str
     """A cluster IP, load balancer address or external IP, or "" for a node port."""
-    protocol: PortProtocol
+    protocol: PortProtocol | None
+    """None for a stable address, which has all protocols and ports."""
     port: int
 
     @property
@@ -55,6 +58,8 @@ class ServiceFrontend(NamedTuple):
     @property
     def key(self) -> str:
         """The frontend as the key of an element."""
+        if self.protocol is None:
+            return self.address
         port = f"{self.protocol} . {self.port}"
         return f"{self.address} . {port}" if self.address else port
 
@@ -209,13 +214,18 @@ def _add_endpoints(
     targets: tuple[ServiceEndpoint, ...],
     layout: TableLayout,
 ) -> None:
-    chain = layout.pick_chain(dispatcher, frontend.protocol, len(targets))
+    if frontend.protocol is None:
+        chain = layout.all_ports_chain(len(targets))
+        verdict_map, endpoint_map, prefix = ALL_PORTS, ALL_PORTS_ENDPOINTS, frontend.address
+    else:
+        chain = layout.pick_chain(dispatcher, frontend.protocol, len(targets))
+        verdict_map, endpoint_map = dispatcher.name, f"{dispatcher.name}-{frontend.protocol}"
+        prefix = f"{frontend.address} . {frontend.port}" if frontend.address else str(frontend.port)
     entries.chains.add(chain)
-    entries.elements[dispatcher.name, frontend.key] = f"jump {chain.name}"
-    endpoint_map = f"{dispatcher.name}-{frontend.protocol}"
-    prefix = f"{frontend.address} . {frontend.port}" if frontend.address else frontend.port
+    entries.elements[verdict_map, frontend.key] = f"jump {chain.name}"
     for slot, (address, number) in enumerate(targets):
-        entries.elements[endpoint_map, f"{prefix} . {slot}"] = f"{address} . {number}"
+        value = f"{address} . {number}" if frontend.protocol else address
+        entries.elements[endpoint_map, f"{prefix} . {slot}"] = value
         # Only this host's pods need the hairpin set, which masquerades a pod that reaches itself.
         if layout.pod_cidr and _contains(layout.pod_cidr, address):
             entries.shared.add((HAIRPIN, f"{address} . {address}"))

@@ -21,6 +21,11 @@ of externalTrafficPolicy Local, and "KIND-any" serves all other traffic:
     DISPATCHER-sticky      Maps a frontend with session affinity and one of its endpoints to the
                            chain DISPATCHER-remember-SECONDS, which records the client.
 
+The stable address of a headless Service is a frontend without a protocol and a port:
+
+    all-ports              Maps an address with N endpoints to the chain all-ports-pick-N.
+    all-ports-endpoints    Maps an address and a slot from 0 to N-1 to an endpoint's address.
+
 The pick and remember chains exist while an element refers to them. The conntrack mark is not used,
 and the packet mark only for the masquerade bit.
 
@@ -51,6 +56,10 @@ POOLED = "pooled"
 """The addresses from the load balancer pool."""
 EXTRA_CLUSTER_IPS = "extra-cluster-ips"
 """The cluster IPs from additional ServiceCIDRs."""
+ALL_PORTS = "all-ports"
+"""The verdict map of the stable addresses that have endpoints."""
+ALL_PORTS_ENDPOINTS = "all-ports-endpoints"
+"""The endpoints of the stable addresses."""
 HAIRPIN = "hairpin"
 """Each endpoint among this host's pods, as both source and destination."""
 RESTRICTED = "restricted"
@@ -215,6 +224,8 @@ class TableLayout:
             ("set", PRIVATE_NODE_PORTS, f"type {keys[FrontendKind.NODE_PORT]}"),
             ("set", HAIRPIN, f"type {address} . {address}"),
             ("set", RESTRICTED, f"type {keys[FrontendKind.ADDRESS]}"),
+            ("map", ALL_PORTS, f"type {address} : verdict"),
+            ("map", ALL_PORTS_ENDPOINTS, f"typeof {ip} daddr . numgen random mod 1 : {ip} daddr"),
         ]
         # One set for each protocol, because an interval set cannot be keyed by `meta l4proto`.
         sets += [
@@ -319,6 +330,16 @@ class TableLayout:
         name = f"{dispatcher.name}-{protocol}-pick-{count}"
         return NftChain(name, (self._dnat(dispatcher, protocol, count),))
 
+    def all_ports_chain(self, count: int) -> NftChain:
+        """Return the chain that translates only the address, to one of `count` endpoints."""
+        ip = self.family.name
+        # As in `_dispatch`, the first slot stands in for one that a transaction has just removed.
+        rules = tuple(
+            f"dnat {ip} to {ip} daddr . numgen random mod {slots} map @{ALL_PORTS_ENDPOINTS}"
+            for slots in dict.fromkeys((count, 1))
+        )
+        return NftChain(f"{ALL_PORTS}-pick-{count}", rules)
+
     def remember_chain(self, dispatcher: EndpointDispatcher, timeout_s: int) -> NftChain:
         """Return the chain that records the endpoint of a translated connection for its client."""
         ip = self.family.name
@@ -361,6 +382,8 @@ class TableLayout:
             f"{frontend} @{kind}-masquerade {_MARK}",
             *self._dispatch(EndpointDispatcher(kind, local=False)),
         ]
+        if kind is FrontendKind.ADDRESS:
+            rules.append(f"{ip} daddr vmap @{ALL_PORTS}")
         return NftChain(kind.value, tuple(rules))
 
     def _policy_local(self, kind: FrontendKind) -> NftChain:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import time
 from pathlib import Path
 
@@ -49,6 +50,8 @@ from holdfast.runtime.interface import (
 )
 
 HOST_ETC_HOSTS = Path("/etc/hosts")
+HOSTS_READ_BYTES_MAX = 1 << 20
+"""How much of a pod's hosts file is read. Its containers can write to it."""
 STATUS_POLL_TRIES = 20
 STATUS_POLL_S = 0.02
 RESUME_TRIES = 120
@@ -73,6 +76,7 @@ async def start(
     and a repeated instruction continues with the first one's container instead of replacing it.
     """
     name, attempt = instruction.container.name, instruction.attempt
+    namespace, ips = pod.metadata.namespace, (ip, *additional_ips)
     directory = deps.node_context.pod_directory(pod.metadata.uid)
     earlier_start = (
         (await asyncio.to_thread(checkpoints.read, directory)).get(name) if once else None
@@ -85,12 +89,13 @@ async def start(
 
     try:
         image = await deps.runtime.image_status(
-            image_on_node(pod.metadata.namespace, instruction.container.image)
+            image_on_node(namespace, instruction.container.image)
         )
         if image is None:
             return failed("CreateContainerError", f'image "{instruction.container.image}" is gone')
         await mounter.remount_missing(pod, directory, deps.volume_sources)
-        spec, sub_paths = await _spec(deps, pod, (ip, *additional_ips), instruction, image)
+        services = () if mirrors.is_static(pod) else await deps.objects.services(namespace)
+        spec, sub_paths = await _spec(deps, pod, ips, instruction, image, services)
     except (ContainerConfigError, VolumeError, ApiError) as error:
         return failed("CreateContainerConfigError", str(error))
     except ContainerRuntimeError as failure:
@@ -102,7 +107,7 @@ async def start(
     try:
         if attempt:
             await _remove_earlier_attempts(deps.runtime, pod.metadata.uid, name, attempt)
-        await asyncio.to_thread(_prepare, deps, pod, (ip, *additional_ips), instruction, sub_paths)
+        await asyncio.to_thread(_prepare, deps, pod, ips, instruction, sub_paths, services)
         if earlier_start is not None and (
             event := await _resume(deps, pod, name, earlier_start, image)
         ):
@@ -201,6 +206,7 @@ async def _spec(
     ips: tuple[str, ...],
     instruction: StartContainer,
     image: RuntimeImage,
+    services: tuple[core.Service, ...],
 ) -> tuple[ContainerSpec, tuple[SubPath, ...]]:
     """Fetch the objects that a container refers to, and return its spec and subPath mounts."""
     namespace = pod.metadata.namespace
@@ -215,7 +221,7 @@ async def _spec(
         host_ip=deps.node_context.host_ip,
         config_maps=await deps.objects.config_maps(namespace, config_maps),
         secrets=await deps.objects.secrets(namespace, secrets),
-        services=() if mirrors.is_static(pod) else await deps.objects.services(namespace),
+        services=services,
         allocatable=deps.allocatable,
         files=await asyncio.to_thread(env_files.read, files, volumes) if files else {},
     )
@@ -251,6 +257,7 @@ def _prepare(
     ips: tuple[str, ...],
     instruction: StartContainer,
     sub_paths: tuple[SubPath, ...],
+    services: tuple[core.Service, ...],
 ) -> None:
     """Create a container's log directory, hosts file, termination log and subPath mounts."""
     name = instruction.container.name
@@ -258,6 +265,9 @@ def _prepare(
     directory = deps.node_context.pod_directory(pod.metadata.uid)
     directory.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
     ensure_hosts_file(deps, pod, ips)
+    own_ips = ips if ips[0] else (deps.node_context.host_ip, *deps.node_context.additional_ips)
+    if entries := pod_dns.own_service_entries(pod, own_ips, services):
+        _add_hosts(directory / "etc-hosts", entries)
     termination_log.prepare(mounts.termination_file(directory, name, instruction.attempt))
     if instruction.attempt and pod.spec.restartPolicy != "Never":
         mounter.renew_tmpfs(pod, instruction.container, directory)
@@ -277,6 +287,15 @@ def ensure_hosts_file(deps: NodeDependencies, pod: core.Pod, ips: tuple[str, ...
         hosts.write_text(text, "utf-8", errors="surrogateescape")
         # Every user in the container must be able to read it, whatever the agent's umask.
         hosts.chmod(0o644)
+
+
+def _add_hosts(hosts: Path, entries: list[str]) -> None:
+    """Append the entries that a hosts file lacks. A Service may be younger than its pod."""
+    with hosts.open("r+b") as file:
+        present = set(file.read(HOSTS_READ_BYTES_MAX).decode(errors="replace").splitlines())
+        if missing := [entry for entry in entries if entry not in present]:
+            file.seek(0, os.SEEK_END)
+            file.write("\n".join(["", "# The pod's own Services.", *missing, ""]).encode())
 
 
 async def _remove_earlier_attempts(runtime: Runtime, uid: str, name: str, attempt: int) -> None:

@@ -6,11 +6,14 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
+from holdfast.api import ip_families
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.network_defaults import CLUSTER_DNS_IP
+from holdfast.api.objects import dns_service, stable_addresses
+from holdfast.api.objects.references import selects
 from holdfast.node.specs.environment import ContainerConfigError
 from holdfast.runtime.interface import DnsConfig
 
@@ -197,6 +200,32 @@ def hosts_file(
         *(f"{ip}\t{names}" for ip in (pod_ip, *additional_ips)),
     ]
     return "\n".join(lines) + "\n" + _aliases(pod)
+
+
+def own_service_entries(
+    pod: core.Pod, ips: Sequence[str], services: Iterable[core.Service]
+) -> list[str]:
+    """Return the lines of /etc/hosts that lead the names of a pod's own Services to the pod.
+
+    A server may bind to its Service's name, and a stable address belongs to no interface.
+    """
+    meta = pod.metadata
+    neighbors = [each for each in services if each.metadata.namespace == meta.namespace]
+    overridden = {name for alias in pod.spec.hostAliases for name in alias.hostnames}
+    service_names = {each.metadata.name for each in neighbors}
+    lines = []
+    for service in filter(stable_addresses.allocated, neighbors):
+        if not selects(dict(service.spec.selector), meta.labels):
+            continue
+        # As in DNS, an alias never hides a Service.
+        aliases = (name for name in dns_service.aliases(service) if name not in service_names)
+        lines += [
+            f"{ip}\t{name}"
+            for name in (service.metadata.name, *aliases)
+            for ip in ips
+            if name not in overridden and ip_families.family_of(ip) in service.spec.ipFamilies
+        ]
+    return lines
 
 
 def _aliases(pod: core.Pod) -> str:

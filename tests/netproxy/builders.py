@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from holdfast.api.clusternetworks.v1.clusternetworks_pb2 import ClusterNetwork
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
+from holdfast.api.objects import stable_addresses
 from holdfast.netproxy.forwarding import SERVICE_LABEL, ProxySite
 
 SITE = ProxySite(
@@ -38,6 +39,15 @@ def service(
             port.name = port_name
         if node_port:
             port.nodePort = node_port
+    return message
+
+
+def stable_service(name: str, *addresses: str) -> core.Service:
+    """Return a headless Service that publishes all pods, and has these stable addresses."""
+    message = service(name, "None", ports=())
+    message.spec.publishNotReadyAddresses = True
+    message.metadata.annotations[stable_addresses.ANNOTATION] = "true"
+    message.metadata.annotations[stable_addresses.ALLOCATED_ANNOTATION] = ",".join(addresses)
     return message
 
 

@@ -185,6 +185,8 @@ def _apply_terminal_action(rule: IptablesRule, walker: _Walker) -> _Walker:
     """Apply a terminal action: DNAT, MASQUERADE, REJECT, DROP or ACCEPT."""
     match rule.verb:
         case RuleAction.DNAT:
+            if not rule.protocol:  # Only a rule with a protocol can name a port.
+                return replace(walker, packet=replace(walker.packet, destination=rule.to))
             address, _, port = rule.to.rpartition(":")
             packet = replace(walker.packet, destination=address.strip("[]"), port=int(port))
             return replace(walker, packet=packet)

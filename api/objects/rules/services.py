@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api import ip_families, names
 from holdfast.api.network_defaults import NODE_PORT_MAX, NODE_PORT_MIN
-from holdfast.api.objects import dns_service, intorstring, labels, topology
+from holdfast.api.objects import dns_service, intorstring, labels, stable_addresses, topology
 from holdfast.api.objects.external_ips import is_externally_accessible
 from holdfast.api.objects.rules.endpoints import validate_ip
 
@@ -112,6 +112,7 @@ def validate(service: core.Service, errors: FieldErrors) -> None:
     _load_balancer(spec, errors)
     _cluster_ip(spec, errors)
     dns_service.validate(service, errors)
+    stable_addresses.validate(service, errors)
 
 
 def _topology(service: core.Service, errors: FieldErrors) -> None:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from holdfast.api.errors import not_found
 from holdfast.api.kinds.columns import pods as pod_columns
 from holdfast.api.kinds.columns.storage import class_of
-from holdfast.api.objects import intorstring, readiness
+from holdfast.api.objects import intorstring, readiness, stable_addresses
 from holdfast.api.objects.references import selects
 from holdfast.api.objects.storage import claims, matching
 from holdfast.api.phrases import format_count
@@ -127,6 +127,8 @@ class _TreeBuilder:
             is_healthy = self._state.health is HealthState.HEALTHY
             health = HealthState.PROGRESSING if is_healthy else self._state.health
         details = [f"{spec.type} {spec.clusterIP}"]
+        if stable := stable_addresses.allocated(entry.message):
+            details = [f"{stable[0]}, all ports"]
         for port in spec.ports:
             target = port.targetPort
             target_text = target.strVal if intorstring.is_text(target) else target.intVal

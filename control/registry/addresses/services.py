@@ -2,18 +2,20 @@
 
 A Service keeps its primary IP for as long as it exists; only a change to type ExternalName releases
 it. A change of its `ipFamilyPolicy` adds or releases the IP of the other family. As in Kubernetes'
-Service storage, values that an update leaves empty are carried over.
+Service storage, values that an update leaves empty are carried over. The stable address of a
+headless Service comes from the same ranges, and stays for as long as the Service asks for one.
 
 Pure module: no I/O, clock or randomness.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from typing import Any
+from collections.abc import Container, Iterable
+from typing import TYPE_CHECKING, Any
 
 from holdfast.api import ip_families, names
 from holdfast.api.errors import ApiError, Cause, CauseReason, Reason, invalid
+from holdfast.api.objects import stable_addresses
 from holdfast.api.objects.dns_service import is_dns_service
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.rules.services import cluster_ip_path, needs_health_check
@@ -26,7 +28,11 @@ from holdfast.control.registry.addresses.ranges import (
     static_addresses,
 )
 from holdfast.control.registry.drafts import RequestContext
+from holdfast.control.store import formats
 from holdfast.control.store.commands import StoreWrite
+
+if TYPE_CHECKING:
+    from holdfast.api.core.v1.core_pb2 import Service
 
 SERVICE_IPS = "~serviceips"
 """The internal resource whose store keys record the allocated cluster IPs."""
@@ -74,15 +80,16 @@ def allocate(new: Any, old: Any, context: RequestContext) -> list[StoreWrite]:
     Returns the writes that allocate and release them. Raises ApiError Invalid naming the field, or
     ServiceUnavailable if a range is full.
     """
-    owner = f"services {new.metadata.namespace}/{new.metadata.name}"
+    owner = _owner(new)
     writes = _allocate_ips(new, old, context, owner)
+    writes += _allocate_stable_addresses(new, old, context)
     writes += _allocate_ports(new, old, context, owner)
     return writes + _allocate_health_port(new, old, context, owner)
 
 
 def release(old: Any, context: RequestContext) -> list[StoreWrite]:
     """Return the writes that release the cluster IPs and node ports of a deleted Service."""
-    writes = _free_ips(old, (), context)
+    writes = _free_ips(old, (), context) + _free_stable_addresses(old, (), context)
     health = [old.spec.healthCheckNodePort] if old.spec.healthCheckNodePort else []
     return writes + _free_ports(dict.fromkeys([*_node_ports(old), *health]), context)
 
@@ -97,6 +104,10 @@ def carry_cluster_ips(spec: Any, old: Any) -> None:
     spec.clusterIP = spec.clusterIP or old.clusterIP
     if not spec.clusterIPs and spec.clusterIP == old.clusterIP:
         spec.clusterIPs[:] = old.clusterIPs
+
+
+def _owner(service: Service) -> str:
+    return f"services {service.metadata.namespace}/{service.metadata.name}"
 
 
 def _free_ips(old: Any, kept_ips: Iterable[str], context: RequestContext) -> list[StoreWrite]:
@@ -134,6 +145,63 @@ def _allocate_ips(new: Any, old: Any, context: RequestContext, owner: str) -> li
             writes += _take_named_ip(new, index, context, owner)
     spec.clusterIP = spec.clusterIPs[0]
     return writes + _free_ips(old, spec.clusterIPs, context)
+
+
+def _allocate_stable_addresses(
+    new: Service, old: Service | None, context: RequestContext
+) -> list[StoreWrite]:
+    """Keep, allocate or release the stable addresses, and overwrite the annotation that has them.
+
+    A Service without an address gets the one in that annotation if it is free, as in a restore.
+    """
+    spec, annotations = new.spec, new.metadata.annotations
+    preferred = stable_addresses.allocated(new)
+    annotations.pop(stable_addresses.ALLOCATED_ANNOTATION, None)
+    if not (stable_addresses.is_requested(new) and spec.clusterIP == HEADLESS and spec.selector):
+        return _free_stable_addresses(old, (), context)
+    if formats.in_view(context.view) < formats.APPLICATIONS:
+        detail = f"is unavailable {formats.until(formats.APPLICATIONS)}"
+        raise _invalid(new, stable_addresses.PATH, detail)
+    held = {ip_families.family_of(address): address for address in _held_addresses(old, context)}
+    addresses, writes = [], []
+    for family in spec.ipFamilies:
+        address = held.get(family)
+        if address is None:
+            free = (text for text in map(_canonical, preferred) if _is_free(text, family, context))
+            address = next(free, "") or _choose_ip(context, family)
+            writes.append(ip_pool(context.ranges).take(context, address, _owner(new)))
+        addresses.append(address)
+    annotations[stable_addresses.ALLOCATED_ANNOTATION] = ",".join(addresses)
+    return writes + _free_stable_addresses(old, addresses, context)
+
+
+def _held_addresses(service: Service | None, context: RequestContext) -> list[str]:
+    """Return the stable addresses that are recorded for a stored Service.
+
+    The annotation alone proves nothing, because an earlier release stored any text in it.
+    """
+    if service is None:
+        return []
+    pool, listed = ip_pool(context.ranges), stable_addresses.allocated(service)
+    return [address for address in listed if pool.owner(context, address) == _owner(service)]
+
+
+def _free_stable_addresses(
+    old: Service | None, kept: Container[str], context: RequestContext
+) -> list[StoreWrite]:
+    released = (address for address in _held_addresses(old, context) if address not in kept)
+    return [
+        write for address in released for write in ip_pool(context.ranges).free(context, address)
+    ]
+
+
+def _is_free(text: str, family: str, context: RequestContext) -> bool:
+    """Return whether a text is an address of this family that any Service may get."""
+    if names.unmapped_ip(text) or text in (context.ranges.dns_ip, context.ranges.first_service_ip):
+        return False
+    pool, networks = ip_pool(context.ranges), cidrs.allocatable_ranges(context, family)
+    is_taken = pool.owner(context, text) or pool.key(text) in context.reserved
+    return not is_taken and any(is_host_address(network, text) for network in networks)
 
 
 def _canonical(text: str) -> str:

@@ -10,7 +10,7 @@ from typing import Any
 from holdfast.api import identity
 from holdfast.api.kinds import Kind
 from holdfast.api.kinds.table import declarations
-from holdfast.api.objects import configuration, dependencies, last_good
+from holdfast.api.objects import configuration, dependencies, last_good, stable_addresses
 from holdfast.control.registry.drafts import RequestContext
 
 _IGNORES_METADATA = frozenset(
@@ -18,6 +18,8 @@ _IGNORES_METADATA = frozenset(
 )
 _CONTROLLER_OWNED = (configuration.RECORD, last_good.RECORD, dependencies.STATUS)
 """The annotations that decide which Secrets a workload's pods read, and when they start."""
+_ALLOCATING = (stable_addresses.ANNOTATION, stable_addresses.ALLOCATED_ANNOTATION)
+"""The annotations that must agree with the allocations, which a status update does not write."""
 _DEPENDENCY_CONTROLLER = identity.for_controller(dependencies.CONTROLLER).name
 
 
@@ -35,7 +37,7 @@ def copy_metadata(new: Any, status_update: Any, kind: Kind) -> bool:
         new_values = getattr(new.metadata, field)
         sent_values = dict(getattr(status_update.metadata, field))
         if field == "annotations":
-            for key in _CONTROLLER_OWNED:
+            for key in (*_CONTROLLER_OWNED, *_ALLOCATING):
                 sent_values.pop(key, None)
                 if key in new_values:
                     sent_values[key] = new_values[key]

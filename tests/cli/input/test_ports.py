@@ -57,7 +57,8 @@ def _service(address: str = "10.96.0.1") -> core.Service:
 @pytest.mark.parametrize(
     ("remote", "service", "port"),
     [("5432", None, 5432), ("http", None, 8080), ("80", _service(), 8080),
-     ("p81", _service(), 9000), ("82", _service(), 82), ("81", _service("None"), 81)],
+     ("p81", _service(), 9000), ("82", _service(), 82), ("81", _service("None"), 81),
+     ("5432", _service("None"), 5432)],
 )  # fmt: skip
 def test_remote_port_resolves_to_a_pod_port(
     remote: str, service: core.Service | None, port: int

@@ -37,7 +37,7 @@ from tests.integration.netproxy import topology
 from tests.integration.netproxy.topology import PODS, Topology, add_ipv6, create_topology, serve
 from tests.machines.light.programs import Program
 from tests.machines.namespaces import Namespace
-from tests.netproxy.builders import endpoints, node, service
+from tests.netproxy.builders import endpoints, node, service, stable_service
 
 pytestmark = pytest.mark.integration
 
@@ -61,10 +61,11 @@ def lab() -> Iterator[Topology]:
 
 
 def cluster_objects() -> Iterator[tuple[str, Message]]:
-    """Yield three nodes and three Services with their EndpointSlices.
+    """Yield three nodes and four Services with their EndpointSlices.
 
     Node 3 is in another subnet. The IPv6 endpoint of "far" is on node 2, that of "near" is on
-    node 1, and "none" has no IPv6 endpoint. The IPv4 endpoint of all three is pod b.
+    node 1, and "none" has no IPv6 endpoint. The IPv4 endpoint of all three is pod b. The stable
+    address of "db" leads to pod a.
     """
     for number, subnet in ((1, 99), (2, 99), (3, 98)):
         node_message = node(f"n{number}", f"10.244.{number}.0/24", f"10.{subnet}.0.{number}")
@@ -86,6 +87,10 @@ def cluster_objects() -> Iterator[tuple[str, Message]]:
         yield SERVICES, web
         yield ENDPOINT_SLICES, ipv6_slice
         yield ENDPOINT_SLICES, endpoints(name, PODS["b"][1])
+    yield SERVICES, stable_service("db", "10.96.1.4", "fd96::4")
+    ipv6_slice = endpoints("db", POD_A, ports=())
+    ipv6_slice.addressType = IPV6
+    yield ENDPOINT_SLICES, ipv6_slice
 
 
 def proxy(lab: Topology, directory: Path, mode: ProxyMode, *flags: str) -> Program:
@@ -138,6 +143,8 @@ async def test_services_dns_and_cleanup(
         assert await ask(host, "fd96::1", 80) == ("c", NODE)
         assert await ask(lab["b"], "fd96::2", 80) == ("a", POD_B)
         assert await ask(lab["a"], "fd96::2", 80) == ("a", "fd44:0:0:1::1")
+        assert await ask(lab["b"], "fd96::4", 8080) == ("a", POD_B)
+        assert await ask(lab["a"], "fd96::4", 8080) == ("a", "fd44:0:0:1::1")
         assert await ask(lab["client"], NODE, 30081) == ("c", NODE)
         assert await ask(lab["client"], NODE, 30082) == ("a", CLIENT)
         assert await ask(lab["a"], CLIENT, 8080) == ("client", NODE)
@@ -199,8 +206,10 @@ async def test_every_kind_of_rule_reads_back_as_written(lab: Topology, mode: Pro
         internal_targets=targets[:1],
         affinity_s=600,
     )
+    pods = tuple(target._replace(port=0) for target in targets)
+    stable = ServicePort("default/stable", None, "fd97::2", 0, targets=pods)
     packet_filter = modes.filter_for(mode, [IPV6])
-    apply = partial(packet_filter.apply, Forwarding(site, (empty, full)))
+    apply = partial(packet_filter.apply, Forwarding(site, (empty, full, stable)))
     assert (await lab["n1"].inside(apply)).written
     packet_filter.forget()
     assert await lab["n1"].inside(apply) == ApplyResult()

@@ -596,3 +596,47 @@ async def test_a_new_udp_port_clears_only_flows_that_miss_its_endpoints(nodes: N
     await node.inside(lambda: conntrack.delete_flows(flows, SITE.service_cidr))
     (entry,) = node.run("conntrack", "-L", "-p", "udp", "-d", port.address).splitlines()
     assert "sport=6001" in entry
+
+
+def all_ports(*pods: str) -> ServicePort:
+    """Return a stable address that leads to these pods."""
+    targets = tuple(ServiceEndpoint(PODS[pod][1], 0) for pod in pods)
+    return ServicePort("default/db", None, SERVICE, 0, targets=targets)
+
+
+@pytest.mark.parametrize("place", ["n1", "a", "c"])
+async def test_a_stable_address_answers_on_every_port(nodes: Nodes, place: str) -> None:
+    client = nodes.lab[place]
+    await nodes.apply(all_ports(*PODS))
+    answers = {await ask(client, SERVICE, 8080) for _ in range(60)}
+    assert {server for server, _source in answers} == set(PODS)
+    if place in PODS:
+        assert {source for server, source in answers if server != place} == {PODS[place][1]}
+    await nodes.apply(all_ports("b"))
+    async with await serve(nodes.lab["b"], 5432):
+        assert (await ask(client, SERVICE, 5432))[0] == "b"
+    with client.call(
+        lambda: socket.socket(type=socket.SOCK_RAW, proto=socket.IPPROTO_ICMP)
+    ) as ping:
+        ping.settimeout(ANSWER_S)
+        ping.sendto(bytes.fromhex("0800f7ff00000000"), (SERVICE, 0))
+        reply, (source, _) = ping.recvfrom(100)
+        assert (source, reply[20]) == (SERVICE, 0), "an echo reply comes from the stable address"
+    await nodes.apply(all_ports())
+    with pytest.raises(ConnectionRefusedError):
+        await ask(client, SERVICE, 8080)
+
+
+async def test_udp_flows_to_a_stable_address_follow_its_pods(nodes: Nodes) -> None:
+    lab, before = nodes.lab, all_ports()
+    with lab["n1"].socket(socket.SOCK_DGRAM) as client:
+        for pod in ("a", "b"):
+            await nodes.apply(all_ports(pod))
+            flows = conntrack.stale_udp_flows([before], [all_ports(pod)])
+            await lab["n1"].inside(partial(conntrack.delete_flows, flows, SITE.service_cidr))
+            with lab[pod].socket(socket.SOCK_DGRAM) as server:
+                server.bind(("0.0.0.0", 8125))
+                server.settimeout(ANSWER_S)
+                client.sendto(b"x", (SERVICE, 8125))
+                assert server.recv(1) == b"x"
+            before = all_ports(pod)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from holdfast.netproxy.forwarding import Forwarding, ports_of
 from holdfast.netproxy.iptables.backend import IptablesFilter
-from tests.netproxy.builders import SITE, endpoints, service
+from tests.netproxy.builders import SITE, endpoints, service, stable_service
 from tests.support.fake_iptables import FakeIptables
 from tests.support.packet_trace import Packet, PacketOutcome, trace
 
@@ -17,7 +17,7 @@ OUTSIDE, POD = "192.168.7.99", "10.244.1.77"
 
 
 def example_forwarding() -> Forwarding:
-    """Return four Services: with three endpoints, with none, over UDP, and with a load balancer."""
+    """Return Services with three endpoints, none, UDP, a load balancer and a stable address."""
     balanced = service("balanced", "10.96.1.4", ports=[("", 443)])
     balanced.spec.type = "LoadBalancer"
     balanced.spec.loadBalancerSourceRanges.extend(["192.168.0.0/16", "2001:db8::/32"])
@@ -34,6 +34,7 @@ def example_forwarding() -> Forwarding:
             [endpoints("udp", "10.244.2.8", protocol="UDP")],
         ),
         *ports_of(balanced, [endpoints("balanced", "10.244.1.5", "10.244.2.7")]),
+        *ports_of(stable_service("db", "10.96.1.9"), [endpoints("db", "10.244.1.8", "10.244.2.9")]),
     )
     return Forwarding(SITE, ports)
 

@@ -31,7 +31,7 @@ from holdfast.api.features.gateway import site_ca
 from holdfast.api.features.images import images
 from holdfast.api.features.network import cluster_network
 from holdfast.api.kinds.columns.storage import LEGACY_CLASS_ANNOTATION
-from holdfast.api.objects import configuration, dependencies, labels, rollouts
+from holdfast.api.objects import configuration, dependencies, labels, rollouts, stable_addresses
 from holdfast.api.objects.rules import configs, jobs
 
 _STATE_ANNOTATIONS = (
@@ -93,6 +93,7 @@ def drop_cluster_ips(service: JsonObject) -> None:
     """Let the cluster choose a Service's addresses. A headless Service stays so."""
     spec = service.get("spec", {})
     discard(spec, "ipFamilies")
+    discard(value_at(service, "metadata", "annotations"), stable_addresses.ALLOCATED_ANNOTATION)
     if spec.get("clusterIP") != "None":
         discard(spec, "clusterIP", "clusterIPs")
     else:

@@ -20,7 +20,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason, not_found
 from holdfast.api.features.networkpolicy import connectivity
 from holdfast.api.features.networkpolicy.connectivity import ConnectionEnd
-from holdfast.api.objects import intorstring, network_policy, readiness
+from holdfast.api.objects import intorstring, network_policy, readiness, stable_addresses
 from holdfast.api.phrases import format_count
 from holdfast.control.cache.indexes import SERVICE
 from holdfast.control.features.networkpolicy import health as network_policies
@@ -195,7 +195,7 @@ class TargetResolver:
 
     async def _service_at(self, address: str) -> CacheEntry[core.Service] | None:
         holders = (
-            entry if address in entry.message.spec.clusterIPs else None
+            entry if address in stable_addresses.service_ips(entry.message) else None
             for entry in self._context.list("services")
         )
         return next(iter(await collect(holders, self._slices)), None)
@@ -287,7 +287,10 @@ class TargetResolver:
             target.fails = True
             return
         publishes_all = entry.message.spec.publishNotReadyAddresses
-        ready = [pod for pod in selected if publishes_all or readiness.pod_ready(pod.message)]
+        ready = [pod for pod in selected if readiness.pod_ready(pod.message)]
+        # A stable address leads to pods that are not ready only while no pod is.
+        if publishes_all and not (ready and stable_addresses.allocated(entry.message)):
+            ready = selected
         if not ready:
             target.fails = True
             target.diagnosis.note(

@@ -108,6 +108,18 @@ def test_a_finished_job_is_suspended_and_loses_its_old_selector():
     }
 
 
+def test_a_restore_keeps_a_stable_address_and_a_copy_leaves_it_to_the_original():
+    objects = saved("services", "db", spec={"clusterIP": "None"})
+    annotations = {"holdfast.dev/allocated-addresses": "10.0.0.9"}
+    next(iter(objects.values()))["metadata"]["annotations"] = annotations
+    (restored,) = prepare(objects, WHOLE).items
+    assert annotations.items() <= restored.tree["metadata"]["annotations"].items()
+    objects |= saved("configmaps", "settings", data={"url": "postgres://10.0.0.9/shop"})
+    (copied,) = prepare(objects, RENAMED).items  # The ConfigMap would lead to the original.
+    assert copied.key.name == "db"
+    assert annotations.keys().isdisjoint(copied.tree["metadata"]["annotations"])
+
+
 def test_a_renamed_namespace_takes_no_address_and_keeps_its_own_subjects():
     subjects = [{"name": "a", "namespace": "shop"}, {"name": "b", "namespace": "other"}]
     objects = saved("services", "web", spec={"clusterIP": "10.0.0.9", "ports": [{"nodePort": 1}]})

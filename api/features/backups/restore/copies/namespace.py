@@ -23,7 +23,7 @@ from holdfast.api.features.backups.restore.objects import (
     value_at,
 )
 from holdfast.api.features.federation import placements
-from holdfast.api.objects import applysets, labels, network_policy, release_marks
+from holdfast.api.objects import applysets, labels, network_policy, release_marks, stable_addresses
 
 NAMED_MAX = 5
 """The most fields or objects that one sentence names."""
@@ -43,7 +43,7 @@ class NamespaceCopy:
             address
             for key, tree in own.items()
             if key.resource == "services" and not exclusions.reason_to_skip(key, objects)
-            for address in value_at(tree, "spec", "clusterIPs") or ()
+            for address in _addresses_of(tree)
         }
         # A custom kind without objects here may be cluster-scoped, and is treated as such.
         self._namespaced = {group_kind(tree): key.resource for key, tree in own.items()} | {
@@ -135,3 +135,10 @@ def disown(tree: JsonObject) -> list[str]:
 
 def _listed(names: list[str]) -> str:
     return phrases.join_first(names, NAMED_MAX)
+
+
+def _addresses_of(service: JsonObject) -> list[str]:
+    """Return a Service's stable addresses, or else its cluster IPs."""
+    stable = value_at(service, "metadata", "annotations", stable_addresses.ALLOCATED_ANNOTATION)
+    addresses: list[str] = stable.split(",") if stable else value_at(service, "spec", "clusterIPs")
+    return addresses or []
