@@ -271,7 +271,7 @@ def _layout(
             errors.forbidden(f"{path}.process", "only a Site has process types")
         return
     errors.name(f"{path}.name", service.name, name_rules.label(service.name))
-    for field in ("networks", "networkMode", "aliases", "ports", "routes"):
+    for field in ("networks", "networkMode", "aliases", "headless", "ports", "routes"):
         if getattr(service, field):
             errors.forbidden(f"{path}.{field}", "only a service of a Project can have this")
     if service.variables and service.name != spec.name:

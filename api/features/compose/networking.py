@@ -18,6 +18,7 @@ def describe(service: ServiceReading) -> None:
     model, spec = service.model, service.spec
     mode, ports = model.get("network_mode", ""), _describe_hosts(service)
     spec.aliases.extend(sorted(_host_names(service) - {service.name.lower()}))
+    _describe_endpoint_mode(service)
     _check_links(service)
     _describe_resolver(service)
     for key in sorted(model.get("networks", ())):
@@ -46,6 +47,14 @@ def describe(service: ServiceReading) -> None:
     elif hostname:
         spec.pod.hostname = hostname
     _publish(service, ports)
+
+
+def _describe_endpoint_mode(service: ServiceReading) -> None:
+    mode = service.model.get("deploy", {}).get("endpoint_mode", "vip")
+    if mode == "dnsrr":
+        service.spec.headless = True
+    elif mode != "vip":
+        service.warn("deploy.endpoint_mode", "ignored: only vip and dnsrr work")
 
 
 def _exposed(model: Tree) -> list[int]:

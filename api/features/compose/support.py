@@ -47,7 +47,7 @@ _SERVICE: dict[str, Any] = {
     "configs": _FILE_MOUNT,
     "secrets": _FILE_MOUNT,
     "deploy": {
-        **_keys("labels mode replicas"),
+        **_keys("endpoint_mode labels mode replicas"),
         "placement": {},
         "resources": {"limits": _RESOURCES, "reservations": _RESOURCES},
         "restart_policy": _keys("condition max_attempts"),

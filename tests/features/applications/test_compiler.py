@@ -10,6 +10,7 @@ from holdfast.api.applications.v1.applications_pb2 import ApplicationValues, Ser
 from holdfast.api.errors import ApiError
 from holdfast.api.features.applications import descriptions, names, one_off, shared_pods
 from holdfast.api.features.applications.compiler import CompileFacts
+from holdfast.api.objects import stable_addresses
 from holdfast.api.objects.first_request import FIRST_REQUEST
 from tests.features.compose import compiling, corpus
 
@@ -80,6 +81,20 @@ def test_overrides_win_over_the_description(describe):
 def test_an_emptied_secret_stays_so_that_the_template_does(describe):
     before = compiling.compiled(describe(web={"environment": {"A": "1"}}))
     assert compiling.compiled(describe(web={}), secrets={"web-env"}).template() == before.template()
+
+
+def test_a_name_has_a_stable_address_unless_a_service_asks_for_its_pods(describe):
+    def named(*aliases):
+        return {"networks": {"default": {"aliases": aliases}}}
+
+    peers = named("both") | {"deploy": {"endpoint_mode": "dnsrr"}}
+    description = describe(api=named("both", "own"), peers=peers)
+    for facts, expected in (({}, {"api", "own"}), (compiling.PORTABLE, set())):
+        assert expected == {
+            name
+            for (_, name), tree in compiling.compiled(description, **facts).objects.items()
+            if stable_addresses.ANNOTATION in tree["metadata"].get("annotations", {})
+        }
 
 
 def test_a_copy_gets_neither_the_hosts_nor_the_schedules_of_its_original(describe):

@@ -41,6 +41,8 @@ class Compilation:
         self.volumes = {volume.name: volume for volume in self.spec.volumes}
         self.sole_writers = set(descriptions.sole_writers(self.spec).values())
         """The services whose pod is the only lasting writer of a volume."""
+        headless = (service for service in self.spec.services if service.headless)
+        self.headless_aliases = {alias.lower() for each in headless for alias in each.aliases}
         self.objects: dict[names.ObjectName, ApiObject] = {}
         self.owners: dict[names.ObjectName, str] = {}
         """The service of each object that is not shared."""

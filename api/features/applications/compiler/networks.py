@@ -17,7 +17,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.features.applications import descriptions, names
 from holdfast.api.features.applications.compiler.context import Compilation, PodDraft, selecting
 from holdfast.api.networking.v1 import networking_pb2 as networking
-from holdfast.api.objects import dns_service, network_policy
+from holdfast.api.objects import dns_service, network_policy, stable_addresses
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationNetwork, ApplicationService
@@ -49,15 +49,20 @@ def tcp_ports(service: ApplicationService) -> list[int]:
     return [*dict.fromkeys(port.port for port in service.ports if port.protocol == "TCP")]
 
 
-def _name_service(selector: Mapping[str, str]) -> core.Service:
+def _name_service(pod: PodDraft, alias: str, selector: Mapping[str, str]) -> core.Service:
+    """Return the Service of a name. Its address is stable unless one of its services objects."""
     # Compose resolves a container's name whether or not it is healthy.
     spec = core.ServiceSpec(clusterIP="None", publishNotReadyAddresses=True, selector=selector)
-    return core.Service(spec=spec)
+    service, compilation = core.Service(spec=spec), pod.compilation
+    is_headless = pod.service.headless or alias in compilation.headless_aliases
+    if not (is_headless or compilation.facts.is_portable):
+        service.metadata.annotations[stable_addresses.ANNOTATION] = "true"
+    return service
 
 
 def _add_names(pod: PodDraft) -> None:
     compilation, own_name = pod.compilation, pod.container.name
-    own = compilation.add(pod.key, own_name, _name_service(pod.selector), pod.name)
+    own = compilation.add(pod.key, own_name, _name_service(pod, "", pod.selector), pod.name)
     hosts = sorted({host.lower() for host in (pod.name, *pod.service.aliases)} - {own_name})
     others = set(map(names.object_name, compilation.services if hosts else ()))
     irregular: list[str] = []
@@ -68,7 +73,7 @@ def _add_names(pod: PodDraft) -> None:
         elif _SERVICE_NAME.fullmatch(host):
             label = {names.ALIAS_LABEL_PREFIX + host: "true"}
             pod.labels |= label
-            alias = _name_service(descriptions.labels_of(compilation.spec) | label)
+            alias = _name_service(pod, host, descriptions.labels_of(compilation.spec) | label)
             compilation.add(f'the alias "{host}"', host, alias, pod.name, is_shared=True)
         elif dns_service.is_alias(host) and len(irregular) < dns_service.ALIASES_MAX:
             irregular.append(host)
