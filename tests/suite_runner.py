@@ -13,12 +13,12 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from tests import suite_results, suite_sets
-from tests.interrupts import deferred_interrupt
 from tests.suite_gate import GATE, SHORT
 from tests.suite_inputs import touches
 from tests.suite_results import REPORT, RESULTS, SuiteResult
 from tests.suite_sets import SuiteUsageError
 from tests.suites import ROOT, SUITES, LongSuite, command_lines
+from tests.support.interrupts import deferred_interrupt
 
 FAILED, BAD_USAGE = 1, 2
 TAIL_BYTES = 16 << 10

@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 
 from holdfast.api.tls import keys
 from tests.cli import objects
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
 
 VALID_POD = objects.pod("p")
 # Maps a test ID to a manifest and a part of the expected error. "Not built" means unsupported.
@@ -56,20 +56,20 @@ BAD_MANIFESTS = {
 
 
 @pytest.mark.parametrize("case", BAD_MANIFESTS)
-def test_bad_manifests(local_cluster: Cluster, files: Path, case: str) -> None:
+def test_bad_manifests(local_cluster: HollowCluster, files: Path, case: str) -> None:
     text, wanted = BAD_MANIFESTS[case]
     (files / "bad.yaml").write_text(text)
     assert wanted in local_cluster.refused("apply", "-f", "bad.yaml")
     assert "No resources found" in local_cluster.attempt("get", "pods").err
 
 
-def test_invalid_utf8_and_empty_standard_input(local_cluster: Cluster) -> None:
+def test_invalid_utf8_and_empty_standard_input(local_cluster: HollowCluster) -> None:
     error = local_cluster.refused("apply", "-f", "-", stdin=b"a: 1\nb: \xff\n")
     assert error == "standard input:2: this is not UTF-8 text; save it as UTF-8"
     assert local_cluster.refused("apply", "-f", "-", stdin="") == "no objects in standard input"
 
 
-def test_missing_files(local_cluster: Cluster, files: Path) -> None:
+def test_missing_files(local_cluster: HollowCluster, files: Path) -> None:
     for verb in ("apply", "create", "delete", "replace", "get", "describe"):
         error = local_cluster.refused(verb, "-f", "gone.yaml")
         assert error == "cannot read gone.yaml: No such file or directory"
@@ -78,7 +78,7 @@ def test_missing_files(local_cluster: Cluster, files: Path) -> None:
     assert "cannot read gone" in local_cluster.refused("patch", "cm/x", "--patch-file=gone")
 
 
-def test_immutable_fields_and_names_that_are_taken(local_cluster: Cluster) -> None:
+def test_immutable_fields_and_names_that_are_taken(local_cluster: HollowCluster) -> None:
     local_cluster.run("apply", "-f", "-", stdin=objects.SERVICE)
     error = local_cluster.refused(
         "patch", "svc/web", "-p", '{"spec":{"clusterIP":"10.96.200.200"}}'
@@ -88,7 +88,9 @@ def test_immutable_fields_and_names_that_are_taken(local_cluster: Cluster) -> No
     local_cluster.run("delete", "svc/web")
 
 
-def test_a_file_in_another_namespace_than_the_flag(local_cluster: Cluster, files: Path) -> None:
+def test_a_file_in_another_namespace_than_the_flag(
+    local_cluster: HollowCluster, files: Path
+) -> None:
     (files / "n.yaml").write_text(VALID_POD.replace("name: p\n", "name: p\n  namespace: one\n", 1))
     error = local_cluster.refused("apply", "-f", "n.yaml", "-n", "two")
     assert error == 'n.yaml:1: Pod "p" is in namespace "one", which does not match -n "two"'
@@ -133,12 +135,12 @@ def test_a_file_in_another_namespace_than_the_flag(local_cluster: Cluster, files
     ],
 )
 def test_invalid_arguments_and_flags(
-    local_cluster: Cluster, line: str, code: int, wanted: str
+    local_cluster: HollowCluster, line: str, code: int, wanted: str
 ) -> None:
     assert wanted in local_cluster.refused(*line.split(), code=code)
 
 
-def kubeconfig(cluster: Cluster, path: Path, **changes: object) -> str:
+def kubeconfig(cluster: HollowCluster, path: Path, **changes: object) -> str:
     """Write a kubeconfig with a modified cluster entry, and return the flag that selects it."""
     tree = yaml.safe_load(cluster.kubeconfig.read_text())
     entry = tree["clusters"][0]["cluster"]
@@ -147,7 +149,7 @@ def kubeconfig(cluster: Cluster, path: Path, **changes: object) -> str:
     return f"--kubeconfig={path}"
 
 
-def test_unusable_kubeconfigs(local_cluster: Cluster, files: Path) -> None:
+def test_unusable_kubeconfigs(local_cluster: HollowCluster, files: Path) -> None:
     path = files / "config"
     assert "there is no kubeconfig at" in local_cluster.refused("get", "ns", f"--kubeconfig={path}")
     path.write_text("clusters: [")
@@ -159,7 +161,7 @@ def test_unusable_kubeconfigs(local_cluster: Cluster, files: Path) -> None:
     assert "127.0.0.1:1" in local_cluster.refused("get", "ns", foreign)
 
 
-def test_unreachable_control_node(local_cluster: Cluster, files: Path) -> None:
+def test_unreachable_control_node(local_cluster: HollowCluster, files: Path) -> None:
     extension = {"name": "holdfast.dev/grpc", "extension": {"endpoints": ["127.0.0.1:1"]}}
     flag = kubeconfig(local_cluster, files / "config", extensions=[extension])
     wanted = "cannot reach the control node at 127.0.0.1:1: connection refused (is it running?)"
@@ -169,7 +171,9 @@ def test_unreachable_control_node(local_cluster: Cluster, files: Path) -> None:
     assert local_cluster.refused("apply", "-f", "-", flag, stdin=text) == wanted
 
 
-def test_a_certificate_authority_of_another_cluster(local_cluster: Cluster, files: Path) -> None:
+def test_a_certificate_authority_of_another_cluster(
+    local_cluster: HollowCluster, files: Path
+) -> None:
 
     key = keys.new()
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "another cluster")])

@@ -18,9 +18,9 @@ from holdfast.gateway.metrics.access_log import RouteLines, format_line
 from holdfast.gateway.metrics.log_files import AccessLogFiles
 from holdfast.gateway.metrics.log_search import AccessLogSearch
 from holdfast.gateway.metrics.log_store import AccessLogStore
-from tests.async_waiting import until
 from tests.features.gateway.traffic import PlayedGateway, add_gateway_node, traffic_leader
-from tests.gateway.test_request_aggregator import line, owner, parts
+from tests.gateway.request_lines import line, owner, parts
+from tests.support.async_waiting import until
 
 PREFIX = "192.0.2.7 GET shop.example/ 200 3ms 12B service=web pod=a1 trace=ab"
 

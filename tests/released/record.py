@@ -23,7 +23,7 @@ from holdfast.api.client import Client, Write, WriteVerb
 from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.core.v1 import core_pb2 as core
 from tests.integration.versions import builds
-from tests.integration.versions.cluster import Cluster, cluster
+from tests.integration.versions.cluster import MixedVersionCluster, cluster
 from tests.released import samples
 
 OBJECTS = """
@@ -75,7 +75,7 @@ async def write_history(path: Path) -> dict[str, str]:
         return {one.metadata.name: one.data["text"] for one in listed if "text" in one.data}
 
 
-async def kill_during_writes(local_cluster: Cluster, prefix: str) -> dict[str, str]:
+async def kill_during_writes(local_cluster: MixedVersionCluster, prefix: str) -> dict[str, str]:
     """Kill all members while ConfigMaps are being created, and return the acknowledged ones."""
     acknowledged: dict[str, str] = {}
     names, enough = (f"{prefix}-{number}" for number in itertools.count()), asyncio.Event()
@@ -108,7 +108,7 @@ def _is_bulky_or_special(directory: str, names: list[str]) -> list[str]:
     return [name for name in names if "reserve" in name or Path(directory, name).is_socket()]
 
 
-def fill(sample: Path, local_cluster: Cluster, build: builds.Build) -> None:
+def fill(sample: Path, local_cluster: MixedVersionCluster, build: builds.Build) -> None:
     """Run a cluster of this build, and put what it stores into the directory `sample`."""
     holdfast: Callable[..., str] = partial(local_cluster.holdfast, build=build)
     local_cluster.holdfast = holdfast  # type: ignore[method-assign] # Tokens too come from its CLI.

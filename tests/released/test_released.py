@@ -31,16 +31,11 @@ from holdfast.control.store.engine import FatalStoreError
 from holdfast.control.store.raft_engine import RaftEngine, RaftEngineOptions
 from holdfast.control.store.replicated import members, recovery
 from holdfast.control.store.replicated.loader import InitialState
-from tests.control.store.replicated.group import (
-    TUNING,
-    MemoryNetwork,
-    MemoryTransport,
-    leads,
-    within,
-)
+from tests.control.store.replicated.group import TUNING, MemoryNetwork, MemoryTransport, leads
 from tests.features.rotation.clusters import admin, new_config, running
 from tests.released import commits, samples
 from tests.released.samples import FORMATS, MEMBERS
+from tests.support.async_waiting import until
 
 OLD = [commit for commit, number in FORMATS.items() if number < release.OLDEST_FORMAT]
 PASSWORD = Key("secrets", "default", "password")
@@ -99,7 +94,7 @@ async def check_cluster(node: ControlNode, sample: Path, commit: str, moment: st
             assert contains(served.get("spec"), shown.get("spec"))
         secret = codec.to_json(await client.get("secrets", "password", "default"))
         assert base64.b64decode(secret["data"]["value"]) == b"correct horse"
-    await within(lambda: key_number(node.engine.inner.row(PASSWORD).value))
+    await until(lambda: key_number(node.engine.inner.row(PASSWORD).value))
 
 
 def test_every_release_and_format_has_a_sample() -> None:
@@ -167,10 +162,10 @@ async def test_members_of_a_supported_format_form_a_quorum(
     try:
         for engine in engines:
             await engine.start()
-        first: Any = await within(lambda: next(filter(leads, engines), None))
+        first: Any = await until(lambda: next(filter(leads, engines), None))
         assert sorted(one.member.name for one in first.members()) == [*MEMBERS]
         await first.commit(Commit(b"", (StoreWrite(Key("pods", "default", "new"), b"x", ANY),)))
-        await within(lambda: len({engine.revision for engine in engines}) == 1)
+        await until(lambda: len({engine.revision for engine in engines}) == 1)
     finally:
         for engine in engines:
             await engine.stop()

@@ -6,15 +6,10 @@ from typing import Any
 
 from holdfast.api.objects.storage import claims
 from holdfast.control.controllers.persistentvolume import ClaimBinder, VolumeLifecycleController
-from tests.support.objects import pod
+from tests.support.objects import claim, pod
 from tests.support.world import World
 
 CLAIMS, VOLUMES = claims.CLAIMS, claims.VOLUMES
-
-
-def claim(name: str = "data", size: str = "1Gi", **spec: Any) -> dict[str, Any]:
-    wanted = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}}
-    return {"metadata": {"name": name, "namespace": "default"}, "spec": {**wanted, **spec}}
 
 
 def volume(name: str = "disk", size: str = "1Gi", node: str = "", **spec: Any) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""Check module names and docstrings, leftover TODOs, loop headers and the symlinks in holdfast/."""
+"""Check module names and docstrings, TODOs, loop headers, symlinks and imports between tests."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import re
 
 import pytest
 
-from tests.tidy.source import ROOT, Source, everything, product
+from tests.tidy.source import ROOT, Source, everything, imports, product
 
 BANNED_NAMES = {"utils", "util", "helpers", "helper", "common", "misc", "managers"}
 BANNED_WORDS = re.compile(r"\b(TODO|FIXME|XXX|for now|currently)\b")
@@ -61,3 +61,21 @@ def test_links_of_the_package_point_to_its_folders() -> None:
     }
     assert links == {name: f"../{name}" for name in links}
     assert all((ROOT / name / "__init__.py").exists() for name in links)
+
+
+def test_nothing_imports_a_test_file() -> None:
+    sources = everything()
+    test_modules = {
+        ".".join(source.path.with_suffix("").parts)
+        for source in sources
+        if source.path.name.startswith("test_")
+    }
+    offenders = sorted(
+        f"{source.path}: {module}"
+        for source in sources
+        for module in imports(source) & test_modules
+    )
+    assert not offenders, (
+        "move what is shared to a module beside the tests, or to tests/support/:\n"
+        + "\n".join(offenders)
+    )

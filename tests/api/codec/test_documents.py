@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from holdfast.api import codec
 from holdfast.api.codec import documents, yaml_scalars
 from holdfast.api.errors import ApiError, Reason
-from tests.texts import texts
+from tests.support.texts import texts
 
 
 def load_one(text: str | bytes) -> Any:

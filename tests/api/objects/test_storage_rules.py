@@ -15,7 +15,8 @@ from typing import Any
 import pytest
 
 from tests.api.objects.conftest import Validator
-from tests.support.volumes import claim, storage_class, volume
+from tests.support.objects import claim
+from tests.support.volumes import storage_class, volume
 
 CLAIMS, VOLUMES, CLASSES = (
     "persistentvolumeclaims", "persistentvolumes", "storageclasses.storage.k8s.io",

@@ -14,9 +14,7 @@ from holdfast.cli.checks.objects import ObjectsFact
 from holdfast.cli.checks.results import CheckResult, evaluate_checks
 from holdfast.cli.checks.table import check_registry
 from holdfast.cli.features.backups.checks import BackupFact
-from holdfast.cli.features.federation.checks import (
-    PlacementsFact,
-)
+from holdfast.cli.features.federation.checks import PlacementsFact
 from holdfast.cli.features.machines.public_api import PublicApiFact
 from holdfast.cli.features.machines.repair.check import InstallationFact
 from holdfast.cli.features.storagepool.checks import StoragePoolFact
@@ -25,11 +23,11 @@ from holdfast.cli.features.users.checks import UsersFact
 CHECKS = check_registry().checks
 GIB, DAY_S, NOW = 1 << 30, 86400.0, 1_800_000_000.0
 MEMBERS = tuple(
-    facts.MemberFact(f"control-{n}", is_leader=n == 1, version="0.2.0", matched=1.0, ahead_s=0.1)
+    facts.MemberFact(f"control-{n}", is_leader=n == 1, version="0.5.0", matched=1.0, ahead_s=0.1)
     for n in (1, 2, 3)
 )
-NODE = facts.NodeFact("node-1", agent="v0.2.0", runtime="1.6.20~ds1", ahead_s=-1)
-CLUSTER = facts.ClusterFact(MEMBERS, (NODE,), client_version="0.2.0")
+NODE = facts.NodeFact("node-1", agent="v0.5.0", runtime="1.6.20~ds1", ahead_s=-1)
+CLUSTER = facts.ClusterFact(MEMBERS, (NODE,), client_version="0.5.0")
 DISK = facts.DiskFact("/var", 100 * GIB, 50 * GIB)
 RUNTIME = facts.RuntimeFact("/run/c.sock", "1.6.20", networks=("00-holdfast.conflist", "10-x.conf"))
 KEY = facts.FileFact("/d/ca.key", 0o600, 0o600)
@@ -58,7 +56,6 @@ PEER = listed("peernode", "west.n1", spec={"member": "west", "nodeName": "n1"})
 EXPORT = CheckedObject("serviceexport", CustomObject(metadata={"name": "web", "namespace": "shop"}))
 MOVE = listed("volumemove", "b", namespace="a")
 STANDBY = listed("standby", "main")
-
 HEALTHY: dict[Any, Any] = {
     "federation": [EU, US],
     "peer nodes": [PEER],

@@ -21,7 +21,7 @@ from holdfast.api.errors import ApiError
 from holdfast.api.features.upgrades.upgrades import CHUNK_BYTES
 from holdfast.cli.features.upgrades import packages
 from tests.cli.advice import cure
-from tests.cli.harness import Cluster, cluster
+from tests.support.hollow_cluster import HollowCluster, hollow_cluster
 
 RELEASE = f"{release.BASE_VERSION}+next"
 
@@ -44,8 +44,8 @@ def write_package(path: Path, data_format: int = release.KNOWN) -> str:
 
 
 @pytest.fixture(scope="module")
-def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    with cluster(tmp_path_factory.mktemp("upgrade")) as instance:
+def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[HollowCluster]:
+    with hollow_cluster(tmp_path_factory.mktemp("upgrade")) as instance:
         instance.eventually("Control", "get", "machines")
         instance.run("wait", "--for=condition=Ready", "machines", "--all")
         yield instance
@@ -69,7 +69,7 @@ def url(tmp_path: Path) -> Iterator[str]:
 
 
 def test_bad_input_gets_one_sentence_and_changes_nothing(
-    site: Cluster, tmp_path: Path, url: str
+    site: HollowCluster, tmp_path: Path, url: str
 ) -> None:
     def state() -> object:
         return site.run("get", "clusterupgrades", "-o", "name"), set(
@@ -98,7 +98,7 @@ def test_bad_input_gets_one_sentence_and_changes_nothing(
     assert state() == before
 
 
-async def test_only_administrators_upload_a_package(site: Cluster, tmp_path: Path) -> None:
+async def test_only_administrators_upload_a_package(site: HollowCluster, tmp_path: Path) -> None:
     path, copy = tmp_path / "good.deb", tmp_path / "copy.deb"
     package = packages.obtain(str(path), [write_package(path)], copy)
     endpoint = kubeconfig.load((site.kubeconfig,), None)
@@ -113,7 +113,7 @@ async def test_only_administrators_upload_a_package(site: Cluster, tmp_path: Pat
     assert copy.read_bytes() == path.read_bytes()
 
 
-def test_a_failed_upgrade_is_explained_and_can_be_given_up(site: Cluster) -> None:
+def test_a_failed_upgrade_is_explained_and_can_be_given_up(site: HollowCluster) -> None:
     async def cluster_id() -> str:
         async with Client.connect(kubeconfig.load((site.kubeconfig,), None)) as client:
             return (await client.status()).cluster_id

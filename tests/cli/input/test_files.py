@@ -18,13 +18,13 @@ import pytest
 
 from holdfast.api import downloads
 from tests.cli import objects
-from tests.cli.harness import Cluster
+from tests.support.hollow_cluster import HollowCluster
 
 MIB = 1 << 20
 UNSUPPORTED = "apiVersion: v1\nkind: ComponentStatus\nmetadata: {name: s}\n"
 
 
-def test_typed_lists(local_cluster: Cluster) -> None:
+def test_typed_lists(local_cluster: HollowCluster) -> None:
     items = [{"metadata": {"name": f"typed-{n}"}, "data": {"n": str(n)}} for n in range(2)]
     text = json.dumps({"apiVersion": "v1", "kind": "ConfigMapList", "items": items})
     out = local_cluster.run("apply", "-f", "-", stdin=text)
@@ -32,7 +32,7 @@ def test_typed_lists(local_cluster: Cluster) -> None:
     local_cluster.run("delete", "-f", "-", stdin=text)
 
 
-def test_size_limit_applies_to_each_list_item(local_cluster: Cluster, files: Path) -> None:
+def test_size_limit_applies_to_each_list_item(local_cluster: HollowCluster, files: Path) -> None:
     def config_map(name: str, size: int) -> dict[str, object]:
         head = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}}
         return {**head, "data": {"text": "x" * size}}
@@ -49,7 +49,7 @@ def test_size_limit_applies_to_each_list_item(local_cluster: Cluster, files: Pat
     assert 'ConfigMap "one" is too large' in error and "at most 1,572,864 (1.5 MiB)" in error
 
 
-def test_apply_says_what_to_do_with_large_objects(local_cluster: Cluster) -> None:
+def test_apply_says_what_to_do_with_large_objects(local_cluster: HollowCluster) -> None:
     text = objects.config("wide", "x" * 300_000)
     error = local_cluster.refused("apply", "-f", "-", stdin=text)
     assert "too large for apply" in error and "holdfast create -f FILE" in error
@@ -60,7 +60,7 @@ def test_apply_says_what_to_do_with_large_objects(local_cluster: Cluster) -> Non
 
 
 def test_unsupported_kind_does_not_stop_the_other_objects(
-    local_cluster: Cluster, files: Path
+    local_cluster: HollowCluster, files: Path
 ) -> None:
     foreign = "apiVersion: example.com/v1\nkind: Widget\nmetadata: {name: w}\n"
     (files / "m.yaml").write_text("---\n".join([UNSUPPORTED, objects.config("mixed"), foreign]))
@@ -75,7 +75,7 @@ def test_unsupported_kind_does_not_stop_the_other_objects(
         assert 'm.yaml:12: no kind "Widget"' in result.err
 
 
-def test_delete_reads_names_only(local_cluster: Cluster) -> None:
+def test_delete_reads_names_only(local_cluster: HollowCluster) -> None:
     local_cluster.run("create", "-f", "-", stdin=objects.config("odd"))
     misspelled = objects.config("odd").replace("\ndata:", "\ndta:")
     assert local_cluster.run("delete", "-f", "-", stdin=misspelled) == "configmap/odd deleted\n"
@@ -123,7 +123,7 @@ def site() -> Iterator[str]:
 
 
 def test_manifests_from_urls(
-    local_cluster: Cluster, site: str, monkeypatch: pytest.MonkeyPatch
+    local_cluster: HollowCluster, site: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(downloads, "PAUSE_S", 0.0)
     for path in ("/config", "/moved", "/busy", "/café menu"):
@@ -136,7 +136,7 @@ def test_manifests_from_urls(
 
 
 def test_a_kustomization(
-    local_cluster: Cluster, files: Path, monkeypatch: pytest.MonkeyPatch
+    local_cluster: HollowCluster, files: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A script on PATH stands in for kustomize and checks its arguments."""
     tool = files / "bin" / "kustomize"
@@ -155,7 +155,7 @@ def test_a_kustomization(
     assert "kustomize or kubectl" in local_cluster.refused("apply", "-k", ".")
 
 
-def test_unexpanded_glob_patterns(local_cluster: Cluster, files: Path) -> None:
+def test_unexpanded_glob_patterns(local_cluster: HollowCluster, files: Path) -> None:
     (files / "one.yaml").write_text(objects.config("p1"))
     (files / "two.yml").write_text("broken: [")
     assert local_cluster.run("apply", "-f", "*.yaml") == "configmap/p1 created\n"
@@ -164,7 +164,7 @@ def test_unexpanded_glob_patterns(local_cluster: Cluster, files: Path) -> None:
 
 
 def test_environment_files_as_windows_saves_them(
-    local_cluster: Cluster, files: Path, monkeypatch: pytest.MonkeyPatch
+    local_cluster: HollowCluster, files: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("FROM_HERE", "known")
     for number, encoding in enumerate(("utf-8-sig", "utf-16")):
@@ -187,7 +187,7 @@ def test_environment_files_as_windows_saves_them(
     ],
 )
 def test_keys_that_kubectl_refuses(
-    local_cluster: Cluster, files: Path, flags: list[str], expected_error: str
+    local_cluster: HollowCluster, files: Path, flags: list[str], expected_error: str
 ) -> None:
     (files / "twice").write_text("HOST=production\n# or\n  HOST=test\n")
     (files / "shell").write_text("export HOST=production\n")
@@ -196,7 +196,7 @@ def test_keys_that_kubectl_refuses(
 
 
 def test_a_value_from_the_environment_keeps_its_bytes(
-    local_cluster: Cluster, files: Path, monkeypatch: pytest.MonkeyPatch
+    local_cluster: HollowCluster, files: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("A", "\udce9")  # é in Latin-1
     (files / "env").write_text("A\n")
@@ -204,6 +204,6 @@ def test_a_value_from_the_environment_keeps_its_bytes(
     assert local_cluster.run("get", "secret", "latin", "-o", "jsonpath={.data.A}") == "6Q=="
 
 
-def test_reading_stops_after_a_thousand_errors(local_cluster: Cluster) -> None:
+def test_reading_stops_after_a_thousand_errors(local_cluster: HollowCluster) -> None:
     error = local_cluster.refused("apply", "-f", "-", stdin="a: b\n---\n" * 5000)
     assert error.startswith("at least 1000 objects cannot be read")

@@ -16,16 +16,16 @@ from holdfast.api.objects.rbac_subjects import CLUSTER_BINDINGS, CLUSTER_ROLES
 from holdfast.api.rbac.v1 import rbac_pb2 as rbac
 from holdfast.control.access.impersonation import HEADERS_MAX, impersonate
 from tests.control.access.server import AccessServer, Clock, access_server, channel
-from tests.control.access.world import World
+from tests.support.fake_cache import FakeCache
 
 ADMIN = Identity("admin", ("system:masters",))
 JANE = Identity("jane")
 
 
 @pytest.fixture
-def world() -> World:
+def world() -> FakeCache:
     """Return a fake cache in which Jane may impersonate only the user joe and the scope "view"."""
-    world = World()
+    world = FakeCache()
     role, binding = rbac.ClusterRole(), rbac.ClusterRoleBinding()
     role.metadata.name = binding.metadata.name = "acts"
     role.rules.add(
@@ -42,7 +42,7 @@ def world() -> World:
     return world
 
 
-def _impersonate(world: World, caller: Identity, **impersonation: str) -> Identity:
+def _impersonate(world: FakeCache, caller: Identity, **impersonation: str) -> Identity:
     """Return the resulting identity. Each keyword argument becomes an Impersonate-* header."""
     headers = [
         (f"impersonate-{name.replace('_', '-')}", value) for name, value in impersonation.items()
@@ -50,7 +50,7 @@ def _impersonate(world: World, caller: Identity, **impersonation: str) -> Identi
     return impersonate(caller, headers, world)
 
 
-def test_impersonated_user_has_the_requested_groups(world: World) -> None:
+def test_impersonated_user_has_the_requested_groups(world: FakeCache) -> None:
     assert _impersonate(world, ADMIN, user="joe").groups == ("system:authenticated",)
     assert _impersonate(world, ADMIN, user="joe", group="devs").groups == (
         "devs",
@@ -61,7 +61,7 @@ def test_impersonated_user_has_the_requested_groups(world: World) -> None:
     assert _impersonate(world, ADMIN, user="system:anonymous").groups == ("system:unauthenticated",)
 
 
-def test_each_impersonated_attribute_needs_permission(world: World) -> None:
+def test_each_impersonated_attribute_needs_permission(world: FakeCache) -> None:
     joe = _impersonate(world, JANE, user="joe", extra_scopes="view")
     assert joe.extra == (("scopes", ("view",)),)
     for headers in (
@@ -76,7 +76,7 @@ def test_each_impersonated_attribute_needs_permission(world: World) -> None:
         assert refused.value.reason is Reason.FORBIDDEN
 
 
-def test_missing_user_or_too_many_headers_is_rejected(world: World) -> None:
+def test_missing_user_or_too_many_headers_is_rejected(world: FakeCache) -> None:
     with pytest.raises(ApiError, match="must name a user"):
         _impersonate(world, ADMIN, group="devs")
     with pytest.raises(ApiError, match="at most"):

@@ -22,8 +22,8 @@ from holdfast.control.cluster import format_upgrade
 from holdfast.control.cluster.format_upgrade import FormatUpgrader
 from holdfast.control.migrations.objects import ObjectMigration, ObjectMigrator
 from holdfast.control.store import formats
-from tests.control.registry.world import World, world
-from tests.control.store.replicated.group import within
+from tests.support.async_waiting import until
+from tests.support.registry import RegistryLab, registry_lab
 
 NEXT = Release("next", release.KNOWN + 1)
 LAST = Release("last", release.KNOWN + 2)
@@ -31,25 +31,27 @@ THIS = build_info.current()
 
 
 @pytest.fixture
-async def env(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[World]:
+async def env(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[RegistryLab]:
     """Yield a cluster that writes the newest real format, but supports two made-up ones."""
     monkeypatch.setattr(format_upgrade, "SETTLED_S", 0.05)
     monkeypatch.setattr(format_upgrade, "POLL_S", 0.005)
-    async with world(tmp_path / "data") as cluster:
+    async with registry_lab(tmp_path / "data") as cluster:
         monkeypatch.setattr(release, "KNOWN", LAST.format)
         yield cluster
 
 
-def current_format(env: World) -> int:
+def current_format(env: RegistryLab) -> int:
     """Return the number of the data format that the cluster writes."""
     return formats.current(env.engine.row)
 
 
-def migrator(env: World, migrations: dict[int, ObjectMigration] | None = None) -> ObjectMigrator:
+def migrator(
+    env: RegistryLab, migrations: dict[int, ObjectMigration] | None = None
+) -> ObjectMigrator:
     return ObjectMigrator(env.engine, env.registry, migrations or {})
 
 
-async def test_format_rises_to_the_lowest_supported_one_after_a_delay(env: World) -> None:
+async def test_format_rises_to_the_lowest_supported_one_after_a_delay(env: RegistryLab) -> None:
     members = [LAST, THIS, NEXT]
     leading = asyncio.create_task(FormatUpgrader(migrator(env), lambda: members).run(0))
     await asyncio.sleep(0.1)
@@ -57,9 +59,9 @@ async def test_format_rises_to_the_lowest_supported_one_after_a_delay(env: World
     members[1] = LAST
     await asyncio.sleep(0.02)
     assert current_format(env) == THIS.format, "the upgrade waits, as a node may be rolled back"
-    await within(lambda: current_format(env) == NEXT.format)
+    await until(lambda: current_format(env) == NEXT.format)
     members[2] = LAST
-    await within(lambda: current_format(env) == LAST.format)
+    await until(lambda: current_format(env) == LAST.format)
     members[2] = THIS
     await asyncio.sleep(0.1)
     assert current_format(env) == LAST.format, "the format must never be lowered"
@@ -67,11 +69,11 @@ async def test_format_rises_to_the_lowest_supported_one_after_a_delay(env: World
     await asyncio.gather(leading, return_exceptions=True)
 
 
-async def test_a_held_format_rises_only_on_request(env: World) -> None:
+async def test_a_held_format_rises_only_on_request(env: RegistryLab) -> None:
     polls = []
     upgrader = FormatUpgrader(migrator(env), lambda: [NEXT], holds=[lambda: not polls.append(1)])
     leading = asyncio.create_task(upgrader.run(0))
-    await within(lambda: len(polls) > 2 * format_upgrade.SETTLED_S / format_upgrade.POLL_S)
+    await until(lambda: len(polls) > 2 * format_upgrade.SETTLED_S / format_upgrade.POLL_S)
     assert current_format(env) == THIS.format
     await upgrader.raise_now()
     assert current_format(env) == NEXT.format
@@ -80,7 +82,7 @@ async def test_a_held_format_rises_only_on_request(env: World) -> None:
 
 
 async def test_the_next_leader_repeats_a_failed_migration_and_then_runs_the_later_ones(
-    env: World,
+    env: RegistryLab,
 ) -> None:
     calls: list[int] = []
 
@@ -98,7 +100,7 @@ async def test_the_next_leader_repeats_a_failed_migration_and_then_runs_the_late
 
     successor = FormatUpgrader(migrator(env, migrations), lambda: [LAST])
     leading = asyncio.create_task(successor.run(0))
-    await within(lambda: formats.is_migrated(env.cache, LAST.format))
+    await until(lambda: formats.is_migrated(env.cache, LAST.format))
     await successor.raise_now()
     assert calls == [NEXT.format] * 3 + [LAST.format]
     leading.cancel()
@@ -106,5 +108,5 @@ async def test_the_next_leader_repeats_a_failed_migration_and_then_runs_the_late
 
 
 async def test_new_cluster_starts_with_the_newest_format(tmp_path: Path) -> None:
-    async with world(tmp_path / "data") as cluster:
+    async with registry_lab(tmp_path / "data") as cluster:
         assert current_format(cluster) == release.KNOWN

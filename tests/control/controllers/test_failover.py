@@ -26,9 +26,9 @@ from tests.control.controllers.csi.storage_world import sync_node_finalizers
 from tests.support.diagnosis import why
 from tests.support.fake_csi_driver import UNAVAILABLE, FakeCsiDriver, register
 from tests.support.node_failures import lose_node, recover_node, taint
-from tests.support.objects import pod, replica_set
+from tests.support.objects import claim, pod, replica_set
 from tests.support.plans import plan
-from tests.support.volumes import claim, mounting, storage_class, volume
+from tests.support.volumes import mounting, storage_class, volume
 from tests.support.world import World
 
 FOREVER = {"key": taints.UNREACHABLE, "operator": "Exists", "effect": "NoExecute"}

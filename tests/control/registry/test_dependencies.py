@@ -2,22 +2,15 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import pytest
 
-from holdfast.api import codec, kinds
 from holdfast.api.errors import ApiError
 from holdfast.api.objects import dependencies
 from holdfast.api.objects.dependencies import DEPENDS_ON, DEPLOYMENTS, STATUS
-from holdfast.control.registry import Intent, IntentVerb, WriteResult
-from tests.control.controllers.world import ADMIN
+from holdfast.control.registry import WriteResult
 from tests.features.dependencies.manifests import running_world, service, workload
-
-
-def creation(resource: str, tree: dict[str, Any]) -> Intent:
-    message, _ = codec.from_json(kinds.by_resource(resource).message, tree)
-    return Intent(IntentVerb.CREATE, resource, "", "", message)
+from tests.support.registry import creation
+from tests.support.world import ADMIN
 
 
 def test_short_names_plurals_and_conditions() -> None:

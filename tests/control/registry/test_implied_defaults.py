@@ -13,11 +13,11 @@ from typing import Any
 
 import pytest
 
-from holdfast.api import codec
 from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.errors import ApiError
 from holdfast.api.objects.labels import LAST_APPLIED
-from tests.control.registry.world import World
+from tests.support.objects import decoded, named, workload_spec
+from tests.support.registry import RegistryLab
 
 Tree = dict[str, Any]
 
@@ -32,20 +32,12 @@ def manifest(limit: str, *, host: bool, request: str = "") -> Tree:
         "resources": resources,
     }
     spec = {"containers": [container], **({"hostNetwork": True} if host else {})}
-    labels = {"app": "web"}
-    return {
-        "metadata": {"name": "web", "namespace": "default"},
-        "spec": {
-            "selector": {"matchLabels": labels},
-            "template": {"metadata": {"labels": labels}, "spec": spec},
-        },
-    }
+    return named("web", **workload_spec("web", spec))
 
 
 def as_applied(tree: Tree) -> apps.Deployment:
     """Return what a client-side apply of the manifest sends if nobody else changed the object."""
-    message, causes = codec.from_json(apps.Deployment, tree)
-    assert not causes
+    message = decoded(apps.Deployment, tree)
     message.metadata.annotations[LAST_APPLIED] = json.dumps(tree)
     return message
 
@@ -64,7 +56,7 @@ def _add_implied_defaults(message: apps.Deployment) -> None:
     container.ports[0].hostPort = 80
 
 
-async def test_lowering_the_limit_removes_the_implied_request(env: World) -> None:
+async def test_lowering_the_limit_removes_the_implied_request(env: RegistryLab) -> None:
     await env.create("deployments.apps", stored_by_old_release(manifest("1", host=True)))
     sent = as_applied(manifest("500m", host=False))
     _add_implied_defaults(sent)  # A patch keeps the fields that the manifest omits.
@@ -74,7 +66,7 @@ async def test_lowering_the_limit_removes_the_implied_request(env: World) -> Non
     assert not container.ports[0].HasField("hostPort")
 
 
-async def test_the_template_stays_until_the_file_changes_it(env: World) -> None:
+async def test_the_template_stays_until_the_file_changes_it(env: RegistryLab) -> None:
     before = (
         await env.create("deployments.apps", stored_by_old_release(manifest("1", host=True)))
     ).message
@@ -84,7 +76,7 @@ async def test_the_template_stays_until_the_file_changes_it(env: World) -> None:
     assert after.spec == before.spec
 
 
-async def test_a_request_in_the_file_is_kept(env: World) -> None:
+async def test_a_request_in_the_file_is_kept(env: RegistryLab) -> None:
     tree = manifest("1", host=True, request="1")
     await env.create("deployments.apps", stored_by_old_release(tree))
     sent = as_applied(manifest("500m", host=True, request="1"))
@@ -93,7 +85,7 @@ async def test_a_request_in_the_file_is_kept(env: World) -> None:
         await env.update("deployments.apps", sent)
 
 
-async def test_direct_edit_keeps_the_implied_request(env: World) -> None:
+async def test_direct_edit_keeps_the_implied_request(env: RegistryLab) -> None:
     await env.create("deployments.apps", stored_by_old_release(manifest("1", host=True)))
     sent = env.copy("deployments.apps", "web")
     sent.spec.template.spec.containers[0].resources.limits["cpu"].string = "2"

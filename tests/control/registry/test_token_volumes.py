@@ -12,15 +12,15 @@ import pytest
 from holdfast.api.identity import for_controller
 from holdfast.api.objects.pods import features
 from holdfast.api.objects.storage import tokens
-from tests.control.registry.test_webhooks import MAPS, attempt, configure
-from tests.control.registry.webhooks import patched, serving
-from tests.control.registry.world import World, node, pod
+from tests.control.registry.webhook_configurations import MAPS, attempt, configure
+from tests.support.registry import RegistryLab, node, pod
+from tests.support.webhook_servers import patched, serving
 
 REPLICASET_CONTROLLER = for_controller("replicaset-controller")
 """The identity of the ReplicaSet controller."""
 
 
-async def _join(cluster: World, name: str, *declared: str) -> None:
+async def _join(cluster: RegistryLab, name: str, *declared: str) -> None:
     """Create a node whose agent declares the features in `declared`."""
     message = node(name)
     await cluster.create("nodes", message)
@@ -29,7 +29,7 @@ async def _join(cluster: World, name: str, *declared: str) -> None:
 
 
 @pytest.fixture
-async def upgraded_cluster(env: World) -> World:
+async def upgraded_cluster(env: RegistryLab) -> RegistryLab:
     """Return the test cluster with one node, which declares all features of this Holdfast."""
     await _join(env, "new", *features.DECLARED)
     return env
@@ -41,7 +41,7 @@ def _mount_names(spec: Any) -> list[list[str]]:
 
 
 async def test_client_pod_gets_the_volume_and_its_manifest_can_be_reapplied(
-    upgraded_cluster: World,
+    upgraded_cluster: RegistryLab,
 ) -> None:
     sent = pod("web")
     sent.spec.initContainers.add(name="first", image="busybox:1")
@@ -57,7 +57,7 @@ async def test_client_pod_gets_the_volume_and_its_manifest_can_be_reapplied(
 
 
 async def test_opted_out_conflicting_and_controller_pods_get_no_volume(
-    upgraded_cluster: World,
+    upgraded_cluster: RegistryLab,
 ) -> None:
     opted_out, conflicting = pod("declines"), pod("namesake")
     opted_out.spec.automountServiceAccountToken = False
@@ -70,7 +70,7 @@ async def test_opted_out_conflicting_and_controller_pods_get_no_volume(
         assert _mount_names(result.entry.message.spec) == [[]]
 
 
-async def test_no_pod_gets_the_volume_while_an_agent_might_not_support_it(env: World) -> None:
+async def test_no_pod_gets_the_volume_while_an_agent_might_not_support_it(env: RegistryLab) -> None:
     async def new_pod_gets_volume() -> bool:
         return bool((await env.create("pods", pod(generate="p-"))).message.spec.volumes)
 
@@ -85,7 +85,7 @@ async def test_no_pod_gets_the_volume_while_an_agent_might_not_support_it(env: W
 
 
 async def test_webhook_sees_the_volume_in_a_controller_pod_and_adds_containers(
-    upgraded_cluster: World,
+    upgraded_cluster: RegistryLab,
 ) -> None:
     def inject(request: Any) -> Any:
         mounts = request["object"]["spec"]["containers"][0]["volumeMounts"]

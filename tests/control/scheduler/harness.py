@@ -38,19 +38,6 @@ async def run_scheduler(
         world.cache.verify()
 
 
-async def until(world: World, predicate: Callable[[], Any]) -> None:
-    """Wait until `predicate` returns true, and fail after 200 polls.
-
-    Each poll advances the test clock by 10 ms.
-    """
-    for _ in range(200):
-        if predicate():
-            return
-        world.now += 0.01
-        await asyncio.sleep(0.001)
-    raise AssertionError("the condition was still false after 200 polls")
-
-
 async def create_node(world: World, name: str, cpu: str = "2") -> None:
     """Create a node with `cpu` CPUs, 4Gi of memory and room for 10 pods."""
     await world.create("nodes", {"metadata": {"name": name}})

@@ -15,13 +15,8 @@ from holdfast.api.objects import readiness
 from holdfast.control.scheduler.gang_placement import GangPlacer
 from holdfast.control.scheduler.gangs import Gangs
 from tests.control.scheduler import clusters
-from tests.control.scheduler.harness import (
-    create_node,
-    node_of,
-    pod_requesting,
-    run_scheduler,
-    until,
-)
+from tests.control.scheduler.harness import create_node, node_of, pod_requesting, run_scheduler
+from tests.support.async_waiting import advance_until
 from tests.support.world import World
 
 GROUPS = "podgroups.scheduling.k8s.io"
@@ -63,19 +58,21 @@ async def test_gang_is_scheduled_completely_or_not_at_all() -> None:
         tree = pod_requesting(name, "1", schedulingGroup={"podGroupName": "mpi"})
         await world.create("pods", tree)
     async with run_scheduler(world) as (loop, _):
-        await until(world, lambda: group_status(world) == "False")
+        await advance_until(world, lambda: group_status(world) == "False")
         assert scheduling_message(world, "a").startswith(
             "3 of the 4 pods that must be scheduled together fit; 0/1 nodes"
         )
         await world.create("pods", pod_requesting("alone", "3"))
-        await until(world, lambda: node_of(world, "alone") == "n1")  # The gang reserves nothing.
+        await advance_until(
+            world, lambda: node_of(world, "alone") == "n1"
+        )  # The gang reserves nothing.
         await create_node(world, "n2", "4")
-        await until(world, lambda: all(node_of(world, name) == "n2" for name in "abcd"))
-        await until(world, lambda: group_status(world) == "True")
+        await advance_until(world, lambda: all(node_of(world, name) == "n2" for name in "abcd"))
+        await advance_until(world, lambda: group_status(world) == "True")
         await create_node(world, "n3", "1")
         await create_member(world, "late")
-        await until(world, lambda: node_of(world, "late") == "n3")
-        await until(world, lambda: loop.waiting == 0)
+        await advance_until(world, lambda: node_of(world, "late") == "n3")
+        await advance_until(world, lambda: loop.waiting == 0)
 
 
 async def skip_gang_wait(world: World) -> None:
@@ -91,17 +88,17 @@ async def test_a_gang_waits_for_its_group_and_for_its_pods() -> None:
     await create_member(world, "a")
     async with run_scheduler(world):
         await skip_gang_wait(world)
-        await until(
+        await advance_until(
             world, lambda: scheduling_message(world, "a") == 'its PodGroup "mpi" does not exist'
         )
         await create_group(world, 2)
         await skip_gang_wait(world)
-        await until(
+        await advance_until(
             world,
             lambda: scheduling_message(world, "a").endswith('the PodGroup "mpi" needs 2 pods'),
         )
         await create_member(world, "b")
-        await until(world, lambda: node_of(world, "a") and node_of(world, "b"))
+        await advance_until(world, lambda: node_of(world, "a") and node_of(world, "b"))
 
 
 async def test_pods_of_a_basic_group_are_scheduled_individually() -> None:
@@ -111,7 +108,7 @@ async def test_pods_of_a_basic_group_are_scheduled_individually() -> None:
     await create_member(world, "a")
     await create_member(world, "b")
     async with run_scheduler(world):
-        await until(world, lambda: node_of(world, "a") or node_of(world, "b"))
+        await advance_until(world, lambda: node_of(world, "a") or node_of(world, "b"))
 
 
 async def test_large_gang_that_does_not_fit_releases_all_its_reservations() -> None:
@@ -122,13 +119,13 @@ async def test_large_gang_that_does_not_fit_releases_all_its_reservations() -> N
     for number in range(250):
         await create_member(world, f"p{number}", "41m")
     async with run_scheduler(world) as (loop, _):
-        await until(world, lambda: group_status(world) == "False")
+        await advance_until(world, lambda: group_status(world) == "False")
         assert not loop.table.on("n1")
         await world.delete("pods", "p0")
         await create_member(world, "small", "1m")
         await create_node(world, "n2", "300m")
-        await until(world, lambda: group_status(world) == "True")
-        await until(world, lambda: loop.waiting == 0)
+        await advance_until(world, lambda: group_status(world) == "True")
+        await advance_until(world, lambda: loop.waiting == 0)
 
 
 def room_for(pods: int) -> Any:

@@ -19,13 +19,8 @@ from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.scheduler.loop import CONGESTED_EVERY_S
 from holdfast.control.scheduler.ranking import SHARING_NODES_MIN
 from holdfast.control.store.commands import Commit, CommitResult
-from tests.control.scheduler.harness import (
-    create_node,
-    node_of,
-    pod_requesting,
-    run_scheduler,
-    until,
-)
+from tests.control.scheduler.harness import create_node, node_of, pod_requesting, run_scheduler
+from tests.support.async_waiting import advance_until
 from tests.support.objects import owned_by, replica_set
 from tests.support.world import World
 
@@ -35,10 +30,10 @@ async def test_binds_existing_and_new_pods() -> None:
     await create_node(world, "n1")
     await world.create("pods", pod_requesting("a", "1"))
     async with run_scheduler(world) as (loop, recorder):
-        await until(world, lambda: node_of(world, "a") == "n1")
+        await advance_until(world, lambda: node_of(world, "a") == "n1")
         await world.create("pods", pod_requesting("b", "1"))
-        await until(world, lambda: node_of(world, "b") == "n1")
-        await until(world, lambda: loop.waiting == 0)
+        await advance_until(world, lambda: node_of(world, "b") == "n1")
+        await advance_until(world, lambda: loop.waiting == 0)
         await recorder.flush()
     (first, _) = world.all("events")
     assert (first.reason, first.message) == (
@@ -76,7 +71,7 @@ async def test_unschedulable_pod_is_reported_once_and_retried_on_a_change() -> N
         return readiness.condition(world.get("pods", "big").status.conditions, "PodScheduled")
 
     async with run_scheduler(world) as (_, recorder):
-        await until(world, condition)
+        await advance_until(world, condition)
         assert (condition().reason, condition().observedGeneration) == ("Unschedulable", 1)
         assert condition().message == "0/1 nodes are available: 1 Insufficient cpu."
         await recorder.flush()
@@ -86,7 +81,7 @@ async def test_unschedulable_pod_is_reported_once_and_retried_on_a_change() -> N
             await asyncio.sleep(0.001)
         assert world.cache.revision == revision, "nothing is written while nothing changes"
         await create_node(world, "n2", "4")
-        await until(world, lambda: node_of(world, "big") == "n2")
+        await advance_until(world, lambda: node_of(world, "big") == "n2")
 
 
 async def test_capacity_freed_by_a_deleted_pod_is_used() -> None:
@@ -94,11 +89,11 @@ async def test_capacity_freed_by_a_deleted_pod_is_used() -> None:
     await create_node(world, "n1")
     async with run_scheduler(world) as (_, _):
         await world.create("pods", pod_requesting("a", "2"))
-        await until(world, lambda: node_of(world, "a") == "n1")
+        await advance_until(world, lambda: node_of(world, "a") == "n1")
         await world.create("pods", pod_requesting("b", "2"))
-        await until(world, lambda: world.get("pods", "b").status.conditions)
+        await advance_until(world, lambda: world.get("pods", "b").status.conditions)
         await world.delete("pods", "a", grace_period_s=0)
-        await until(world, lambda: node_of(world, "b") == "n1")
+        await advance_until(world, lambda: node_of(world, "b") == "n1")
 
 
 async def test_counts_already_bound_pods_and_drops_deleted_pending_pods() -> None:
@@ -107,10 +102,10 @@ async def test_counts_already_bound_pods_and_drops_deleted_pending_pods() -> Non
     await world.create("pods", pod_requesting("there", "2", nodeName="n1"))
     await world.create("pods", pod_requesting("late", "1"))
     async with run_scheduler(world) as (loop, _):
-        await until(world, lambda: world.get("pods", "late").status.conditions)
+        await advance_until(world, lambda: world.get("pods", "late").status.conditions)
         assert not node_of(world, "late")
         await world.delete("pods", "late")
-        await until(world, lambda: loop.waiting == 0)
+        await advance_until(world, lambda: loop.waiting == 0)
 
 
 async def test_pod_waits_for_the_target_of_its_affinity() -> None:
@@ -129,16 +124,16 @@ async def test_pod_waits_for_the_target_of_its_affinity() -> None:
     affinity = {"podAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}
     async with run_scheduler(world) as (_, _):
         await world.create("pods", pod_requesting("client", "1", affinity=affinity))
-        await until(world, lambda: world.get("pods", "client").status.conditions)
+        await advance_until(world, lambda: world.get("pods", "client").status.conditions)
         (condition,) = world.get("pods", "client").status.conditions
         assert "2 node(s) didn't match pod affinity rules" in condition.message
         db = pod_requesting("db", "1")
         db["metadata"]["labels"] = {"app": "db"}
         await world.create("pods", db)
-        await until(world, lambda: node_of(world, "db"))
+        await advance_until(world, lambda: node_of(world, "db"))
         assert not node_of(world, "client")
         await world.change("namespaces", "default", lambda n: n.metadata.labels.update(team="a"))
-        await until(world, lambda: node_of(world, "client") == node_of(world, "db"))
+        await advance_until(world, lambda: node_of(world, "client") == node_of(world, "db"))
 
 
 async def test_a_pod_waits_for_its_gates() -> None:
@@ -148,15 +143,15 @@ async def test_a_pod_waits_for_its_gates() -> None:
     async with run_scheduler(world) as (loop, _):
         await world.create("pods", pod_requesting("held", "1", schedulingGates=gates))
         await world.create("pods", pod_requesting("free", "1"))
-        await until(world, lambda: node_of(world, "free"))
+        await advance_until(world, lambda: node_of(world, "free"))
         await world.change("pods", "held", lambda pod: pod.spec.schedulingGates.pop())
         await world.create("pods", pod_requesting("next", "1"))
-        await until(world, lambda: node_of(world, "next"))
+        await advance_until(world, lambda: node_of(world, "next"))
         assert not node_of(world, "held")
         assert loop.waiting == 0
         await world.delete("pods", "free", grace_period_s=0)
         await world.change("pods", "held", lambda pod: pod.spec.schedulingGates.pop())
-        await until(world, lambda: node_of(world, "held") == "n1")
+        await advance_until(world, lambda: node_of(world, "held") == "n1")
 
 
 async def test_rejected_binding_releases_the_reserved_resources() -> None:
@@ -175,9 +170,9 @@ async def test_rejected_binding_releases_the_reserved_resources() -> None:
 
     world.registry.commit = delete_pod_before_binding  # type: ignore[method-assign]
     async with run_scheduler(world) as (loop, _):
-        await until(world, lambda: deletions)
-        await until(world, lambda: loop.counters.rejected)
-        await until(world, lambda: node_of(world, "b") == "n1")
+        await advance_until(world, lambda: deletions)
+        await advance_until(world, lambda: loop.counters.rejected)
+        await advance_until(world, lambda: node_of(world, "b") == "n1")
 
 
 async def test_a_thousand_pods() -> None:
@@ -192,7 +187,7 @@ async def test_a_thousand_pods() -> None:
                     for n in range(start, start + 100)
                 )
             )
-        await until(world, lambda: loop.counters.bound == 1000)
+        await advance_until(world, lambda: loop.counters.bound == 1000)
     assert all(stored_pod.spec.nodeName for stored_pod in world.all("pods"))
 
 
@@ -233,7 +228,7 @@ async def test_makes_progress_when_its_commits_complete_together(
         await world.create("pods", pod_requesting(f"p{number}", "1m"))
     world.engine.commit = GroupCommitStore(world.engine).commit
     async with run_scheduler(world) as (loop, _):
-        await until(world, lambda: loop.counters.bound == 300)
+        await advance_until(world, lambda: loop.counters.bound == 300)
 
 
 @pytest.mark.parametrize(("has_quota", "nodes_used"), [(False, 5), (True, 20)])
@@ -253,5 +248,5 @@ async def test_a_node_gets_its_replicas_together_unless_a_quota_may_stop_the_res
         quota = {"metadata": {"name": "q", "namespace": "default"}, "spec": {"hard": {"pods": 20}}}
         await world.create("resourcequotas", quota)
     async with run_scheduler(world):
-        await until(world, lambda: all(pod.spec.nodeName for pod in world.all("pods")))
+        await advance_until(world, lambda: all(pod.spec.nodeName for pod in world.all("pods")))
     assert len({pod.spec.nodeName for pod in world.all("pods")}) == nodes_used

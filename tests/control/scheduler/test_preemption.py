@@ -15,8 +15,8 @@ from tests.control.scheduler.harness import (
     pod_requesting,
     run_scheduler,
     terminating_pods,
-    until,
 )
+from tests.support.async_waiting import advance_until
 from tests.support.objects import owned_by, replica_set
 from tests.support.world import World
 
@@ -67,7 +67,7 @@ async def test_lower_priority_pod_is_preempted_for_an_unschedulable_pod() -> Non
         await run_pod(world, name, node, priority=priority)
     await world.create("pods", pod_requesting("urgent", "1", priorityClassName="high"))
     async with run_scheduler(world) as (loop, recorder):
-        await until(world, lambda: terminating_pods(world))
+        await advance_until(world, lambda: terminating_pods(world))
         assert terminating_pods(world) == ["d"], "the victim is the newest lowest-priority pod"
         disruption = conditions.condition(
             world.get("pods", "d").status.conditions, "DisruptionTarget"
@@ -77,9 +77,9 @@ async def test_lower_priority_pod_is_preempted_for_an_unschedulable_pod() -> Non
         assert status.nominatedNodeName == "n2"
         assert "leaving n2 for it" in readiness.condition(status.conditions, "PodScheduled").message
         await world.create("pods", pod_requesting("sly", "500m", priorityClassName="low"))
-        await until(world, lambda: world.get("pods", "sly").status.conditions)
+        await advance_until(world, lambda: world.get("pods", "sly").status.conditions)
         await force_delete(world, "d")
-        await until(world, lambda: node_of(world, "urgent") == "n2")
+        await advance_until(world, lambda: node_of(world, "urgent") == "n2")
         assert not node_of(world, "sly")
         assert loop.waiting == 1
         await recorder.flush()
@@ -91,10 +91,10 @@ async def test_capacity_taken_by_a_prebound_pod_is_not_allocated_twice() -> None
     await run_pod(world, "a", "n1", cpu="2")
     await world.create("pods", pod_requesting("urgent", "2", priorityClassName="high"))
     async with run_scheduler(world) as (loop, _):
-        await until(world, lambda: terminating_pods(world))
+        await advance_until(world, lambda: terminating_pods(world))
         await run_pod(world, "named", "n1", priority="high")
         await force_delete(world, "a")
-        await until(world, lambda: loop.counters.unschedulable)
+        await advance_until(world, lambda: loop.counters.unschedulable)
         assert not node_of(world, "urgent")
 
 
@@ -108,7 +108,7 @@ async def test_no_preemption_without_higher_priority_or_with_policy_never() -> N
         await world.create("pods", pod_requesting(name, "1", priorityClassName=priority))
     async with run_scheduler(world):
         for name in ("equal", "lower", "polite"):
-            await until(world, lambda name=name: world.get("pods", name).status.conditions)
+            await advance_until(world, lambda name=name: world.get("pods", name).status.conditions)
         assert terminating_pods(world) == []
 
 
@@ -132,7 +132,7 @@ async def test_preemption_prefers_victims_that_violate_no_budget() -> None:
     await create_budget(world, "guarded")
     await world.create("pods", pod_requesting("urgent", "1", priorityClassName="high"))
     async with run_scheduler(world):
-        await until(world, lambda: terminating_pods(world))
+        await advance_until(world, lambda: terminating_pods(world))
         assert terminating_pods(world) == ["free"]
 
 
@@ -142,7 +142,7 @@ async def test_budget_is_violated_when_there_is_no_other_victim() -> None:
     await create_budget(world, "guarded")
     await world.create("pods", pod_requesting("urgent", "1", priorityClassName="high"))
     async with run_scheduler(world):
-        await until(world, lambda: terminating_pods(world) == ["guarded"])
+        await advance_until(world, lambda: terminating_pods(world) == ["guarded"])
 
 
 async def test_nominated_pod_is_scheduled_on_a_node_that_joins() -> None:
@@ -150,11 +150,11 @@ async def test_nominated_pod_is_scheduled_on_a_node_that_joins() -> None:
     await run_pod(world, "a", "n1", "2")
     await world.create("pods", pod_requesting("urgent", "1", priorityClassName="high"))
     async with run_scheduler(world) as (loop, _):
-        await until(world, lambda: terminating_pods(world))
+        await advance_until(world, lambda: terminating_pods(world))
         await create_node(world, "n2")
-        await until(world, lambda: node_of(world, "urgent") == "n2")
+        await advance_until(world, lambda: node_of(world, "urgent") == "n2")
         await force_delete(world, "a")
-        await until(world, lambda: loop.waiting == 0)
+        await advance_until(world, lambda: loop.waiting == 0)
 
 
 async def test_new_leader_preempts_no_additional_pods() -> None:
@@ -163,16 +163,16 @@ async def test_new_leader_preempts_no_additional_pods() -> None:
         await run_pod(world, f"p{number}", f"n{number}", "2")
     await world.create("pods", pod_requesting("urgent", "1", priorityClassName="high"))
     async with run_scheduler(world):
-        await until(world, lambda: world.get("pods", "urgent").status.nominatedNodeName)
-        await until(world, lambda: terminating_pods(world))
+        await advance_until(world, lambda: world.get("pods", "urgent").status.nominatedNodeName)
+        await advance_until(world, lambda: terminating_pods(world))
     (victim,) = terminating_pods(world)
     async with run_scheduler(world) as (loop, _):
-        await until(world, lambda: loop.waiting == 1)
+        await advance_until(world, lambda: loop.waiting == 1)
         await world.create("pods", pod_requesting("later", "2"))
-        await until(world, lambda: world.get("pods", "later").status.conditions)
+        await advance_until(world, lambda: world.get("pods", "later").status.conditions)
         assert terminating_pods(world) == [victim]
         await force_delete(world, victim)
-        await until(world, lambda: node_of(world, "urgent") == f"n{victim[1:]}")
+        await advance_until(world, lambda: node_of(world, "urgent") == f"n{victim[1:]}")
 
 
 async def test_higher_priority_pod_takes_over_a_nomination() -> None:
@@ -180,12 +180,14 @@ async def test_higher_priority_pod_takes_over_a_nomination() -> None:
     await run_pod(world, "a", "n1", "2")
     await world.create("pods", pod_requesting("second", "2", priorityClassName="middle"))
     async with run_scheduler(world):
-        await until(world, lambda: terminating_pods(world))
+        await advance_until(world, lambda: terminating_pods(world))
         await world.create("pods", pod_requesting("first", "2", priorityClassName="high"))
-        await until(world, lambda: world.get("pods", "first").status.nominatedNodeName == "n1")
-        await until(world, lambda: not world.get("pods", "second").status.nominatedNodeName)
+        await advance_until(
+            world, lambda: world.get("pods", "first").status.nominatedNodeName == "n1"
+        )
+        await advance_until(world, lambda: not world.get("pods", "second").status.nominatedNodeName)
         await force_delete(world, "a")
-        await until(world, lambda: node_of(world, "first") == "n1")
+        await advance_until(world, lambda: node_of(world, "first") == "n1")
         assert not node_of(world, "second")
 
 
@@ -202,10 +204,10 @@ async def test_pod_preempts_the_pods_that_violate_its_anti_affinity() -> None:
     }
     await world.create("pods", tree)
     async with run_scheduler(world):
-        await until(world, lambda: terminating_pods(world))
+        await advance_until(world, lambda: terminating_pods(world))
         assert terminating_pods(world) == ["loud"]
         await force_delete(world, "loud")
-        await until(world, lambda: node_of(world, "alone") == "n1")
+        await advance_until(world, lambda: node_of(world, "alone") == "n1")
 
 
 async def test_replacement_for_an_unreachable_node_preempts_only_after_a_minute() -> None:
@@ -223,9 +225,9 @@ async def test_replacement_for_an_unreachable_node_preempts_only_after_a_minute(
 
     await world.change("pods", "original", mark_as_being_replaced, "status")
     async with run_scheduler(world):
-        await until(world, lambda: world.get("pods", "replacement").status.conditions)
+        await advance_until(world, lambda: world.get("pods", "replacement").status.conditions)
         assert not terminating_pods(world)
         world.now += 60
         await world.create("namespaces", {"metadata": {"name": "wakes-the-loop"}})
-        await until(world, lambda: terminating_pods(world))
+        await advance_until(world, lambda: terminating_pods(world))
     assert terminating_pods(world) == ["victim"]

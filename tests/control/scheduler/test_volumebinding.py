@@ -8,7 +8,6 @@ the node that is selected for its pod. `NAME` is the name of the fake CSI driver
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable
 from typing import Any
 
@@ -18,13 +17,6 @@ from holdfast.api.objects import readiness
 from holdfast.api.objects.storage import claims, csi
 from holdfast.control.controllers.csi import CsiCapacityController, CsiTopologyLabeler
 from holdfast.control.controllers.persistentvolume import ClaimBinder, VolumeLifecycleController
-from tests.control.controllers.csi.fake_driver import NAME, FakeCsiDriver, register
-from tests.control.controllers.persistentvolume.storage import (
-    claim,
-    mounting,
-    storage_class,
-    volume,
-)
 from tests.control.scheduler.harness import (
     create_node,
     node_of,
@@ -32,6 +24,10 @@ from tests.control.scheduler.harness import (
     run_scheduler,
     terminating_pods,
 )
+from tests.support.async_waiting import advance_until
+from tests.support.fake_csi_driver import NAME, FakeCsiDriver, register
+from tests.support.objects import claim
+from tests.support.volumes import mounting, storage_class, volume
 from tests.support.world import World
 
 CLAIMS, VOLUMES, CLASSES = claims.CLAIMS, claims.VOLUMES, claims.CLASSES
@@ -49,13 +45,12 @@ async def _world(*nodes: str) -> World:
 
 async def until(world: World, predicate: Callable[[], Any]) -> None:
     """Run the controllers and the scheduler until `predicate` returns a true value."""
-    for _ in range(300):
+
+    async def holds() -> Any:
         await world.settle(agents=False)
-        if predicate():
-            return
-        world.now += 0.01
-        await asyncio.sleep(0.001)
-    raise AssertionError("the condition was still false after 300 polls")
+        return predicate()
+
+    await advance_until(world, holds)
 
 
 def scheduling_message(world: World, name: str) -> str:

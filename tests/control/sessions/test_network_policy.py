@@ -26,9 +26,9 @@ from holdfast.node.agent import policy_gate
 from holdfast.node.machine import events
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.uplink.session import SessionHooks, SessionIdentity, UplinkSession
-from tests.async_waiting import until
 from tests.control.sessions.conftest import ADMIN, stream_error
 from tests.features.networkpolicy.model import pod, policy
+from tests.support.async_waiting import until
 
 TIMEOUT_S = 60.0
 FROM_ALL = [{"from": [{"podSelector": {}}]}]

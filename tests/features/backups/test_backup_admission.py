@@ -9,8 +9,8 @@ import pytest
 from holdfast.api.errors import ApiError
 from holdfast.api.features.backups.backups import BACKUPS, FINALIZER, REPOSITORIES, SCHEDULES
 from holdfast.control.registry import Intent, IntentVerb
-from tests.control.controllers.world import World
-from tests.features.backups.backup_objects import JANE, REPOSITORY, grant, write
+from tests.support.backup_objects import JANE, REPOSITORY, grant, write
+from tests.support.world import World
 
 HOOK = {"name": "a", "selector": {"matchLabels": {"app": "db"}}, "before": ["sync"]}
 BACKUP = {"repository": "main", "namespaces": ["default"]}

@@ -24,9 +24,9 @@ from holdfast.api.rpc.v1.repository_relay_pb2 import (
 from holdfast.api.rpc.v1.volume_tasks_pb2 import RepositoryAccess, VolumeTask
 from holdfast.control.features.backups.relay import encoding, server
 from holdfast.control.features.backups.relay.encoding import BlobHandle, PackEntry
-from tests.control.controllers.world import World
-from tests.features.backups.backup_objects import REPOSITORY, write
 from tests.features.backups.restic_files import create_repository
+from tests.support.backup_objects import REPOSITORY, write
+from tests.support.world import World
 
 NOW = datetime(2030, 1, 1, tzinfo=UTC)
 KEY = encoding.ResticKey(hashlib.sha512(b"task").digest())

@@ -21,8 +21,8 @@ from holdfast.api.standbys.v1.standbys_pb2 import Standby
 from holdfast.control.features.backups.standby import decisions, placement
 from holdfast.control.features.backups.standby.decisions import DATA, INCOMING, OWNER, VolumeSource
 from holdfast.control.scheduler.placement import PlacementView
-from tests.control.controllers.world import World
-from tests.features.backups.backup_objects import JANE, write
+from tests.support.backup_objects import JANE, write
+from tests.support.world import World
 
 SETTINGS = BulkKey("configmaps", "shop", "settings")
 CLAIM = BulkKey(claims.CLAIMS, "shop", "data")

@@ -19,7 +19,6 @@ from holdfast.control.controllers import create_controllers
 from holdfast.control.features.configuration.controllers import RETRY_S, UNUSED_S
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.store.commands import ANY, Commit, StoreWrite
-from tests.control.controllers.world import World, pod
 from tests.features.configuration.scenario import (
     DEPLOYMENTS,
     OPT_IN,
@@ -27,6 +26,8 @@ from tests.features.configuration.scenario import (
     manifest,
     metadata,
 )
+from tests.support.objects import pod
+from tests.support.world import World
 
 every_kind = pytest.mark.parametrize("resource", configuration.WORKLOADS)
 AUTO = {reloader.AUTO: "true"}

@@ -10,7 +10,7 @@ from holdfast.api.rpc.v1.gateways_pb2 import ErrorPages, RoutingUpdate
 from holdfast.control.features.gateway.controllers.error_pages import ErrorPagesController
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.gateway.updates import UpdateBacklog
-from tests.control.controllers.world import ADMIN, World
+from tests.support.world import ADMIN, World
 
 PAGE = "<p>\r\nDésolé: {{status}}"
 

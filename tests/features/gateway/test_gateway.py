@@ -41,7 +41,6 @@ from tests.features.gateway.explained import (
     URL,
     ExplainedWorld,
     fail_order,
-    populate,
     routed,
     shop,
 )
@@ -54,7 +53,7 @@ from tests.support.overview import OverviewLab
 from tests.support.plans import creation, dependencies, plan
 from tests.support.world import ADMIN
 
-__all__ = ["populate", "routed", "shop"]
+__all__ = ["routed", "shop"]
 
 
 async def test_a_working_url_is_followed_to_its_pods(shop: ExplainedWorld) -> None:

@@ -32,8 +32,6 @@ from holdfast.control.rpc.interceptors import context_authenticator
 from holdfast.control.rpc.server import GrpcListener, serve
 from holdfast.control.sessions import node_updates
 from holdfast.control.sessions.liveness import NodeLiveness
-from tests.async_waiting import until
-from tests.control.controllers.world import World
 from tests.features.gateway.objects import (
     SLICES,
     add_gateway_node,
@@ -44,6 +42,8 @@ from tests.features.gateway.objects import (
     label_node,
     route,
 )
+from tests.support.async_waiting import until
+from tests.support.world import World
 
 
 class RoutePerConfigMap:

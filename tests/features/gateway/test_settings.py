@@ -10,8 +10,8 @@ import pytest
 from holdfast.api.errors import ApiError
 from holdfast.api.objects.gateway_settings import HEADER_SIZE, HSTS, PROXY_PROTOCOL, TRUSTED_PROXIES
 from holdfast.control.features.gateway.settings import settings_items
-from tests.control.controllers.world import World
 from tests.features.gateway.objects import add_gateway_node, annotate
+from tests.support.world import World
 
 
 @pytest.mark.parametrize(

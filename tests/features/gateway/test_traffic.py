@@ -21,9 +21,9 @@ from holdfast.control.features.gateway.traffic.series import (
 )
 from holdfast.control.loop_lag import LoopLag
 from holdfast.control.metrics import ControlCollector
-from tests.async_waiting import until
 from tests.features.gateway.objects import add_gateway_node
 from tests.features.gateway.traffic import PlayedGateway, series, traffic_leader
+from tests.support.async_waiting import until
 
 
 def rows(table: SeriesTable, now: float, namespace: str = "", *, wide: bool = False) -> list[str]:

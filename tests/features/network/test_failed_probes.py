@@ -15,10 +15,11 @@ from holdfast.control.features.network.failed_probes import diagnose_coverage
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.overview.root_causes import CauseGraph
 from holdfast.control.registry import Intent
-from tests.features.gateway.controllers.ingress.cluster import ingress
-from tests.features.gateway.test_gateway import annotate, populate
-from tests.features.network.test_network_health import SERVICE, ShopWorld, problems
-from tests.features.networkpolicy.test_connections import only_default
+from tests.features.gateway.explained import populate
+from tests.features.gateway.objects import annotate
+from tests.features.network.shop import SERVICE, ShopWorld, problems
+from tests.support.diagnosis import only_default
+from tests.support.ingress_world import ingress
 
 UPSTREAM = {
     NetworkProbeKind.UPSTREAM_DNS: ("UpstreamDNSFailing", ()),

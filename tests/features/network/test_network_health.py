@@ -9,25 +9,16 @@ from holdfast.api.objects import address_holder, load_balancer_pool
 from holdfast.api.objects.node_network import BrokenPath
 from holdfast.api.rpc.v1.planning_pb2 import ConnectionRequest
 from holdfast.control.features.networkpolicy.connections.explanation import explain_connection
-from holdfast.control.planning.diagnosis.context import DiagnosisContext, Permits, permit_all
+from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.registry import Intent
-from tests.control.controllers.world import pod
-from tests.features.gateway.controllers.ingress.cluster import ingress
-from tests.features.gateway.test_gateway import ExplainedWorld, populate
+from tests.features.gateway.explained import populate
+from tests.features.network.shop import SERVICE, ShopWorld, problems
 from tests.features.network.world import PUBLIC, NetworkWorld, two_nodes
-from tests.features.networkpolicy.test_connections import only_default
+from tests.support.diagnosis import only_default
+from tests.support.ingress_world import ingress
+from tests.support.objects import pod
 
-SERVICE = ("services", "default", "web")
 BLOCKED = "UDP port 51871 is blocked from n1 to n2"
-
-
-class ShopWorld(ExplainedWorld, NetworkWorld):
-    """A cluster that also runs workloads and the gateway's controllers."""
-
-
-def problems(world: NetworkWorld, key: tuple, permits: Permits = permit_all) -> str:
-    context = DiagnosisContext(world.cache, world.now, permits)
-    return "\n".join(context.rules.examine(context, world.cache.get(*key)).lasting())
 
 
 @pytest.fixture

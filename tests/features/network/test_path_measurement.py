@@ -19,8 +19,8 @@ from holdfast.cli.features.network import measurements
 from holdfast.control.features.network.measurement import NODES_MAX, NetworkMeasurer
 from holdfast.control.sessions.streams import DialBackStream
 from holdfast.node.features.network.setup import relay_query
-from tests.control.controllers.world import ADMIN
 from tests.features.network.world import PUBLIC, NetworkWorld, two_nodes
+from tests.support.world import ADMIN
 
 GOOD = {"path": "wireguard", "reachable": True, "sent": 20, "received": 20, "mtu": 1420}
 DEAF = {"sent": 20, "blocked": {"port": 51871, "inbound": True}}

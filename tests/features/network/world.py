@@ -18,7 +18,7 @@ from holdfast.control.features.network.lockout import LockoutController
 from holdfast.control.features.network.pool import PoolProblemController
 from holdfast.control.features.network.setup import create_network
 from holdfast.control.registry import Intent, IntentVerb, WriteResult
-from tests.control.controllers.world import ADMIN, World
+from tests.support.world import ADMIN, World
 
 LEADER = for_controller("test")
 PUBLIC = "5.6.7.8"

@@ -22,7 +22,7 @@ from holdfast.api.objects.network_policy import (
 )
 from holdfast.api.objects.rules import network_policies
 from holdfast.control.registry.intents import Intent, IntentVerb
-from tests.control.registry.world import World
+from tests.support.registry import RegistryLab
 
 ADMIN = Identity("admin", ("system:masters",))
 
@@ -128,7 +128,7 @@ def test_rules_that_cannot_match_get_a_warning(
     assert all(part in warning for part, warning in zip(expected, warnings, strict=True))
 
 
-async def test_update_of_the_spec_raises_the_generation_and_warns(env: World) -> None:
+async def test_update_of_the_spec_raises_the_generation_and_warns(env: RegistryLab) -> None:
     stored = (await env.create(RESOURCE, policy(egress=[{"ports": [{"port": 53}]}]))).message
     assert list(stored.spec.policyTypes) == ["Ingress", "Egress"]
     assert (stored.metadata.generation, stored.spec.egress[0].ports[0].protocol) == (1, "TCP")

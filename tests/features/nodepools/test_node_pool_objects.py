@@ -17,10 +17,11 @@ from holdfast.control.features.nodepools import certificate_records
 from holdfast.control.features.nodepools.machine_data import MachineDataIndex
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.store.commands import ANY, Commit, Key, StoreWrite
-from tests.control.controllers.world import ADMIN, World, deployment
-from tests.control.planning.test_plan import creation, plan
-from tests.features.nodepools.simulation import pool_manifest
+from tests.features.nodepools.simulation import pool_manifest, volume
 from tests.features.storagepool.samples import NODES, healthy, send, world_with
+from tests.support.objects import deployment
+from tests.support.plans import creation, plan
+from tests.support.world import ADMIN, World
 
 
 def at_hetzner(**fields: Any) -> dict[str, Any]:
@@ -103,13 +104,6 @@ async def test_plan_says_what_the_machines_cost(replicas: int, waiting: int) -> 
     assert "nodepool/small: this adds 2 machines, at 2$/h (1460$/month)" in reply.remarks
     assert sum(each.pods for each in reply.waiting) == waiting
     assert sum("maximum size" in remark for remark in reply.remarks) == waiting
-
-
-def volume(**spec: Any) -> dict[str, Any]:
-    """Return the PersistentVolume "a" of the claim "a"."""
-    spec |= {"capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"]}
-    spec["claimRef"] = {"namespace": "default", "name": "a"}
-    return {"metadata": {"name": "a"}, "spec": spec}
 
 
 def held(world: World) -> dict[str, str]:

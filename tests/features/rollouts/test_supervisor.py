@@ -10,8 +10,6 @@ from holdfast.api.errors import ApiError
 from holdfast.api.features.objectives import slo
 from holdfast.api.objects import readiness, rollouts
 from holdfast.api.rollout import history, status
-from tests.control.controllers.world import World, template
-from tests.control.planning.test_diagnosis import report
 from tests.features.rollouts.releases import (
     AUTO,
     CANARY,
@@ -23,6 +21,9 @@ from tests.features.rollouts.releases import (
     image_of,
     manifest,
 )
+from tests.support.diagnosis import report
+from tests.support.objects import template
+from tests.support.world import World
 
 all_kinds = pytest.mark.parametrize("resource", RESOURCES)
 OLD, NEW = {"web:1": 4}, {"web:2": 4}

@@ -31,7 +31,6 @@ from holdfast.control.store.encryption.cipher import KEYS, Cipher, derive_root_k
 from holdfast.control.store.engine import FatalStoreError
 from holdfast.control.store.replicated.loader import InitialState
 from holdfast.node.renewal import CertificateRenewal
-from tests.async_waiting import until
 from tests.features.rotation.clusters import (
     admin,
     hollow_node,
@@ -42,6 +41,7 @@ from tests.features.rotation.clusters import (
     rotate,
     running,
 )
+from tests.support.async_waiting import until
 
 DAY_S = 86400
 META = {"name": "app", "namespace": "default"}

@@ -11,7 +11,6 @@ from holdfast.api.features.storagepool.pools import NAME, RESOURCE
 from holdfast.api.identity import Identity, for_node
 from holdfast.api.objects.node_network import NAT_ADDRESS
 from holdfast.control.registry import Intent, IntentVerb
-from tests.control.controllers.world import ADMIN
 from tests.features.storagepool.samples import (
     LEADER,
     NODES,
@@ -21,6 +20,7 @@ from tests.features.storagepool.samples import (
     send,
     world_with,
 )
+from tests.support.world import ADMIN
 
 
 @pytest.mark.parametrize(

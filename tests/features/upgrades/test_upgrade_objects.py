@@ -25,13 +25,13 @@ from holdfast.control.features.upgrades import health, runner
 from holdfast.control.features.upgrades.packages import KEPT_MAX, PackageStore
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.registry import Intent, IntentVerb
-from tests.control.registry.world import World, world
-from tests.control.store.replicated.group import within
+from tests.support.async_waiting import until
+from tests.support.registry import RegistryLab, registry_lab
 
 
 @pytest.fixture
-async def env(tmp_path: Path) -> AsyncIterator[World]:
-    async with world(tmp_path / "data") as cluster:
+async def env(tmp_path: Path) -> AsyncIterator[RegistryLab]:
+    async with registry_lab(tmp_path / "data") as cluster:
         yield cluster
 
 
@@ -41,26 +41,26 @@ def upgrade(number: int = 1, **changes: object) -> ClusterUpgrade:
     return ClusterUpgrade(metadata={"name": f"upgrade-{number}"}, spec=spec | changes)
 
 
-async def in_phase(env: World, phase: str) -> CacheEntry:
+async def in_phase(env: RegistryLab, phase: str) -> CacheEntry:
     created = (await env.create(RESOURCE, upgrade())).copy_message()
     created.status.phase, created.status.observedGeneration = phase, 1
     return await env.update(RESOURCE, created, "status")
 
 
-async def add_control_node(env: World, running: str) -> None:
+async def add_control_node(env: RegistryLab, running: str) -> None:
     machine = Machine(metadata={"name": "a"}, status={"controlRelease": running})
     await env.create(machines.RESOURCE, Machine(metadata=machine.metadata))
     await env.update(machines.RESOURCE, machine, "status")
 
 
-async def test_finishing_needs_the_release_on_all_control_nodes(env: World) -> None:
+async def test_finishing_needs_the_release_on_all_control_nodes(env: RegistryLab) -> None:
     await in_phase(env, "Upgraded")
     await add_control_node(env, "0.4.0")
     with pytest.raises(ApiError, match="control node a does not run"):
         await env.update(RESOURCE, upgrade(action="Finish"))
 
 
-async def test_only_administrators_write_upgrades_and_requests(env: World) -> None:
+async def test_only_administrators_write_upgrades_and_requests(env: RegistryLab) -> None:
     entry = await in_phase(env, "Failed")
     changed = entry.copy_message()
     changed.spec.attempt, changed.status.phase = 1, "Staging"
@@ -76,7 +76,7 @@ async def test_only_administrators_write_upgrades_and_requests(env: World) -> No
         assert isinstance(result, ApiError) and result.reason in (Reason.FORBIDDEN, Reason.INVALID)
 
 
-async def test_an_upgrade_must_be_valid_and_alone(env: World) -> None:
+async def test_an_upgrade_must_be_valid_and_alone(env: RegistryLab) -> None:
     for bad, expected in (
         (upgrade(2), "must be upgrade-1"),
         (upgrade(release="../etc"), "spec.release"),
@@ -106,7 +106,9 @@ async def test_an_upgrade_must_be_valid_and_alone(env: World) -> None:
         ("RolledBack", [], []),
     ],
 )
-async def test_health(env: World, phase: str, at_once: list[str], after_a_month: list[str]) -> None:
+async def test_health(
+    env: RegistryLab, phase: str, at_once: list[str], after_a_month: list[str]
+) -> None:
     await add_control_node(env, "0.5.0")
     entry = await in_phase(env, phase)
     for age_s, expected in ((60, at_once), (30 * 86400, after_a_month)):
@@ -115,7 +117,7 @@ async def test_health(env: World, phase: str, at_once: list[str], after_a_month:
 
 
 async def test_the_leader_writes_each_step_and_retires_the_previous_upgrade(
-    env: World, monkeypatch: pytest.MonkeyPatch
+    env: RegistryLab, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(runner, "ACTIVE_INTERVAL_S", 0.01)
     status = {"roles": ["Control"], "managed": True, "architecture": "amd64"}
@@ -128,7 +130,7 @@ async def test_the_leader_writes_each_step_and_retires_the_previous_upgrade(
     manager = SimpleNamespace(**vars(env), group=env.engine, clock=lambda: env.now)
     for task in UpgradeTask:
         async with in_background(runner.run_upgrades(manager, 0)):  # a new leader each time
-            await within(lambda: machines.has_open_request(env.get(machines.RESOURCE, "a", "")))
+            await until(lambda: machines.has_open_request(env.get(machines.RESOURCE, "a", "")))
         request = env.get(machines.RESOURCE, "a", "").spec.request
         assert request.action == task
         machine.status.result.id, machine.status.result.phase = request.id, "Succeeded"
@@ -136,7 +138,7 @@ async def test_the_leader_writes_each_step_and_retires_the_previous_upgrade(
         machine.status.currentRelease = "0.5.0" if request.disruptive else "0.4.0"
         await env.update(machines.RESOURCE, machine, "status")
     async with in_background(runner.run_upgrades(manager, 0)):
-        await within(lambda: env.get(RESOURCE, "upgrade-2", "").status.phase == "Upgraded")
+        await until(lambda: env.get(RESOURCE, "upgrade-2", "").status.phase == "Upgraded")
     assert env.get(RESOURCE, "upgrade-1", "").status.phase == "Abandoned"
 
 

@@ -16,7 +16,7 @@ from holdfast.control.features.volumes.moves import targets
 from holdfast.control.features.volumes.moves.controller import StepReport, VolumeMoveController
 from holdfast.control.scheduler.placement import create_view
 from tests.support import volumes
-from tests.support.objects import pod
+from tests.support.objects import claim, pod
 from tests.support.world import World
 
 STEPS = ("Place", "Copy", "Stopping", "FinalCopy", "Install")
@@ -46,7 +46,7 @@ class MoveScenario:
             await world.change("nodes", name, lambda node: node.spec.ClearField("taints"))
         await world.create(claims.CLASSES, volumes.storage_class())
         for name in ("data", "wal"):
-            await world.create(claims.CLAIMS, volumes.claim(name, storageClassName="local"))
+            await world.create(claims.CLAIMS, claim(name, storageClassName="local"))
         await self.add_pod("db")
         world.start(ClaimBinder())
         await world.settle()
@@ -122,7 +122,7 @@ class MoveScenario:
 
     async def add_clone(self, name: str = "copy", size: str = "1Gi") -> None:
         source = {"kind": "PersistentVolumeClaim", "name": "wal"}
-        tree = volumes.claim(name, size, storageClassName="local", dataSource=source)
+        tree = claim(name, size, storageClassName="local", dataSource=source)
         await self.world.create(claims.CLAIMS, tree)
         self.world.start(ClaimBinder(), self.controller)
         await self.settle()

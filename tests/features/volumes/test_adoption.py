@@ -11,7 +11,8 @@ from holdfast.control.controllers.persistentvolume import ClaimBinder, VolumeLif
 from holdfast.control.features.volumes.adoption import RECHECK_S, VolumeAdopter
 from holdfast.control.features.volumes.history_health import diagnose_forgotten
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
-from tests.support.volumes import claim, provisioned_world, volume
+from tests.support.objects import claim
+from tests.support.volumes import provisioned_world, volume
 from tests.support.world import World
 
 FOUND = "pvc-found"

@@ -19,8 +19,8 @@ from holdfast.control.features.volumes.adoption import RECHECK_S, VolumeAdopter
 from holdfast.control.features.volumes.deleted_service import DeletedVolumeService
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.registry.intents import Intent, IntentVerb
-from tests.support.objects import pod
-from tests.support.volumes import claim, mounting, volume
+from tests.support.objects import claim, pod
+from tests.support.volumes import mounting, volume
 from tests.support.world import World
 
 ADMIN = identity.Identity("root", (identity.ADMINS,))

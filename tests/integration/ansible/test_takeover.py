@@ -6,9 +6,9 @@ import pytest
 
 from tests.integration.ansible import released
 from tests.integration.ansible.playbooks import apply_web, play
-from tests.integration.lifecycle.clusters import FIRST, InstalledCluster
 from tests.machines import sets
 from tests.released.commits import RELEASES
+from tests.support.installed_cluster import FIRST, InstalledCluster
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
 

@@ -24,7 +24,6 @@ from holdfast.api.transport import tls_contexts
 from holdfast.control.access.ca import open_ca
 from holdfast.control.features.federation import federation_tokens
 from holdfast.control.registry import AddressRanges
-from tests.async_waiting import until as eventually
 from tests.features.rotation.clusters import (
     admin,
     join_target,
@@ -33,12 +32,13 @@ from tests.features.rotation.clusters import (
     rotate,
     running,
 )
-from tests.integration.store.etcd_servers import EtcdServers
 from tests.integration.versions import builds
 from tests.integration.versions.builds import CURRENT
 from tests.integration.versions.cluster import cluster
-from tests.ports import free_port
-from tests.waiting import until
+from tests.support.async_waiting import until as eventually
+from tests.support.etcd_servers import EtcdServers
+from tests.support.ports import free_port
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 SECRET = Secret(metadata={"name": "kept", "namespace": "default"}, data={"a": b"b"})

@@ -27,11 +27,10 @@ from holdfast.control.sessions.volume_tasks import VolumeTaskCaller
 from holdfast.node.cgroups import CgroupManager
 from holdfast.node.volumedata.context import VolumeContext
 from holdfast.node.volumedata.executor import VolumeTaskExecutor
-from tests import async_waiting
-from tests.control.controllers.world import ADMIN, World
-from tests.features.backups.backup_objects import REPOSITORY, write
-from tests.features.backups.test_backup_contents import add_claim
 from tests.integration.data_protection.storage_servers import Storage
+from tests.support import async_waiting
+from tests.support.backup_objects import REPOSITORY, add_claim, write
+from tests.support.world import ADMIN, World
 
 PASSWORD = "correct horse"
 WAIT_S = 300

@@ -12,10 +12,10 @@ from holdfast.api.features.backups import backups
 from holdfast.api.features.backups.restic import layout, process
 from holdfast.api.objects import conditions
 from holdfast.control.registry import Intent, IntentVerb
-from tests.control.controllers.world import deployment
 from tests.features.backups.restic_files import create_repository, lock_exclusively
 from tests.integration.data_protection.backup_site import PASSWORD, backup_site, eventually
 from tests.integration.data_protection.storage_servers import Storage, s3_server, sftp_server
+from tests.support.objects import deployment
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

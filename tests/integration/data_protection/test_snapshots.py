@@ -20,7 +20,7 @@ from tests.integration.node.volume_nodes import SOURCE, Node
 from tests.support.diagnosis import why
 from tests.support.fake_csi_driver import FakeCsiDriver
 from tests.support.node_scenarios import run_scenarios
-from tests.support.volumes import claim
+from tests.support.objects import claim
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

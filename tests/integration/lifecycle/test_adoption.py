@@ -10,9 +10,9 @@ from holdfast.api import package_files
 from tests.integration.ansible import released
 from tests.integration.ansible.playbooks import run_playbook
 from tests.integration.lifecycle import applications
-from tests.integration.lifecycle.clusters import FIRST, InstalledCluster
 from tests.machines import packages, sets
 from tests.released.commits import RELEASES
+from tests.support.installed_cluster import FIRST, InstalledCluster
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 

@@ -40,7 +40,6 @@ from holdfast.netproxy.policy.agent import PolicyAgent, remove_policies
 from holdfast.netproxy.policy.enforcer import PolicyEnforcer
 from holdfast.netproxy.policy.ruleset import TABLES
 from holdfast.netproxy.policy.state import PolicyState
-from tests.async_waiting import until
 from tests.integration.netproxy.policy_lab import (
     DNS,
     EXTERNAL,
@@ -55,6 +54,7 @@ from tests.integration.netproxy.policy_lab import (
     pod_addresses,
 )
 from tests.netproxy.policy.updates import egress, group, ingress, pod, update
+from tests.support.async_waiting import until
 
 pytestmark = pytest.mark.integration
 

@@ -8,8 +8,7 @@ that this program supports).
 from __future__ import annotations
 
 import asyncio
-import itertools
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 
 import pytest
@@ -26,27 +25,10 @@ from holdfast.control.store.etcd.control_nodes import (
 from holdfast.control.store.etcd.engine import EtcdEngine
 from holdfast.control.store.etcd.target import parse
 from holdfast.control.store.etcd.values import ControlNodeList, ControlNodeRecord
-from tests.integration.store.etcd_servers import EtcdServers
 
 pytestmark = [pytest.mark.integration, pytest.mark.usefixtures("long_lease")]
 
-_prefixes = (f"test-{n}" for n in itertools.count())
 A, B = ControlNodeRecord(7, "a", ("a:1",)), ControlNodeRecord(8, "b", ("b:1",))
-
-
-@pytest.fixture(scope="module")
-def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdServers]:
-    servers = EtcdServers(tmp_path_factory.mktemp("etcd"))
-    try:
-        servers.start()
-        yield servers
-    finally:
-        servers.stop()
-
-
-@pytest.fixture
-def address(servers: EtcdServers) -> str:
-    return f"etcd://{servers.hosts}/{next(_prefixes)}"
 
 
 def new_engine(address: str, control: ControlNodeRecord, ca: str = "ours") -> EtcdEngine:

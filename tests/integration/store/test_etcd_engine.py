@@ -7,9 +7,8 @@ transaction can hold.
 from __future__ import annotations
 
 import asyncio
-import itertools
 import random
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 import pytest
@@ -39,28 +38,8 @@ from tests.control.store.conformance import (
     key,
     put,
 )
-from tests.support.etcd_servers import EtcdServers
 
 pytestmark = [pytest.mark.integration, pytest.mark.usefixtures("long_lease")]
-
-_prefixes = (f"test-{n}" for n in itertools.count())
-
-
-@pytest.fixture(scope="module")
-def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdServers]:
-    """Yield one etcd for the whole module. Each test uses its own prefix."""
-    servers = EtcdServers(tmp_path_factory.mktemp("etcd"))
-    try:
-        servers.start()
-        yield servers
-    finally:
-        servers.stop()
-
-
-@pytest.fixture
-def address(servers: EtcdServers) -> str:
-    """Return an etcd URL with a prefix that no other test uses."""
-    return f"etcd://{servers.hosts}/{next(_prefixes)}"
 
 
 @pytest.fixture

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from holdfast.api import release
-from tests.integration.store.etcd_servers import EtcdServers
 from tests.integration.versions import builds
 from tests.integration.versions.cluster import cluster
+from tests.support.etcd_servers import EtcdServers
 
 pytestmark = pytest.mark.integration
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import itertools
 import secrets
 import sys
 import time
@@ -25,26 +24,8 @@ from holdfast.control.store.etcd.revisions import GAP
 from holdfast.control.store.etcd.target import parse
 from holdfast.control.store.raft_engine import RaftEngine
 from tests.control.store.conformance import PODS, RecordingListener, batch, drop, key, put
-from tests.support.etcd_servers import EtcdServers
 
 pytestmark = [pytest.mark.integration, pytest.mark.usefixtures("long_lease")]
-
-_prefixes = (f"moved-{n}" for n in itertools.count())
-
-
-@pytest.fixture(scope="module")
-def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdServers]:
-    servers = EtcdServers(tmp_path_factory.mktemp("etcd"))
-    try:
-        servers.start()
-        yield servers
-    finally:
-        servers.stop()
-
-
-@pytest.fixture
-def address(servers: EtcdServers) -> str:
-    return f"etcd://{servers.hosts}/{next(_prefixes)}"
 
 
 @pytest.fixture

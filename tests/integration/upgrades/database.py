@@ -5,12 +5,12 @@ Unlike the public image, the server does not repair its directory's mode when it
 
 from __future__ import annotations
 
-import json
 import re
 from typing import Any
 
-from tests.machines.light.clusters import Cluster
-from tests.waiting import until
+from tests.support.cluster import Cluster
+from tests.support.objects import workload_spec
+from tests.support.waiting import until
 
 IMAGE = "postgres:18"
 _SERVER = """
@@ -45,8 +45,7 @@ class WrittenDatabase:
         labels, pod = {"app": "db"}, _pod_spec("node-1", _SERVER)
         pod["containers"][0]["volumeMounts"] = [{"name": "data", "mountPath": "/data"}]
         pod["containers"][0]["readinessProbe"] = {"tcpSocket": {"port": 5432}, "periodSeconds": 1}
-        template = {"metadata": {"labels": labels}, "spec": pod}
-        spec: dict[str, Any] = {"selector": {"matchLabels": labels}, "template": template}
+        spec = workload_spec("db", pod)
         claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1G"}}}
         spec["volumeClaimTemplates"] = [{"metadata": {"name": "data"}, "spec": claim}]
         self._apply("apps/v1", "StatefulSet", "db", spec)
@@ -75,14 +74,12 @@ class WrittenDatabase:
 
     def _apply(self, version: str, kind: str, name: str, spec: dict[str, Any]) -> None:
         tree = {"apiVersion": version, "kind": kind, "metadata": {"name": name}, "spec": spec}
-        self._cluster.holdfast("apply", "-f", "-", stdin=json.dumps(tree))
+        self._cluster.apply(tree)
 
 
 def cluster_ip(cluster: Cluster, service: str) -> str:
     """Return a Service's address."""
-    return json.loads(cluster.holdfast("get", "service", service, "-o", "json"))["spec"][
-        "clusterIP"
-    ]
+    return cluster.get("service", service)["spec"]["clusterIP"]
 
 
 def _pod_spec(node: str, script: str, *arguments: str) -> dict[str, Any]:

@@ -7,7 +7,6 @@ to an Ingress as soon as the installed release has a gateway.
 from __future__ import annotations
 
 import contextlib
-import json
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -19,8 +18,8 @@ from tests.integration.upgrades import database
 from tests.integration.upgrades.installation import CONTROL_NODES, NODES, UpgradableCluster
 from tests.integration.versions import builds
 from tests.machines.light import public_images, traffic
-from tests.machines.light.clusters import HOLDFAST, cluster, node_address
-from tests.waiting import until
+from tests.support.cluster import HOLDFAST, cluster, node_address
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
 
@@ -56,7 +55,7 @@ class LoadedCluster:
     def serve_ingress(self) -> None:
         pool = f"holdfast.dev/load-balancer-pool={INGRESS_ADDRESS}/32"
         self.lab.holdfast("annotate", "namespace", "kube-system", pool, "--overwrite")
-        self.lab.holdfast("apply", "-f", "-", stdin=INGRESS)
+        self.lab.apply(INGRESS)
         self._send_requests(INGRESS_ADDRESS)
 
     def _send_requests(self, address: str) -> None:
@@ -77,7 +76,7 @@ class LoadedCluster:
 
     def containers(self) -> set[str]:
         """Return the IDs of the pods' current containers."""
-        pods = json.loads(self.lab.holdfast("get", "pods", "-o", "json"))["items"]
+        pods = self.lab.items("pods")
         return {item["containerID"] for pod in pods for item in pod["status"]["containerStatuses"]}
 
 

@@ -56,7 +56,7 @@ class Program:
             self._process.kill()
 
 
-class Cluster:
+class MixedVersionCluster:
     """Control nodes "c1", "c2" and so on in `members`, and agents with hollow nodes in `agents`."""
 
     def __init__(self, home: Namespace, directory: Path) -> None:
@@ -131,12 +131,12 @@ class Cluster:
 
 
 @contextlib.contextmanager
-def cluster() -> Iterator[Cluster]:
+def cluster() -> Iterator[MixedVersionCluster]:
     """Yield a cluster without processes. The test runs inside the cluster's network namespace."""
     with claim() as directory:
         home = Namespace(directory.name, "host")
         home.make()
-        empty_cluster = Cluster(home, directory)
+        empty_cluster = MixedVersionCluster(home, directory)
         with home.entered():
             try:
                 yield empty_cluster

@@ -26,11 +26,11 @@ from holdfast.api.client import Client
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
 from holdfast.cli import members
-from tests import waiting
-from tests.async_waiting import until
 from tests.integration.versions import builds
 from tests.integration.versions.builds import CURRENT, IMPATIENT, NEXT, Build
-from tests.integration.versions.cluster import Cluster, cluster
+from tests.integration.versions.cluster import MixedVersionCluster, cluster
+from tests.support import waiting
+from tests.support.async_waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 
@@ -46,13 +46,13 @@ def old(tmp_path_factory: pytest.TempPathFactory) -> Build:
 
 
 @pytest.fixture
-def local_cluster() -> Iterator[Cluster]:
+def local_cluster() -> Iterator[MixedVersionCluster]:
     with cluster() as lab:
         yield lab
 
 
 @contextlib.asynccontextmanager
-async def client(local_cluster: Cluster) -> AsyncIterator[Client]:
+async def client(local_cluster: MixedVersionCluster) -> AsyncIterator[Client]:
     async with Client.connect(kubeconfig.load((local_cluster.kubeconfig,))) as api:
         yield api
 
@@ -124,7 +124,9 @@ class BackgroundWriter:
             await asyncio.sleep(0.01)
 
 
-async def test_a_cluster_is_upgraded_one_by_one(old: Build, local_cluster: Cluster) -> None:
+async def test_a_cluster_is_upgraded_one_by_one(
+    old: Build, local_cluster: MixedVersionCluster
+) -> None:
     for _ in range(3):
         local_cluster.member(old)
     agent = local_cluster.agent(old)
@@ -150,7 +152,7 @@ async def test_a_cluster_is_upgraded_one_by_one(old: Build, local_cluster: Clust
 
 
 async def test_format_is_raised_and_older_releases_are_rejected(
-    old: Build, local_cluster: Cluster
+    old: Build, local_cluster: MixedVersionCluster
 ) -> None:
     first = local_cluster.member(old)
     secret = core.Secret(data={"password": b"correct horse"})
@@ -184,7 +186,7 @@ async def test_format_is_raised_and_older_releases_are_rejected(
 
 
 def test_an_unsupported_agent_is_told_what_to_do(
-    old: Build, local_cluster: Cluster, tmp_path: Path
+    old: Build, local_cluster: MixedVersionCluster, tmp_path: Path
 ) -> None:
     unsupported = builds.released(tmp_path, UNSUPPORTED)
     local_cluster.member(CURRENT)

@@ -10,26 +10,26 @@ import pytest
 
 from tests.clients import kubectl
 from tests.integration.versions import builds
-from tests.integration.versions.cluster import Cluster, cluster
-from tests.waiting import until
+from tests.integration.versions.cluster import MixedVersionCluster, cluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 
 
-def take_snapshot(lab: Cluster, snapshot: Path) -> None:
+def take_snapshot(lab: MixedVersionCluster, snapshot: Path) -> None:
     lab.members["c1"].stop()
     shutil.copytree(lab.data_dir("c1"), snapshot)
     lab.members["c1"].start(builds.CURRENT)
 
 
-def restore(lab: Cluster, snapshot: Path) -> None:
+def restore(lab: MixedVersionCluster, snapshot: Path) -> None:
     lab.members["c1"].kill()
     shutil.rmtree(lab.data_dir("c1"))
     shutil.copytree(snapshot, lab.data_dir("c1"))
     lab.members["c1"].start(builds.CURRENT)
 
 
-def deploy(lab: Cluster, name: str, replicas: int) -> None:
+def deploy(lab: MixedVersionCluster, name: str, replicas: int) -> None:
     lab.holdfast("create", "deployment", name, "--image=web", f"--replicas={replicas}")
     lab.holdfast("rollout", "status", f"deployment/{name}", "--timeout=90s")
 

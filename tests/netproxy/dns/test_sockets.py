@@ -9,8 +9,8 @@ from collections.abc import Iterator
 import pytest
 
 from holdfast.netproxy.dns.sockets import DnsSocketStore
-from tests.control.store.replicated.group import within
 from tests.netproxy.dns.servers import HOST, WEB, DnsHarness, example_answer, fake_upstream
+from tests.support.async_waiting import until
 from tests.support.ports import free_port
 
 
@@ -56,7 +56,7 @@ async def test_a_stopping_server_answers_what_it_has_forwarded() -> None:
     await harness.upstream.set_servers([HOST], port)
     async with fake_upstream(port, lambda _: None) as upstream:
         answer = asyncio.create_task(harness.udp("example.org"))
-        await within(lambda: upstream.asked)
+        await until(lambda: upstream.asked)
         stopping = asyncio.create_task(harness.server.stop(30))
         await asyncio.sleep(0)
         upstream.transport.sendto(example_answer(upstream.asked[0]), (HOST, *upstream.ports))

@@ -6,7 +6,6 @@ the fenced pods.
 
 from __future__ import annotations
 
-import asyncio
 import os
 import shutil
 import subprocess
@@ -24,6 +23,7 @@ from holdfast.node.fencing import __main__ as program
 from holdfast.node.fencing import manager, protocol, signals
 from holdfast.node.fencing.protocol import FencedPod, FencedPods
 from holdfast.node.machine.state import SandboxState
+from tests.support.async_waiting import until
 
 
 def test_new_watchdog_takes_over_and_exits_with_the_last_pod(tmp_path: Path) -> None:
@@ -119,9 +119,9 @@ async def test_a_running_pod_is_fenced_again_after_the_files_are_lost(tmp_path: 
         return [pod.uid for pod in protocol.parse(program._text(f"{directory}/held")).pods]
 
     async def until_fenced() -> None:
-        async with asyncio.timeout(30):
-            while held() != ["database"] or not program._text(f"{directory}/lock"):  # noqa: ASYNC110
-                await asyncio.sleep(0.01)
+        await until(
+            lambda: held() == ["database"] and program._text(f"{directory}/lock"), most_s=30
+        )
         assert protocol.parse_expiry(program._text(f"{directory}/until")) > manager.boottime()
 
     machines = {"database": machine("database", {ANNOTATION: "true"}), "web": machine("web", {})}
@@ -135,6 +135,9 @@ async def test_a_running_pod_is_fenced_again_after_the_files_are_lost(tmp_path: 
             await until_fenced()
         finally:
             machines.clear()
-            async with asyncio.timeout(30):
-                while held() or (fencing._process and fencing._process.returncode is None):  # noqa: ASYNC110
-                    await asyncio.sleep(0.01)
+            await until(
+                lambda: (
+                    not held() and (not fencing._process or fencing._process.returncode is not None)
+                ),
+                most_s=30,
+            )

@@ -6,13 +6,11 @@ import asyncio
 from contextlib import asynccontextmanager, suppress
 from types import SimpleNamespace
 
-import grpc
 import pytest
 
-from holdfast.api.client import Client, Endpoint, Write, WriteVerb
-from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.errors import ApiError, Reason, not_leader
-from holdfast.api.grpc_status import abort, status_bytes
+from holdfast.api.client import Client, Endpoint
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.grpc_status import status_bytes
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.api.rpc.v1 import sessions_pb2_grpc
 from holdfast.api.transport.server import GrpcServer
@@ -20,42 +18,8 @@ from holdfast.control.sessions import liveness
 from holdfast.control.sessions.session import ACK_EVERY
 from holdfast.node.uplink import session as module
 from holdfast.node.uplink.session import SessionHooks, SessionIdentity, UplinkSession
-from tests.async_waiting import until
-
-INTERVAL_MS = 300
-
-
-class FakeSessionsService(sessions_pb2_grpc.SessionsServicer):
-    """A Sessions service that replies as the test specifies and records what it receives."""
-
-    def __init__(self):
-        self.received = []
-        self.welcome = wire.Welcome(beat_interval_ms=INTERVAL_MS)
-        self.streams = 0
-        self.leader = None  # If set, clients are redirected to this leader.
-        self.error = None  # If set, the next message ends the stream with this error.
-        self.may_welcome = asyncio.Event()
-        self.may_welcome.set()
-        self.answer = None  # Builds the reply to a batch number. If None, writes end the stream.
-        self.leaving = asyncio.Queue()  # Heartbeats that ask for a pod to be drained.
-
-    async def Open(self, _requests, context):  # noqa: N802
-        self.streams += 1
-        await context.read()
-        if self.leader is not None:
-            await abort(context, not_leader("another leads", [self.leader]))
-        await self.may_welcome.wait()
-        await context.write(wire.ControlMessage(welcome=self.welcome))
-        while (message := await context.read()) is not grpc.aio.EOF:
-            self.received.append(message)
-            if self.error is not None:
-                await abort(context, self.error)
-            if message.beat.leaving:
-                self.leaving.put_nowait((message.beat, context))
-            if message.HasField("writes"):
-                if self.answer is None:
-                    return
-                await context.write(self.answer(message.writes.number))
+from tests.node.uplink.sessions import INTERVAL_MS, FakeSessionsService, write
+from tests.support.async_waiting import until
 
 
 @asynccontextmanager
@@ -82,12 +46,6 @@ async def session(path, hooks=None, interval_ms=INTERVAL_MS):
         running.cancel()
         await asyncio.gather(running, return_exceptions=True)
     await server.stop(0)
-
-
-def write(name="n1"):
-    node = core.Node()
-    node.metadata.name = name
-    return Write(WriteVerb.UPDATE, "nodes", message=node, subresource="status")
 
 
 def success_reply(number):
@@ -201,9 +159,7 @@ async def test_writes_replace_heartbeats(tmp_path, monkeypatch):
             last_started_at = started_at
         during_writes = heartbeats()
         assert during_writes <= idle_intervals
-        async with asyncio.timeout(30):
-            while heartbeats() < during_writes + 2:  # noqa: ASYNC110
-                await asyncio.sleep(0.005)
+        await until(lambda: heartbeats() >= during_writes + 2, most_s=30)
         assert heartbeats() - during_writes <= (clock() - last_started_at) / interval_s
 
 
@@ -259,9 +215,9 @@ async def test_revision_applied_by_proxies_is_reported_immediately(tmp_path, mon
     async with session(tmp_path) as harness:
         harness.session.applied(7)
         harness.session.applied(8)
-        async with asyncio.timeout(5):
-            while not any(message.beat.applied == 8 for message in harness.service.received):  # noqa: ASYNC110 — the service has no event for it
-                await asyncio.sleep(0.005)
+        await until(
+            lambda: any(message.beat.applied == 8 for message in harness.service.received), most_s=5
+        )
 
 
 async def test_no_report_is_sent_before_the_welcome(tmp_path):
@@ -269,8 +225,7 @@ async def test_no_report_is_sent_before_the_welcome(tmp_path):
         env.service.may_welcome.clear()
         with pytest.raises(ApiError):  # This ends the first stream.
             await env.session.batch([write()])
-        while env.service.streams < 2:  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+        await until(lambda: env.service.streams >= 2)
         await env.session.report(wire.NodeMessage(pod_steps={}))
         env.opened.clear()
         env.service.answer = success_reply

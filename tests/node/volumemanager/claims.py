@@ -9,9 +9,9 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.storage import claims
 from holdfast.node.object_cache import NodeObjectCache
 from holdfast.node.volumemanager import mounter
-from tests.support.objects import decoded
-from tests.support.volumes import claim, volume
+from tests.support.objects import claim, decoded
 from tests.support.volumes import mounting as mounts
+from tests.support.volumes import volume
 
 
 class FixedObjectCache(NodeObjectCache):

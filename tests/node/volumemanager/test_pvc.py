@@ -18,8 +18,8 @@ from tests.node.volumemanager.claims import (
     local,
     mount,
 )
-from tests.support.objects import decoded
-from tests.support.volumes import claim, volume
+from tests.support.objects import claim, decoded
+from tests.support.volumes import volume
 
 POD["spec"]["automountServiceAccountToken"] = False
 

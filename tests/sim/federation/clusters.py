@@ -22,7 +22,8 @@ from holdfast.control.features.federation.members import FederationView, MemberC
 from holdfast.control.features.federation.placement.controllers import PlacementControllers
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.registry.intents import ApplyConfiguration
-from tests.control.controllers.world import ADMIN, START, World, template
+from tests.support.objects import template, workload_spec
+from tests.support.world import ADMIN, START, World
 
 TEMPLATES, TARGET = "shop-templates", "shop"
 TICK_S = 0.5
@@ -33,7 +34,7 @@ STEPS_MAX = 1000
 
 def deployment(name: str = "web", replicas: int = 6, image: str = "web:1") -> dict[str, Any]:
     """Return a Deployment. With the image "broken" it fails, and with "slow" it never starts."""
-    spec = {"selector": {"matchLabels": {"app": name}}, "template": template(image, app=name)}
+    spec = workload_spec(name, template=template(image, app=name))
     return manifest(placements.DEPLOYMENTS, name, spec={"replicas": replicas, **spec})
 
 

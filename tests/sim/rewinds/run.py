@@ -39,7 +39,7 @@ from tests.sim.whole.network import Network
 from tests.sim.whole.plan import draw
 from tests.sim.whole.service import LostError, RefusedError, Service
 from tests.sim.whole.stage import Stage
-from tests.sim.whole.world import World
+from tests.sim.whole.world import VirtualClock
 
 RESTORES_AT_S = (12, 26)
 HEALED_AT_S, RETURN_AT_S, QUIET_AT_S, END_S = 32, 42, 46, 70
@@ -85,7 +85,7 @@ def run(seed: int) -> Report:
     """Run one seed."""
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.CRITICAL))
     random.seed(seed)  # for the reflectors' backoff
-    world, counts = World(Streams(seed)), Counter[str]()
+    world, counts = VirtualClock(Streams(seed)), Counter[str]()
     plan = draw(world.streams["plan"])
     # A member that joined after the snapshot has to join again.
     plan = replace(plan, faults=tuple(f for f in plan.faults if f != "membership") or ("crash",))

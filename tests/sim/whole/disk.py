@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from holdfast.control.store.engine import DiskFullError, FatalStoreError, StoreError
-from tests.sim.whole.world import Host, World
+from tests.sim.whole.world import Host, VirtualClock
 
 
 @dataclass
@@ -31,7 +31,7 @@ class SimDisk:
     `host` is the process that uses the disk, and is set at each start.
     """
 
-    def __init__(self, world: World, name: str) -> None:
+    def __init__(self, world: VirtualClock, name: str) -> None:
         self.name = name
         self.condition = DiskCondition()
         self.host: Host | None = None

@@ -2,8 +2,8 @@
 
 Links are one-way. A link delays messages and may lose, duplicate or reorder them, and a cut link
 loses everything. Raft messages travel encoded. Like the real transport, the simulated one reports
-dropped messages, refused connections and the outcome of snapshot transfers. `World` is the virtual
-clock, and a `Host` is a simulated process.
+dropped messages, refused connections and the outcome of snapshot transfers. `VirtualClock` is the
+virtual clock, and a `Host` is a simulated process.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from holdfast.control.raft.messages import RaftMessage
 from holdfast.control.raft.shell.interfaces import LocalMember, SnapshotLostError
 from holdfast.control.raft.wire import codec
-from tests.sim.whole.world import Host, World
+from tests.sim.whole.world import Host, VirtualClock
 
 SNAPSHOT_LOST_S = 1.0
 """How long the sender of a snapshot waits for the response before it reports a failure."""
@@ -44,7 +44,7 @@ class Network:
     `link_quality` applies to all links.
     """
 
-    def __init__(self, world: World, counts: Counter[str], snapshot_s: float = 0.0) -> None:
+    def __init__(self, world: VirtualClock, counts: Counter[str], snapshot_s: float = 0.0) -> None:
         """`snapshot_s` is the transfer time of a snapshot of any size."""
         self.world = world
         self.snapshot_s = snapshot_s

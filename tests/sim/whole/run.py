@@ -32,7 +32,7 @@ from tests.sim.whole.plan import LIVENESS_S, SAFETY_S, draw
 from tests.sim.whole.service import Service
 from tests.sim.whole.stage import Stage
 from tests.sim.whole.watchers import WatchClient
-from tests.sim.whole.world import World
+from tests.sim.whole.world import VirtualClock
 
 OPERATIONS_MIN, CHANGES_MIN = 300, 3
 """The fewest operations and leader changes that make a run conclusive."""
@@ -55,7 +55,7 @@ def run(seed: int) -> Report:
     """Run one seed."""
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.CRITICAL))
     streams = Streams(seed)
-    world = World(streams)
+    world = VirtualClock(streams)
     plan = draw(streams["plan"])
     stage = Stage(plan, world, Network(world, Counter(), plan.snapshot_s))
     simulation = Simulation(stage)

@@ -10,7 +10,7 @@ from tests.sim.history import History
 from tests.sim.whole.agreed_log import AgreedLog
 from tests.sim.whole.network import Network
 from tests.sim.whole.plan import Plan
-from tests.sim.whole.world import World
+from tests.sim.whole.world import VirtualClock
 
 
 @dataclass
@@ -19,7 +19,7 @@ class Stage:
 
     plan: Plan
     """The settings of this run, which are drawn at random from its seed."""
-    world: World
+    world: VirtualClock
     """The virtual clock and the simulated processes."""
     network: Network
     agreed: AgreedLog = field(default_factory=AgreedLog)

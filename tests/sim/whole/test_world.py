@@ -1,6 +1,6 @@
 """Test the simulation's virtual clock and network: drift, pauses, crashes and faulty links.
 
-`World` is the virtual clock, and a host is a simulated process on it.
+`VirtualClock` is the virtual clock, and a host is a simulated process on it.
 `whole=True` sends a message as on a TCP stream.
 """
 
@@ -14,23 +14,23 @@ import pytest
 
 from tests.sim.streams import Streams
 from tests.sim.whole.network import LinkQuality, Network
-from tests.sim.whole.world import World
+from tests.sim.whole.world import VirtualClock
 
 
 @pytest.fixture
-def world() -> Iterator[World]:
-    instance = World(Streams(1))
+def world() -> Iterator[VirtualClock]:
+    instance = VirtualClock(Streams(1))
     yield instance
     instance.close()
 
 
-async def _tick(world: World, ticks: list[float], every_s: float) -> None:
+async def _tick(world: VirtualClock, ticks: list[float], every_s: float) -> None:
     while True:
         await asyncio.sleep(every_s)
         ticks.append(round(world.now, 3))
 
 
-def test_time_jumps_to_the_next_timer(world: World) -> None:
+def test_time_jumps_to_the_next_timer(world: VirtualClock) -> None:
     ticks: list[float] = []
     world.spawn(world.host("one"), _tick(world, ticks, 100.0))
     world.run(350.0)
@@ -38,7 +38,7 @@ def test_time_jumps_to_the_next_timer(world: World) -> None:
     assert world.now == 350.0
 
 
-def test_a_fast_clock_fires_timers_more_often(world: World) -> None:
+def test_a_fast_clock_fires_timers_more_often(world: VirtualClock) -> None:
     slow: list[float] = []
     fast: list[float] = []
     world.spawn(world.host("slow", 1.0), _tick(world, slow, 1.0))
@@ -47,7 +47,7 @@ def test_a_fast_clock_fires_timers_more_often(world: World) -> None:
     assert (len(slow), len(fast)) == (10, 20)
 
 
-def test_timers_of_a_paused_host_fire_late(world: World) -> None:
+def test_timers_of_a_paused_host_fire_late(world: VirtualClock) -> None:
     ticks: list[float] = []
     host = world.host("one")
     world.spawn(host, _tick(world, ticks, 1.0))
@@ -57,7 +57,7 @@ def test_timers_of_a_paused_host_fire_late(world: World) -> None:
     assert ticks == [1.0, 5.5, 6.5]
 
 
-def test_a_crash_skips_finally_blocks(world: World) -> None:
+def test_a_crash_skips_finally_blocks(world: VirtualClock) -> None:
     log: list[str] = []
 
     async def work() -> None:
@@ -73,7 +73,7 @@ def test_a_crash_skips_finally_blocks(world: World) -> None:
     assert log == []
 
 
-def test_an_exception_in_a_spawned_task_ends_the_run(world: World) -> None:
+def test_an_exception_in_a_spawned_task_ends_the_run(world: VirtualClock) -> None:
     async def fail() -> None:
         raise ValueError("wrong")
 
@@ -82,7 +82,7 @@ def test_an_exception_in_a_spawned_task_ends_the_run(world: World) -> None:
         world.run(1.0)
 
 
-def test_there_are_no_threads(world: World) -> None:
+def test_there_are_no_threads(world: VirtualClock) -> None:
     async def work() -> None:
         await asyncio.to_thread(print)
 
@@ -92,7 +92,7 @@ def test_there_are_no_threads(world: World) -> None:
 
 
 def _arrivals(link_quality: LinkQuality, cut: list[tuple[int, int]], as_stream: bool) -> list[int]:
-    world = World(Streams(3))
+    world = VirtualClock(Streams(3))
     network = Network(world, Counter())
     network.link_quality = link_quality
     network.cut(cut)

@@ -1,6 +1,6 @@
 """The simulation's global virtual clock, with the processes and callbacks scheduled on it.
 
-`World.run` jumps to whatever is due next and runs it. A host's local clock may run fast or slow. A
+`VirtualClock.run` runs whatever is due next. A host's local clock may run fast or slow. A
 paused host does not run, and when it resumes its clock has jumped and all its timers are late.
 """
 
@@ -17,13 +17,13 @@ from tests.sim.whole.loop import NEVER, SimLoop
 TURN_S = 1e-6
 """The virtual time that one loop iteration takes, so that code that polls sees time pass."""
 BUSY_TURNS_MAX = 100_000
-"""The number of iterations that indicates a busy loop, in one `Host.turn` or one `World.run`."""
+"""The number of iterations that indicates a busy loop, in one `Host.turn` or one clock `run`."""
 
 
 class Host:
     """A simulated process with its event loop. `rate` is local seconds per global second."""
 
-    def __init__(self, world: World, name: str, rate: float) -> None:
+    def __init__(self, world: VirtualClock, name: str, rate: float) -> None:
         self.name = name
         self.paused = False
         self._world = world
@@ -68,7 +68,7 @@ class Host:
         self.due = local if local == NEVER else self._started_at + local / self._rate
 
 
-class World:
+class VirtualClock:
     """The simulation's clock and what is scheduled on it."""
 
     def __init__(self, streams: Streams) -> None:

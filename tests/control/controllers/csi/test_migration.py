@@ -10,8 +10,8 @@ from typing import Any
 from holdfast.api.objects.storage import claims, csi
 from tests.control.controllers.csi.storage_world import settle_storage, start_controllers
 from tests.support.fake_csi_driver import FakeCsiDriver, register
-from tests.support.objects import pod
-from tests.support.volumes import claim, mounting, storage_class, volume
+from tests.support.objects import claim, pod
+from tests.support.volumes import mounting, storage_class, volume
 from tests.support.world import World
 
 CLAIMS, VOLUMES, CLASSES = claims.CLAIMS, claims.VOLUMES, claims.CLASSES

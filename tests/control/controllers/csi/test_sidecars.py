@@ -17,8 +17,8 @@ from holdfast.api.objects.storage import claims, csi
 from holdfast.control.registry import Intent, IntentVerb
 from tests.control.controllers.csi.storage_world import prepared, settle_storage, start_controllers
 from tests.support.fake_csi_driver import NAME, FakeCsiDriver
-from tests.support.objects import named, pod, workload_spec
-from tests.support.volumes import claim, mounting, storage_class, volume
+from tests.support.objects import claim, named, pod, workload_spec
+from tests.support.volumes import mounting, storage_class, volume
 from tests.support.world import World
 
 CLAIMS, VOLUMES, ATTACHMENTS = claims.CLAIMS, claims.VOLUMES, csi.ATTACHMENTS

@@ -37,8 +37,8 @@ from tests.control.controllers.csi.storage_world import (
 )
 from tests.control.controllers.writes import create_intent, write
 from tests.support.fake_csi_driver import NAME, register
-from tests.support.objects import pod
-from tests.support.volumes import claim, mounting, storage_class
+from tests.support.objects import claim, pod
+from tests.support.volumes import mounting, storage_class
 from tests.support.world import World
 
 

@@ -18,8 +18,8 @@ from holdfast.api.objects.storage import claims
 from holdfast.control.controllers.persistentvolume import ClaimBinder, VolumeLifecycleController
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.registry.bootstrap import STORAGE_CLASS
-from tests.support.objects import pod
-from tests.support.volumes import claim, mounting, storage_class, volume
+from tests.support.objects import claim, pod
+from tests.support.volumes import mounting, storage_class, volume
 from tests.support.world import World
 
 CLAIMS, VOLUMES, CLASSES = claims.CLAIMS, claims.VOLUMES, claims.CLASSES

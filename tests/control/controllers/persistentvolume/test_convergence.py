@@ -19,8 +19,8 @@ from holdfast.control.controllers.persistentvolume import ClaimBinder, VolumeLif
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.registry.bootstrap import STORAGE_CLASS
 from tests.control.controllers.writes import create_intent, write
-from tests.support.objects import pod
-from tests.support.volumes import claim, mounting, storage_class, volume
+from tests.support.objects import claim, pod
+from tests.support.volumes import mounting, storage_class, volume
 from tests.support.world import World
 
 CLAIMS, VOLUMES, CLASSES = claims.CLAIMS, claims.VOLUMES, claims.CLASSES

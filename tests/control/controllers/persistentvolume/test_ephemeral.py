@@ -13,8 +13,7 @@ from holdfast.control.controllers.persistentvolume import (
     EphemeralVolumeController,
     VolumeLifecycleController,
 )
-from tests.support.objects import pod
-from tests.support.volumes import claim
+from tests.support.objects import claim, pod
 from tests.support.world import World
 
 TEMPLATE = {"metadata": {"labels": {"for": "scratch"}}, "spec": claim(size="2Gi")["spec"]}

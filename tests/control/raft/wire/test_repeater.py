@@ -15,7 +15,7 @@ from holdfast.control.raft.shell.interfaces import MemberState
 from holdfast.control.raft.wire.repeater import INTERVAL_S, HeartbeatRepeater, heartbeats
 from holdfast.control.raft.wire.transport import GrpcRaftTransport
 from holdfast.control.rpc.server import GrpcListener, serve
-from tests.control.store.replicated.group import within
+from tests.support.async_waiting import until
 
 LEADER = MemberState(7, 1, RaftRole.LEADER, True)
 HEARTBEAT = RaftMessage(MessageType.HEARTBEAT, to=2, sender=1, term=7)
@@ -56,10 +56,10 @@ async def test_heartbeats_during_a_stall(is_busy: bool) -> None:
         leader.repeater = HeartbeatRepeater(lambda: LEADER, lambda: time.clock_gettime(clock))
         leader.peers({2: server.addresses[0]})
         leader.send([HEARTBEAT])
-        await within(lambda: len(received) > 1)
+        await until(lambda: len(received) > 1)
         received.clear()
-        until = time.monotonic() + 30
-        while is_busy and len(received) < REPEATS and time.monotonic() < until:
+        deadline = time.monotonic() + 30
+        while is_busy and len(received) < REPEATS and time.monotonic() < deadline:
             continue
         threading.Event().wait(0 if is_busy else 2 * REPEATS * INTERVAL_S)
         await leader.detach()

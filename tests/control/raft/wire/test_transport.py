@@ -29,7 +29,8 @@ from holdfast.control.store.commands import ANY, Commit, StoreWrite
 from holdfast.control.store.raft_engine import RaftEngine, RaftEngineOptions
 from holdfast.control.store.replicated.members import RaftMember
 from holdfast.control.store.replicated.writer import LogRetention
-from tests.control.store.replicated.group import TUNING, Group, put, within
+from tests.control.store.replicated.group import TUNING, Group, put
+from tests.support.async_waiting import until
 
 
 class GrpcGroup(Group):
@@ -104,7 +105,7 @@ async def group(tmp_path: Path) -> AsyncIterator[GrpcGroup]:
         await group.start(member, ())
         await first.add_member(RaftMember(member, f"m{member}", group.addresses[member]))
         # `matched` is the fraction of the committed log that the new member has.
-        await within(lambda: first.members()[-1].matched > 0.9)
+        await until(lambda: first.members()[-1].matched > 0.9)
         await first.promote_member(member)
     yield group
     await group.stop()
@@ -114,7 +115,7 @@ async def test_members_learn_each_others_release(
     group: GrpcGroup, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await put(group.engines[1], "a")
-    await within(lambda: all(member.release for member in group.engines[1].members()))
+    await until(lambda: all(member.release for member in group.engines[1].members()))
     assert {member.release for member in group.engines[1].members()} == {build_info.current()}
 
 
@@ -129,7 +130,7 @@ async def test_a_member_that_does_not_know_the_format_is_refused(
     monkeypatch.setattr(release, "KNOWN", known_format)
     with capture_logs() as logs:
         await group.start(3)
-        await within(lambda: any("format" in str(line.get("why")) for line in logs))
+        await until(lambda: any("format" in str(line.get("why")) for line in logs))
     reason = next(line["why"] for line in logs if "format" in str(line.get("why")))
     assert reason.endswith(release.incompatibility(old_release, newer_format))
 
@@ -155,11 +156,11 @@ async def test_a_group_over_real_connections(group: GrpcGroup) -> None:
 
     await new_leader.remove_member(1)
     await put(new_leader, "d")
-    await within(lambda: restarted.view.leader != 1)
+    await until(lambda: restarted.view.leader != 1)
     # The others now reject the removed member's calls, so it cannot disrupt them. The rejections
     # also tell it of its removal, which its own log may never record.
     term = new_leader.view.term
-    await within(lambda: [member.member.id for member in restarted.members()] == [2, 3])
+    await until(lambda: [member.member.id for member in restarted.members()] == [2, 3])
     await asyncio.sleep(TUNING.tick_s * TUNING.election_ticks * 3)
     assert new_leader.view.term == term
 

@@ -18,11 +18,10 @@ from holdfast.control.store.raft_engine import RaftEngine, RaftEngineOptions
 from holdfast.control.store.replicated import members
 from holdfast.control.store.replicated.writer import LogRetention
 from tests.control.store.conformance import RecordingListener
+from tests.support.async_waiting import until
 
 TUNING = RaftTuning(tick_s=0.01, election_ticks=10, heartbeat_ticks=2, early_election_delay_s=0.02)
 """Raft timing that is fast enough for tests."""
-WITHIN_S = 10.0
-"""The timeout of `within`."""
 
 
 class MemoryNetwork:
@@ -152,14 +151,14 @@ class Group:
 
     async def leader(self, *but: int) -> RaftEngine:
         """Wait for a leader whose ID is not in `but`, and return it."""
-        return await within(lambda: next(
+        return await until(lambda: next(
             (e for m, e in self.engines.items() if m not in but and leads(e)), None
         ))  # fmt: skip
 
     async def wait_until_synced(self, *members: int) -> None:
         """Wait until `members` (by default all) have the same state."""
         chosen = [self.engines[m] for m in members or self.engines]
-        await within(lambda: len({(e.revision, str(e.rows("pods"))) for e in chosen}) == 1)
+        await until(lambda: len({(e.revision, str(e.rows("pods"))) for e in chosen}) == 1)
 
 
 def leads(engine: RaftEngine) -> bool:
@@ -168,14 +167,6 @@ def leads(engine: RaftEngine) -> bool:
         return engine.view.leads
     except StoreError:
         return False
-
-
-async def within(check):  # type: ignore[no-untyped-def]
-    """Poll `check` until its result is true, and return that result. Time out after `WITHIN_S`."""
-    async with asyncio.timeout(WITHIN_S):
-        while not (result := check()):  # noqa: ASYNC110  # no event to wait on
-            await asyncio.sleep(0.005)
-    return result
 
 
 async def put(engine: RaftEngine, *names: str, value: bytes = b"v") -> CommitResult:

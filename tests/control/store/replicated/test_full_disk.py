@@ -22,7 +22,8 @@ from holdfast.control.store.disk import DatabaseConnection, FileDisk
 from holdfast.control.store.engine import DiskFullError, UnknownOutcomeError
 from holdfast.control.store.replicated import snapshot_tables
 from holdfast.control.store.replicated.writer import LogRetention
-from tests.control.store.replicated.group import Group, leads, put, within
+from tests.control.store.replicated.group import Group, leads, put
+from tests.support.async_waiting import until
 
 
 class FillableDisk(FileDisk):
@@ -112,11 +113,11 @@ async def test_a_deleted_object_stays_deleted_after_a_sweep_without_space(group:
     await put(leader, "a", value=b"newer")
     leader.disk.fails_next_sweep = True
     await leader.compact(leader.revision)
-    await within(lambda: not leader.disk.fails_next_sweep)
+    await until(lambda: not leader.disk.fails_next_sweep)
 
     await leader.commit(Commit(b"", [StoreWrite(key, None, ANY)]))
     await leader.compact(leader.revision)
-    await within(lambda: leader.disk.swept == leader.revision)
+    await until(lambda: leader.disk.swept == leader.revision)
     member = leader.member
     await leader.stop()
     restarted = await group.start(member)
@@ -137,7 +138,7 @@ async def test_a_slice_that_an_older_release_skipped_brings_no_object_back(group
     await leader.commit(Commit(b"", [StoreWrite(Key("pods", "", "b"), None, ANY)]))
     await put(leader, "b", value=b"created again")
     await leader.compact(leader.revision)
-    await within(lambda: upgraded.disk.swept == leader.revision)
+    await until(lambda: upgraded.disk.swept == leader.revision)
     await upgraded.stop()
     restarted = await group.start(member)
     assert [row.value for row in restarted.rows("pods")] == [b"created again"]
@@ -154,11 +155,11 @@ async def test_rows_that_a_snapshot_replaced_go_once_there_is_space(tmp_path: Pa
             await put(leader, f"a{n}")
         behind.disk.fails_next_discard = True
         group.wires.cut.clear()
-        await within(lambda: not behind.disk.fails_next_discard)
+        await until(lambda: not behind.disk.fails_next_discard)
 
         await put(leader, "b")
         tables = "SELECT 1 FROM sqlite_master WHERE name = ?"
-        await within(lambda: not behind.disk.execute(tables, f"changes{snapshot_tables.OLD}"))
+        await until(lambda: not behind.disk.execute(tables, f"changes{snapshot_tables.OLD}"))
     finally:
         await group.stop()
 
@@ -186,5 +187,5 @@ async def test_nothing_is_acknowledged_without_a_majority_of_disks(group: Group)
     for member in group.engines:
         set_disk_full(group, member, full=False)
     await asyncio.gather(commit, return_exceptions=True)
-    await within(lambda: any(map(leads, group.engines.values())))
+    await until(lambda: any(map(leads, group.engines.values())))
     await group.wait_until_synced()

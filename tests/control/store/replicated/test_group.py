@@ -3,7 +3,7 @@
 `Group` runs real stores as one Raft group in this process. `Group.found` bootstraps the group with
 the given member IDs. Adding a member's ID to `group.wires.cut` isolates it from the others.
 `group.leader(ID)` waits for a leader other than member ID. `put` commits one pod key for each name,
-and `within` waits until a condition holds.
+and `until` waits until a condition holds.
 """
 
 from __future__ import annotations
@@ -27,7 +27,8 @@ from holdfast.control.store.engine import (
 from holdfast.control.store.replicated import maintenance, members, snapshot_sender
 from holdfast.control.store.replicated.members import MemberRole, RaftMember
 from holdfast.control.store.replicated.writer import LogRetention
-from tests.control.store.replicated.group import Group, put, within
+from tests.control.store.replicated.group import Group, put
+from tests.support.async_waiting import until
 
 
 @pytest.fixture
@@ -55,7 +56,7 @@ async def test_followers_name_the_leader(group: Group) -> None:
     await group.wait_until_synced()
     for engine in group.engines.values():
         if engine is not leader:
-            await within(lambda engine=engine: engine.view.leader)
+            await until(lambda engine=engine: engine.view.leader)
             with pytest.raises(NotLeaderError, match='"one" is the leader') as excinfo:
                 await put(engine, "a")
             assert excinfo.value.endpoints == ("one:6444",)
@@ -137,7 +138,7 @@ async def test_a_group_grows_and_shrinks(group: Group) -> None:
         await group.start(member, ())
         await first.add_member(RaftMember(member, name, f"{name}:1"))
         await group.wait_until_synced()
-        await within(lambda: first.members()[-1].matched > 0.9)
+        await until(lambda: first.members()[-1].matched > 0.9)
         await first.promote_member(member)
     roles = [(status.member.name, status.role) for status in first.members()]
     assert roles == [(n, MemberRole.VOTER) for n in ("one", "two", "three")]
@@ -213,7 +214,7 @@ async def test_stopping_leader_does_not_choose_a_lost_member(group: Group, lost:
     await group.found(1, 2, 3)
     leader = await group.leader()
     await put(leader, "a")
-    await within(lambda: all(status.matched == 1 for status in leader.members()))
+    await until(lambda: all(status.matched == 1 for status in leader.members()))
     others = [member for member in group.engines if member != leader.member]
     group.wires.cut.append(others[lost])
     group.wires.ports[leader.member].unreachable(others.pop(lost))

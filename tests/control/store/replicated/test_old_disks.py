@@ -17,7 +17,8 @@ from holdfast.control.store import directory, epochs, formats
 from holdfast.control.store.commands import ANY, Commit, Key, StoreWrite, WriteRejection
 from holdfast.control.store.engine import ExpiredError
 from holdfast.control.store.raft_engine import RaftEngine
-from tests.control.store.replicated.group import Group, put, within
+from tests.control.store.replicated.group import Group, put
+from tests.support.async_waiting import until
 
 
 class RestorableGroup(Group):
@@ -79,7 +80,7 @@ async def test_history_is_swept_across_a_gap(group: RestorableGroup) -> None:
     engine = await group.start(1)
     latest = (await put(engine, "kept")).revision
     await engine.compact(latest)
-    await within(lambda: engine._store.swept == latest)
+    await until(lambda: engine._store.swept == latest)
 
 
 async def test_a_revision_ahead_of_the_clock_is_skipped_on_request(group: RestorableGroup) -> None:
@@ -94,10 +95,10 @@ async def test_a_follower_gets_back_the_entries_that_it_forgot(group: Restorable
     group.take_snapshot(follower)
     await put(leader, "later")
     await group.wait_until_synced()
-    await within(lambda: all(status.matched == 1 for status in leader.members()))
+    await until(lambda: all(status.matched == 1 for status in leader.members()))
     await group.restore(follower)
     engine = await group.start(follower)
-    await within(lambda: names(engine) == ["kept", "later"])
+    await until(lambda: names(engine) == ["kept", "later"])
 
 
 async def test_a_member_ahead_of_a_rewound_majority_keeps_a_copy_and_refills(
@@ -125,6 +126,6 @@ async def test_a_member_ahead_of_a_rewound_majority_keeps_a_copy_and_refills(
     copy = RaftEngine(tmp_path / str(ahead.member) / directory.DIVERGED / str(lost), randbelow)
     await copy.start()
     try:
-        await within(lambda: names(copy) == [*"abcdef", "kept"])
+        await until(lambda: names(copy) == [*"abcdef", "kept"])
     finally:
         await copy.stop()

@@ -19,7 +19,8 @@ from holdfast.control.raft.shell.interfaces import SnapshotLostError
 from holdfast.control.store.commands import Key
 from holdfast.control.store.raft_engine import RaftEngine
 from holdfast.control.store.replicated.writer import LogRetention
-from tests.control.store.replicated.group import Group, put, within
+from tests.control.store.replicated.group import Group, put
+from tests.support.async_waiting import until
 
 
 @pytest.fixture
@@ -40,7 +41,7 @@ async def prepare_snapshot(group: Group) -> tuple[RaftEngine, RaftEngine, RaftMe
     for n in range(40):
         await put(leader, f"a{n}")
     port = group.wires.ports[leader.member]
-    offer = await within(lambda: leader._require_open().store.log.offer())
+    offer = await until(lambda: leader._require_open().store.log.offer())
     message = RaftMessage(
         MessageType.SNAP,
         to=follower.member,
@@ -63,7 +64,7 @@ async def test_duplicate_snapshot_is_installed_once(group: Group) -> None:
     for _ in range(3):
         await port.receive_snapshot(message, stream(pieces))
         assert message.snapshot
-        await within(lambda: follower._require_open().store.log.applied >= message.snapshot.index)
+        await until(lambda: follower._require_open().store.log.applied >= message.snapshot.index)
     group.wires.cut.clear()
     await group.wait_until_synced()
     assert follower.row(Key("pods", "", "a39"))

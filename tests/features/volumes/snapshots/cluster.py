@@ -13,7 +13,7 @@ from holdfast.control.features.volumes.setup import VOLUME_SNAPSHOTS
 from holdfast.control.features.volumes.snapshot_class import create_default_class
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.registry.shipped_crds import install_crds
-from tests.support.volumes import claim
+from tests.support.objects import claim
 from tests.support.world import World
 
 _CONTROLLERS = ("persistent-volume", "csi-", "snapshot-", "volume-populator")

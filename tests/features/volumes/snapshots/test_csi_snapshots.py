@@ -16,9 +16,10 @@ from holdfast.control.planning.diagnosis.table import examination_for
 from holdfast.control.registry import Intent, IntentVerb
 from holdfast.control.sessions.drivers import CsiDriverError
 from holdfast.control.store.commands import ANY, Commit, StoreWrite
-from tests.control.controllers.csi.fake_driver import FAILED, NAME, FakeCsiDriver, register
-from tests.control.controllers.persistentvolume.storage import claim, storage_class
 from tests.features.volumes.snapshots.cluster import SnapshotWorld
+from tests.support.fake_csi_driver import FAILED, NAME, FakeCsiDriver, register
+from tests.support.objects import claim
+from tests.support.volumes import storage_class
 
 DEFAULT = {"metadata": {"name": "disks", "annotations": {snapshots.DEFAULT_CLASS: "true"}}}
 

@@ -4,14 +4,14 @@ from holdfast.api.features.volumes import snapshots
 from holdfast.api.objects.storage import claims
 from holdfast.control.features.volumes.snapshots.binder import SnapshotBinder
 from tests.features.volumes.snapshots.cluster import SnapshotWorld
-from tests.support import volumes
+from tests.support.objects import claim
 
 
 async def test_a_snapshot_begins_after_the_switch() -> None:
     world = SnapshotWorld()
     await world.install()
     await world.node()
-    tree = volumes.claim()
+    tree = claim()
     tree["metadata"]["annotations"] = {claims.SELECTED_NODE: "n1"}
     await world.create(claims.CLAIMS, tree)
     await world.settle()

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, INGRESSES
-from tests.control.controllers.world import ADMIN
-from tests.features.gateway.controllers.ingress.cluster import (
+from tests.control.controllers.writes import create
+from tests.support.ingress_world import (
     IngressWorld,
     Tree,
     ingress,
@@ -15,7 +15,7 @@ from tests.features.gateway.controllers.ingress.cluster import (
     path,
     secret,
 )
-from tests.features.gateway.test_network_policies import create
+from tests.support.world import ADMIN
 
 CLASS = "kubernetes.io/ingress.class"
 

@@ -1,3 +1,0 @@
-"""Moved to `tests.support.crds`."""
-
-from tests.support.crds import *  # noqa: F403

@@ -1,3 +1,0 @@
-"""Moved to `tests.support.busybox`."""
-
-from tests.support.busybox import *  # noqa: F403

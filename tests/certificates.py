@@ -1,3 +1,0 @@
-"""Moved to `tests.support.certificates`."""
-
-from tests.support.certificates import *  # noqa: F403

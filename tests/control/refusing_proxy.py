@@ -1,3 +1,0 @@
-"""Moved to `tests.support.refusing_proxy`."""
-
-from tests.support.refusing_proxy import *  # noqa: F403

@@ -1,3 +1,0 @@
-"""Moved to `tests.support.rpc_server`."""
-
-from tests.support.rpc_server import *  # noqa: F403

@@ -1,3 +1,0 @@
-"""Moved to `tests.support.installed_cluster`."""
-
-from tests.support.installed_cluster import *  # noqa: F403

@@ -1,3 +1,0 @@
-"""Moved to `tests.support.interrupts`."""
-
-from tests.support.interrupts import *  # noqa: F403

@@ -1,3 +1,0 @@
-"""Moved to `tests.support.issuer`."""
-
-from tests.support.issuer import *  # noqa: F403

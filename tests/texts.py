@@ -1,3 +1,0 @@
-"""Moved to `tests.support.texts`."""
-
-from tests.support.texts import *  # noqa: F403

@@ -1,3 +1,0 @@
-"""Moved to `tests.support.waiting`."""
-
-from tests.support.waiting import *  # noqa: F403
