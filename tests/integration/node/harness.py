@@ -22,7 +22,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import cluster_pb2, cluster_pb2_grpc
 from holdfast.cli.cluster.plan import EVICTION
 from holdfast.node.streams import logformat
-from tests import async_waiting
+from tests.support import async_waiting
 
 IMAGE = "localhost/holdfast-demo:1"
 SLEEP = "trap 'exit 0' TERM; while :; do sleep 1 & wait; done"
