@@ -20,6 +20,8 @@ RELEASE = "holdfast.dev/release"
 
 On a Service: that of the release that created it before a release command.
 """
+DESCRIBED = "holdfast.dev/described-digest"
+"""On an object that a release has written: the digest of its manifest in the release's record."""
 UNFINISHED_PHASES = ("", "Queued", "Resolving", "Releasing", "Watching", "RollingBack")
 
 

@@ -120,8 +120,10 @@ class Decision:
     They take effect at once, whether or not the writes succeed.
     """
     caller: Identity | None = None
-    """The user for whom an atomic decision writes. Admission and the change history then see that
-    user instead of the controller, which must have authorized the writes."""
+    """The user for whom an atomic decision or a `deferred` result writes. Admission and the change
+    history then see that user instead of the controller, which must have authorized the writes."""
+    dry_run: bool = False
+    """Whether the writes are only validated and admitted. Only a `deferred` result may set it."""
     deferred: Callable[[], Decision] | None = None
     """The rest of the reconcile, if it computes for too long to run on the event loop (I18).
 

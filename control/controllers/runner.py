@@ -68,6 +68,8 @@ COMMITS_MAX = 2
 """The most commits of one controller in flight: one is prepared while another is written."""
 SPINS_MAX, SPIN_PAUSE_S = 2000, 0.1
 """How often a key may continue at once without a write, and how long it then rests each time."""
+THREADS_MAX = 2
+"""The most deferred decisions that are computed at once. The keys of further ones wait."""
 CONFLICTS = (Reason.CONFLICT, Reason.ALREADY_EXISTS, Reason.NOT_FOUND)
 """The errors which mean that another writer was faster."""
 
@@ -108,6 +110,7 @@ class ControllerWorker:
         self.commits: dict[asyncio.Task[None], None] = {}
         self.csi_calls: dict[asyncio.Task[None], None] = {}
         self.webhook_waits: dict[asyncio.Task[None], None] = {}  # commits that wait for webhooks
+        self.deferred: dict[asyncio.Task[None], None] = {}
         self.initial_keys: set[ReconcileKey] | None = None
         """The keys of the objects that existed at the start, until each has been reconciled."""
         self.spins: dict[ReconcileKey, int] = {}
@@ -154,6 +157,7 @@ class ControllerRunner:
         self.informer = Informer(cache, self._routes, self._dispatch)
         self.failures = ControllerFailures()
         self._term = 0
+        self._threads = asyncio.Semaphore(THREADS_MAX)
 
     @property
     def counters(self) -> dict[str, ControllerCounters]:
@@ -283,7 +287,9 @@ class ControllerRunner:
             decision = self._reconcile(worker, key, now)
             if decision is None:
                 continue
-            if decision.csi_call is not None:
+            if decision.deferred is not None:
+                self.informer.spawn(worker.deferred, self._compute(worker, key, decision.deferred))
+            elif decision.csi_call is not None:
                 self.informer.spawn(
                     worker.csi_calls, self._call_driver(worker, key, decision.csi_call)
                 )
@@ -363,6 +369,27 @@ class ControllerRunner:
             self.follow((worker.controller.name, key), decision.subscription)
         return decision
 
+    async def _compute(
+        self, worker: ControllerWorker, key: ReconcileKey, deferred: Callable[[], Decision]
+    ) -> None:
+        """Finish a reconcile in a thread, commit the resulting decision and finish the key."""
+        name, started_at = worker.controller.name, self._clock()
+        try:
+            async with self._threads:
+                decision = await asyncio.to_thread(deferred)
+        except Exception as error:
+            worker.counters.exceptions += 1
+            self.failures.record(name, key, type(error).__name__, self._clock())
+            log.exception("reconcile failed", controller=name, key=tuple(key))
+            worker.queue.finish(key, ReconcileResult.FAILED, self._clock())
+            return
+        for event in decision.events:
+            self._recorder.record(event)
+        if decision.actions:
+            await self._commit(worker, [(key, decision)])
+        else:
+            self._finish_without_writes(worker, key, decision, started_at)
+
     async def _call_driver(
         self, worker: ControllerWorker, key: ReconcileKey, csi_call: CsiCall
     ) -> None:
@@ -399,9 +426,13 @@ class ControllerRunner:
         intents = [intent for _, decision in decisions for intent in decision.intents]
         responses: Sequence[WriteResult | ApiError] | None = None
         try:
-            first = decisions[0][1]  # An atomic decision is the only one in its commit.
+            first = decisions[0][1]  # An atomic or deferred decision has a commit of its own.
             responses = await self._registry.commit(
-                intents, first.caller or worker.identity, term=self._term, atomic=first.atomic
+                intents,
+                first.caller or worker.identity,
+                term=self._term,
+                atomic=first.atomic,
+                dry_run=first.dry_run,
             )
         except Exception:
             worker.counters.exceptions += 1

@@ -15,8 +15,10 @@ from holdfast.api import kinds, phrases
 from holdfast.api.errors import ApiError
 from holdfast.api.features.applications import objects
 from holdfast.api.features.applications.merge import AllFields, EditConflict, Tree, merge, reduced
-from holdfast.api.features.applications.records import CLAIM, ObjectChange, ObjectName
+from holdfast.api.features.applications.names import CLAIM, ObjectName
+from holdfast.api.features.applications.records import ObjectChange
 from holdfast.api.objects.labels import LAST_APPLIED
+from holdfast.api.objects.release_marks import DESCRIBED
 from holdfast.api.patches.schema import schema_of
 
 LiveTrees = Mapping[ObjectName, Tree]
@@ -54,7 +56,7 @@ def update_of(described: DescribedObject, live: Tree | None) -> ObjectUpdate:
     if live is not None and not objects.must_replace(live, wanted):
         last_applied = _last_applied(live)
         base, forced = described.base or last_applied, described.forced
-        written = objects.annotations_of(live).get(objects.DESCRIBED)
+        written = objects.annotations_of(live).get(DESCRIBED)
         if written is not None and written != _digest(base):
             # A release whose record is gone has written it, so its edits cannot be told apart.
             base, forced = last_applied, AllFields()
@@ -65,7 +67,7 @@ def update_of(described: DescribedObject, live: Tree | None) -> ObjectUpdate:
     # An annotation is too small for a copy of a Secret's data.
     marks = {
         LAST_APPLIED: None if kind == "Secret" else _serialize(applied),
-        objects.DESCRIBED: _digest(wanted),
+        DESCRIBED: _digest(wanted),
     }
     reported = [
         each

@@ -12,18 +12,17 @@ from holdfast.api import codec, kinds
 from holdfast.api.core.v1.core_pb2 import PodTemplateSpec
 from holdfast.api.features.applications import records
 from holdfast.api.features.applications.merge import Tree, merge
-from holdfast.api.features.applications.records import ObjectChange, ObjectName
+from holdfast.api.features.applications.names import API_VERSIONS, WORKLOADS, ObjectName
+from holdfast.api.features.applications.records import ObjectChange
 from holdfast.api.kinds.table import declarations
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import configuration
 from holdfast.api.objects.labels import LAST_APPLIED
-from holdfast.api.objects.release_marks import RELEASE
+from holdfast.api.objects.release_marks import DESCRIBED, RELEASE
 
 if TYPE_CHECKING:
     from holdfast.api.messages import ApiObject, UnknownObject
 
-DESCRIBED = "holdfast.dev/described-digest"
-"""On an object that a release has written: the digest of its manifest in the release's record."""
 BOOKKEEPING = (DESCRIBED, LAST_APPLIED, RELEASE)
 """The annotations whose change alone leaves an object as it is."""
 _ADDRESSES = {"clusterIP", "clusterIPs"}
@@ -127,7 +126,7 @@ def without_bookkeeping(tree: Tree) -> Tree:
 
 def template_of(tree: Tree | None) -> Tree:
     """Return the pod template of a workload itself, not a copy, or {} for any other object."""
-    if tree is None or tree["kind"] not in records.WORKLOADS:
+    if tree is None or tree["kind"] not in WORKLOADS:
         return {}
     spec = tree["spec"]["jobTemplate"]["spec"] if tree["kind"] == "CronJob" else tree["spec"]
     template: Tree = spec["template"]
@@ -185,4 +184,4 @@ def _to_json(message: ApiObject) -> Tree:
     name = message.DESCRIPTOR.name
     stripped: Any = copy_of(message)  # type: ignore[type-var]
     stripped.metadata.ClearField("managedFields")
-    return codec.to_json(stripped, kinds.by_kind(records.API_VERSIONS[name], name))
+    return codec.to_json(stripped, kinds.by_kind(API_VERSIONS[name], name))

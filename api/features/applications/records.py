@@ -32,13 +32,12 @@ from holdfast.api.core.v1.core_pb2 import Secret
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.applications.descriptions import Description
 from holdfast.api.features.applications.merge import Tree
+from holdfast.api.features.applications.names import API_VERSIONS, ObjectName
 from holdfast.api.objects import release_marks
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
 
-APPLICATIONS = "applications.holdfast.dev"
-RELEASES = release_marks.RELEASES
 APPLICATION = release_marks.APPLICATION
 VALUES_TYPE = "holdfast.dev/release-values"
 RECORD_TYPE = "holdfast.dev/release-record"
@@ -55,23 +54,7 @@ STORED_BYTES_MAX = 8 << 20
 VALUES_BYTES_MAX = 8 << 20
 RECORD_BYTES_MAX = 48 << 20
 """The limits on values and on a record, before compression."""
-API_VERSIONS = {
-    "NetworkPolicy": "networking.k8s.io/v1",
-    "PersistentVolumeClaim": "v1",
-    "Secret": "v1",
-    "ConfigMap": "v1",
-    "Service": "v1",
-    "Job": "batch/v1",
-    "Deployment": "apps/v1",
-    "CronJob": "batch/v1",
-    "Ingress": "networking.k8s.io/v1",
-}
-"""The kinds that a release can change, in the order in which they are written."""
-CLAIM = "PersistentVolumeClaim"
-WORKLOADS = ("Job", "Deployment", "CronJob")
 
-ObjectName = tuple[str, str]
-"""The kind and the name of an object in the application's namespace."""
 SecretsByName = Mapping[str, Secret]
 
 _PART_KEY = "part"
@@ -244,6 +227,16 @@ def find(history: Sequence[ApplicationRelease], number: int) -> ApplicationRelea
 def was_rolled_back(release: ApplicationRelease) -> bool:
     """Return whether a release is being taken back, or has been. A first one never is."""
     return release.status.phase in FAILING and release.status.rollbackStep > 0
+
+
+def describe_failure(release: ApplicationRelease) -> str:
+    """Return a sentence about a release that has failed or was refused."""
+    status = release.status
+    if status.phase == ReleasePhase.REFUSED:
+        return f"the release was refused: {status.message}"
+    outcome = "was rolled back" if is_finished(release) else "is being rolled back"
+    outcome = outcome if was_rolled_back(release) else "has failed"
+    return f"release {status.number} {outcome}: {status.message}"
 
 
 def in_effect(history: Sequence[ApplicationRelease]) -> ApplicationRelease | None:

@@ -31,6 +31,7 @@ MAXIMUM = "deployment.kubernetes.io/max-replicas"
 OWN = (
     *(LAST_APPLIED, REVISION, HISTORY, DESIRED, MAXIMUM, last_good.RECORD),
     *(rollouts.ACTION, rollouts.CANARY_TRAFFIC, rollouts.RECORD, dependencies.STATUS),
+    release_marks.DESCRIBED,
 )
 """The annotations that are not copied from a Deployment to its ReplicaSet."""
 HISTORY_CHARACTERS_MAX = 2000

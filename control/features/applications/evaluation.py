@@ -1,14 +1,15 @@
-"""Decides whether a Deployment or a Job has done what a release waits for, or has failed.
+"""Decides whether the objects of a release have done what it waits for, or have failed (I22).
 
 Pure module: no I/O, clock or randomness.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
+from holdfast.api.features.applications import descriptions, records
 from holdfast.api.objects import conditions, configuration, dependencies, readiness, rollouts
 from holdfast.api.objects.templates import HASH_LABEL
 from holdfast.api.rollout import status
@@ -16,14 +17,81 @@ from holdfast.control.features.rollouts import pod_checks
 from holdfast.control.planning import workloads
 
 if TYPE_CHECKING:
+    from holdfast.api.applications.v1.applications_pb2 import ApplicationRelease
+    from holdfast.api.features.applications.names import ObjectName
+    from holdfast.control.sessions.request_metrics import FinishedRequests
     from holdfast.api.apps.v1.apps_pb2 import Deployment, ReplicaSet
     from holdfast.api.batch.v1.batch_pb2 import Job
     from holdfast.api.core.v1.core_pb2 import Pod
     from holdfast.control.cache import CacheEntry
-    from holdfast.control.controllers.reconcile import ClusterView
+    from holdfast.control.controllers.reconcile import ClusterView, ReconcileKey
 
 REJECTED_S = 10.0
 """How long a quota or a policy may reject a workload's pods before the release fails."""
+
+
+class StepResult(NamedTuple):
+    """The state of the objects that a step awaits."""
+
+    is_ready: bool = False
+    """Whether all their pods are new and ready, or have completed."""
+    ready_services: frozenset[str] = frozenset()
+    must_wait: bool = False
+    """Whether the release may not succeed yet, although its watch is over."""
+    failure: str = ""
+    """Why the release has failed, such as "deployment/web failed: ..."."""
+    failed_service: str = ""
+    failed_pods: str = ""
+    """The label selector of the pods whose logs may show the cause."""
+    waiting: str = ""
+    """What the step waits for."""
+
+
+class ReleaseEvaluator:
+    """The memory of the unfinished releases."""
+
+    def __init__(self) -> None:
+        self._start_errors: dict[str, dict[ObjectName, Mapping[str, float]]] = {}  # by uid
+
+    def observe_requests(
+        self, _view: ClusterView, _finished: FinishedRequests
+    ) -> Iterable[ReconcileKey]:
+        """Count requests, and return the namespace and name of each Application to reconcile."""
+        return ()
+
+    def forget(self, uid: str) -> None:
+        """Drop the memory of a release that has ended or is gone."""
+        self._start_errors.pop(uid, None)
+
+    def evaluate(
+        self,
+        view: ClusterView,
+        release: ApplicationRelease,
+        awaited: Sequence[ObjectName],
+        since: float,
+        now: float,
+    ) -> StepResult:
+        """Examine the objects of a step, whose present phase has begun at the time `since`."""
+        errors, spec = self._start_errors.setdefault(release.metadata.uid, {}), release.status.spec
+        ready: set[str] = set()
+        pending, failed = [], StepResult()
+        for key in (each for each in awaited if each[0] != "Ingress"):
+            entry = view.get(records.resource_of(key[0]), release.metadata.namespace, key[1])
+            progress = _examine(view, entry, errors.get(key, {}), since, now)
+            errors[key], subject = progress.start_errors, f"{key[0].lower()}/{key[1]}"
+            services = [s.name for s in spec.services if descriptions.workload_of(spec, s) == key]
+            if progress.failure and not failed.failure:
+                failed = StepResult(
+                    failure=f"{subject} failed: {progress.failure}",
+                    failed_service=next(iter(services), ""),
+                    failed_pods=progress.pods,
+                )
+            if progress.is_ready:
+                ready.update(services)
+            else:
+                pending.append(subject)
+        waiting = f"waiting for {', '.join(pending)}" if pending else ""
+        return failed._replace(is_ready=not pending, ready_services=frozenset(ready), waiting=waiting)
 
 
 class WorkloadProgress(NamedTuple):
@@ -40,7 +108,7 @@ class WorkloadProgress(NamedTuple):
     """What to pass to the next examination. See `pod_checks.PodHealth`."""
 
 
-def examine(
+def _examine(
     view: ClusterView,
     entry: CacheEntry | None,
     start_errors: Mapping[str, float],

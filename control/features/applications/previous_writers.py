@@ -1,7 +1,7 @@
 """Finds the pods that must have stopped before a release gives their volume to another workload.
 
-These are the pods whose Deployment is gone, or no longer has the volume. They are found in the
-cluster and not in the plan, so those that an earlier release or a user has left behind count too.
+These are the pods whose Deployment is gone, is scaled to 0, or no longer has the volume. They are
+found in the cluster and not in the plan, so those that a user has left behind count too.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -12,13 +12,13 @@ from collections.abc import Iterable
 from functools import partial
 from typing import TYPE_CHECKING
 
-from holdfast.api.features.releases import handovers
+from holdfast.api.features.applications import handovers
 from holdfast.api.objects import dependencies, owners
 from holdfast.control.planning import workloads
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Pod, PodSpec
-    from holdfast.api.features.releases.records import ObjectChange
+    from holdfast.api.features.applications.records import ObjectChange
     from holdfast.control.controllers.reconcile import ClusterView
 
 STOP_MARGIN_S = 60.0
@@ -38,7 +38,7 @@ def find(view: ClusterView, namespace: str, changes: Iterable[ObjectChange]) -> 
         if shared := wanted & _volumes_of(pod.spec):
             workload = dependencies.top_workload(pod, lookup)
             is_gone = workload is None or workload.metadata.HasField("deletionTimestamp")
-            if is_gone or shared - _volumes_of(workload.spec.template.spec):
+            if is_gone or not workload.spec.replicas or shared - _volumes_of(workload.spec.template.spec):
                 found.append(pod)
     return max(found, key=lambda pod: (patience_s(pod), pod.metadata.name), default=None)
 

@@ -1,0 +1,150 @@
+"""Compile a description, and keep the recorded objects of the services that it has not changed.
+
+A service has changed if this compiler makes different objects of its earlier description. So
+neither a new version of Holdfast nor the release of another service restarts its pods.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container, Mapping, Sequence
+from typing import TYPE_CHECKING, NamedTuple
+
+from holdfast.api.features.applications import descriptions, objects, transitions
+from holdfast.api.features.applications.compiler import CompileFacts, compile_application
+from holdfast.api.features.applications.names import CLAIM, ObjectName
+from holdfast.api.features.applications.records import RecordedObject, ReleaseRecord
+from holdfast.api.objects import rollouts
+from holdfast.api.objects.application_labels import holds_variables
+
+if TYPE_CHECKING:
+    from holdfast.api.features.applications.descriptions import Description
+    from holdfast.api.features.applications.merge import Tree
+    from holdfast.api.features.applications.observation import ObservedApplication
+
+RecordedObjects = Mapping[ObjectName, RecordedObject]
+
+_POLICY = (rollouts.AUTO_ROLLBACK, rollouts.PROGRESS_DEADLINE, rollouts.ROLLBACK_WINDOW)
+"""The annotations in which `deploy` differs from `compose up`. They restart no pod."""
+
+
+class DescribedObjects(NamedTuple):
+    """The objects of a description, with the compiler's warnings and errors."""
+
+    objects: dict[ObjectName, RecordedObject]
+    warnings: Sequence[str] = ()
+    errors: Sequence[str] = ()
+
+
+def facts_of(observed: ObservedApplication, previous: ReleaseRecord | None) -> CompileFacts:
+    """Return the facts for a release that changes nothing about how an application is released."""
+    trees = {key: each.tree for key, each in previous.objects.items()} if previous else {}
+    classes = [
+        tree["spec"].get("ingressClassName", "") for key, tree in trees.items() if key[0] == "Ingress"
+    ]
+    return CompileFacts(
+        observed.namespace,
+        has_pool=observed.has_pool,
+        ingress_class=classes[0] if classes else observed.ingress_class,
+        copied_from=observed.copied_from,
+        rolls_back=any(
+            rollouts.PROGRESS_DEADLINE in objects.annotations_of(tree) for tree in trees.values()
+        ),
+    ).with_live(observed.own, previous.description.spec if previous else None)
+
+
+def describe_objects(
+    description: Description, sources: Sequence[ReleaseRecord], facts: CompileFacts
+) -> DescribedObjects:
+    """Return a description's objects. Each service's come from the first source that has it."""
+    compiled = _compile(description, facts)
+    if compiled.errors:
+        return compiled
+    result = dict(compiled.objects)
+    for source in reversed(sources):
+        earlier = _compile(_with_resolutions(source.description, description), facts).objects
+        for service in _unchanged_services(earlier, compiled.objects, source.objects):
+            result = {key: each for key, each in result.items() if each.service != service}
+            for key in _with_sources(source.objects, service):
+                result[key] = _with_policy(source.objects[key], compiled.objects, facts.selected)
+        for key, each in compiled.objects.items():
+            is_shared = not each.service and key[0] != CLAIM and key in source.objects
+            if is_shared and earlier.get(key) == each:
+                result[key] = source.objects[key]
+    # A claim never returns to an earlier size.
+    claims = {key: each for key, each in compiled.objects.items() if key[0] == CLAIM}
+    return compiled._replace(objects=result | claims)
+
+
+def holds_data(tree: Tree) -> bool:
+    """Return whether an object has what no description can bring back, so that it always stays."""
+    metadata = tree["metadata"]
+    is_variables = holds_variables(metadata["name"], metadata.get("labels", {}))
+    return bool(tree["kind"] == CLAIM or (tree["kind"] == "Secret" and is_variables))
+
+
+def _compile(description: Description, facts: CompileFacts) -> DescribedObjects:
+    compiled = compile_application(description, facts)
+    recorded = {
+        key: RecordedObject(objects.tree_of(message), compiled.services.get(key, ""))
+        for key, message in compiled.objects.items()
+    }
+    return DescribedObjects(recorded, compiled.warnings, compiled.errors)
+
+
+def _with_resolutions(earlier: Description, description: Description) -> Description:
+    """Learning the digest of an image that already runs is no change, unless it is always pulled."""
+    resolved = {
+        (service.name, service.image): service.resolvedImage
+        for service in description.spec.services
+        if service.HasField("resolvedImage")
+    }
+    pulled = {each.name for each in description.spec.services if each.imagePullPolicy == "Always"}
+    images = {
+        service.name: resolved[service.name, service.image]
+        for service in earlier.spec.services
+        if (service.name, service.image) in resolved and not service.HasField("resolvedImage")
+        if service.name not in pulled
+    }
+    return transitions.with_images(earlier, images)
+
+
+def _unchanged_services(
+    earlier: RecordedObjects, compiled: RecordedObjects, recorded: RecordedObjects
+) -> set[str]:
+    """Return the services whose objects, and all that their pods read, are the same in both."""
+    differing = {key for key in {*earlier, *compiled} if earlier.get(key) != compiled.get(key)}
+    changed = {side[key].service for side in (earlier, compiled) for key in differing & side.keys()}
+    for each in compiled.values():
+        sources = objects.sources_of(each.tree)
+        # The services in one pod change together.
+        if each.service in changed or differing & sources.keys():
+            changed |= {each.service, *(compiled[key].service for key in sources.keys() & compiled)}
+    services = {each.service for each in compiled.values()}
+    return services.intersection(each.service for each in recorded.values()) - changed - {""}
+
+
+def _with_sources(recorded: RecordedObjects, service: str) -> set[ObjectName]:
+    """Return a service's objects, and the shared ones that it reads."""
+    own = {key for key, each in recorded.items() if each.service == service}
+    read = {source for key in own for source in objects.sources_of(recorded[key].tree)}
+    return own | {key for key in read & recorded.keys() if not recorded[key].service}
+
+
+def _with_policy(
+    recorded: RecordedObject, compiled: RecordedObjects, selected: Container[str]
+) -> RecordedObject:
+    tree = recorded.tree
+    new = compiled.get((tree["kind"], tree["metadata"]["name"]))
+    if new is None or tree["kind"] != "Deployment" or recorded.service not in selected:
+        return recorded
+    annotations = objects.annotations_of(new.tree)
+    policy = {key: annotations.get(key) for key in _POLICY}
+    return recorded._replace(tree=objects.annotated(tree, policy))
+
+
+def pod_owners(description: Description, services: Container[str]) -> set[str]:
+    """Return some services, and those in whose pods they run."""
+    chosen = [each for each in description.spec.services if each.name in services]
+    return {name for each in chosen for name in (each.name, descriptions.pod_of(each))}

@@ -1,0 +1,117 @@
+"""Give a volume to each path that an image declares with VOLUME, as Docker Compose keeps them.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Container, Mapping, Sequence
+from typing import TYPE_CHECKING, NamedTuple
+
+from holdfast.api.applications.v1.applications_pb2 import (
+    ApplicationService,
+    ApplicationSpec,
+    ServiceMount,
+)
+from holdfast.api.features.applications import descriptions, names, objects, transitions
+from holdfast.api.features.applications.descriptions import SITE, VolumeOrigin
+from holdfast.api.messages import copy_of
+from holdfast.api.objects import image_volumes
+
+if TYPE_CHECKING:
+    from holdfast.api.features.applications.changes import LiveTrees
+
+
+class ImageVolumes(NamedTuple):
+    """The result of `assign`."""
+
+    spec: ApplicationSpec
+    unsaved: Mapping[str, Sequence[str]]
+    """By service, the paths at which only its running pods have the files."""
+    warnings: Sequence[str]
+    errors: Sequence[str]
+
+
+def assign(
+    described: ApplicationSpec,
+    previous: ApplicationSpec,
+    live: LiveTrees,
+    selected: Container[str],
+    *,
+    allows_detach: bool,
+) -> ImageVolumes:
+    """Return a spec with its volumes of the origin Image. `selected` services get warnings."""
+    spec, unsaved, warnings, errors = copy_of(described), {}, list[str](), list[str]()
+    earlier = {service.name: service for service in previous.services}
+    renamed = transitions.predecessors(previous, spec)
+    for service in filter(descriptions.is_lasting, spec.services):
+        old = earlier.get(renamed.get(service.name, service.name), ApplicationService())
+        declared = _declared(service)
+        for mount in _own_mounts(previous, old):
+            is_wanted = mount.path in declared or not allows_detach
+            if is_wanted and mount.path not in _mounted(service):
+                service.mounts.append(mount)
+                transitions.adopt_volumes(spec, previous, [mount.volume])
+        workload = live.get(descriptions.workload_of(previous, old)) if old.name else None
+        edited = {
+            mount["mountPath"].rstrip("/")
+            for container in objects.containers_of(workload)
+            for mount in container.get("volumeMounts", ())
+        } - _mounted(old)
+        missing = [path for path in declared if _needs_volume(service, path) and path not in edited]
+        if descriptions.replicas_of(service) > 1 and spec.layout != SITE:
+            # In Docker each replica has a volume of its own, which a Deployment cannot offer.
+            if service.name in selected:
+                warnings += (_describe_loss(service.name, path) for path in missing)
+            errors += (
+                f"services.{service.name}.volumes: its replicas would all write to the image's"
+                f" VOLUME {mount.path}. Mount a named volume or a tmpfs there."
+                for mount in _own_mounts(spec, service)
+            )
+            continue
+        for path in missing:
+            has_files = path in _declared(old) or not old.HasField("resolvedImage")
+            is_exposed = has_files and path not in _mounted(old) and objects.has_pods(workload)
+            if is_exposed and not allows_detach:
+                unsaved.setdefault(service.name, []).append(path)
+            else:
+                _add(spec, service, path)
+    spec.volumes.sort(key=lambda volume: volume.name)
+    return ImageVolumes(spec, unsaved, warnings, errors)
+
+
+def _describe_loss(service: str, path: str) -> str:
+    return f"{image_volumes.describe(service, path)}: add it to its volumes"
+
+
+def _declared(service: ApplicationService) -> list[str]:
+    paths = (posixpath.normpath("/" + path.lstrip("/")) for path in service.resolvedImage.volumes)
+    return sorted({*paths} - {"/"})
+
+
+def _mounted(service: ApplicationService) -> set[str]:
+    return {posixpath.normpath(mount.path) for mount in service.mounts}
+
+
+def _own_mounts(spec: ApplicationSpec, service: ApplicationService) -> list[ServiceMount]:
+    own = {volume.name for volume in spec.volumes if volume.origin == VolumeOrigin.IMAGE}
+    return [mount for mount in service.mounts if mount.volume in own]
+
+
+def _needs_volume(service: ApplicationService, path: str) -> bool:
+    """A mount above the path is not enough, because the runtime hides that part of it."""
+    scratch = tuple(f"{mount.path}/" for mount in service.mounts if mount.HasField("scratch"))
+    is_disposable = descriptions.is_scratch(path) or path.startswith(scratch)
+    return not is_disposable and path not in _mounted(service)
+
+
+def _add(spec: ApplicationSpec, service: ApplicationService, path: str) -> None:
+    """Add a volume with the name that it would have if the user described it later."""
+    if spec.layout == SITE:
+        name, owner = names.site_volume(spec.name, path), spec.name
+    else:
+        name, owner = names.anonymous_volume(spec.name, service.name, path), service.name
+    service.mounts.add(path=path, volume=name)
+    if all(volume.name != name for volume in spec.volumes):
+        spec.volumes.add(name=name, origin=VolumeOrigin.IMAGE, owner=owner)

@@ -1,0 +1,544 @@
+"""The planner, which turns a description, the previous release and the live objects into steps.
+
+The leader calls `transitions.next_description`, resolves the images, and then calls `plan`. A
+client calls `preview`, for a dry run and to refuse a mistake before it builds.
+
+A release may follow one that is in its last step. It then takes over that one's changes, so that a
+failure returns to the last good release (I20).
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING, NamedTuple
+
+from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.applications import (
+    changes,
+    compilation,
+    descriptions,
+    guards,
+    handovers,
+    image_volumes,
+    names,
+    objects,
+    records,
+    restarts,
+    rollbacks,
+    steps,
+    transitions,
+)
+from holdfast.api.features.applications.changes import DescribedObject
+from holdfast.api.features.applications.merge import AllFields
+from holdfast.api.features.applications.names import CLAIM, WORKLOADS, ObjectName
+from holdfast.api.features.applications.observation import variables_key
+from holdfast.api.features.applications.records import (
+    ObjectChange,
+    PlannedStep,
+    RecordedObject,
+    ReleaseBasis,
+    ReleasePhase,
+    ReleaseRecord,
+    StepPurpose,
+)
+from holdfast.api.features.gateway.gateway import COMPRESSION_ANNOTATION
+from holdfast.api.objects.release_marks import DESCRIBED, RELEASE
+
+if TYPE_CHECKING:
+    from holdfast.api.applications.v1.applications_pb2 import ApplicationRelease, ApplicationValues
+    from holdfast.api.features.applications.descriptions import Description
+    from holdfast.api.features.applications.merge import Tree
+    from holdfast.api.features.applications.observation import ObservedApplication
+    from holdfast.api.features.applications.rollbacks import Reversal
+
+_ENDS = ("Complete", "Failed")
+
+
+class ReleasePlan(NamedTuple):
+    """All that a release does."""
+
+    record: ReleaseRecord
+    warnings: Sequence[str]
+    number: int
+    """The number that the release gets."""
+    fallback: int
+    """The number of the release to which a failure returns, or 0."""
+    is_unchanged: bool
+    """Whether there is nothing to release."""
+
+    @property
+    def changes(self) -> list[ObjectChange]:
+        """The one change of each object, from the live one to the released one, in order."""
+        found: dict[ObjectName, ObjectChange] = {}
+        for change in records.lasting_changes(self.record.steps):
+            found[change.key] = change._replace(before=found.pop(change.key, change).before)
+        return [*found.values()]
+
+
+def preview(
+    release: ApplicationRelease,
+    values: ApplicationValues,
+    basis: ReleaseBasis,
+    observed: ObservedApplication,
+) -> ReleasePlan:
+    """Return the plan that a request would get if its new images declared nothing.
+
+    Its description must have its defaults. Raises ApiError.
+    """
+    description, warnings, _ = transitions.next_description(release.spec, values, basis, observed)
+    result = plan(release, description, basis, observed)
+    return result._replace(warnings=[*warnings, *result.warnings])
+
+
+def plan(
+    release: ApplicationRelease,
+    description: Description,
+    basis: ReleaseBasis,
+    observed: ObservedApplication,
+) -> ReleasePlan:
+    """Return the plan of a release. Raises one ApiError with everything that must change."""
+    restore = "Secret", records.data_restore_name(release.spec.application)
+    if restore in {*observed.own, *observed.others} and not release.spec.options.restoresData:
+        raise ApiError(
+            Reason.CONFLICT,
+            "the application's data is being restored. If that was interrupted, complete it:"
+            f" holdfast app undo --restore-data -a {description.spec.name} -n {observed.namespace}",
+        )
+    return _Planner(release, description, basis, observed).run()
+
+
+class _Planner:
+    """Makes one plan."""
+
+    def __init__(
+        self,
+        release: ApplicationRelease,
+        description: Description,
+        basis: ReleaseBasis,
+        observed: ObservedApplication,
+    ) -> None:
+        self._name, self._request, self._options = (
+            release.metadata.name,
+            release.spec,
+            release.spec.options,
+        )
+        self._basis, self._observed, self._live = basis, observed, observed.live
+        self._previous = previous = basis.previous
+        self._bases = previous.objects if previous else {}
+        self._running = previous.description.spec if previous else ApplicationSpec()
+        self._is_description = self._request.HasField("description")
+        self._is_site = description.spec.layout == descriptions.SITE
+        selected = transitions.selected_services(self._request)
+        self._selected = compilation.pod_owners(description, selected)
+        self._volumes = image_volumes.assign(
+            description.spec,
+            self._running,
+            self._live,
+            selected,
+            allows_detach=self._options.allowDetach,
+        )
+        self._description = description._replace(spec=self._volumes.spec)
+        self._spec = self._volumes.spec
+        self._has_workloads = any(kind in WORKLOADS for kind, _ in self._live)
+        self._warnings = [*self._volumes.warnings]
+
+    def run(self) -> ReleasePlan:
+        """Return the plan. Raises ApiError."""
+        described = self._describe()
+        wanted = self._changes(described)
+        is_first, fallback_number, reversal = self._find_fallback()
+        is_idle = (
+            self._previous is not None
+            and self._previous.description == self._description
+            and not any(changes.is_material(each) for each in wanted.values() if each.kind != "Job")
+        )
+        wanted |= {each.key: each for each in self._kept_jobs(wanted, is_idle=is_idle)}
+        # The objects of a first release that has failed are there, but have never been good.
+        is_retry = self._is_description and is_first and not self._has_unfinished()
+        is_unchanged = is_idle and not is_retry and not any(map(changes.is_material, wanted.values()))
+        result = {**self._live, **{key: each.after for key, each in wanted.items()}}
+        trees = {key: tree for key, tree in result.items() if tree is not None}
+        replaced = {key for key in wanted if self._replaces_pods(wanted[key], wanted)}
+        if problems := [*self._problems(wanted, trees, replaced, has_served=not is_first)]:
+            raise guards.refusal(problems)
+        self._warnings += self._shadowed_variables(wanted, trees)
+
+        everything = self._complete(wanted, reversal, awaits_all=is_retry)
+        restarting, old_addresses = self._restarts(replaced)
+        record = ReleaseRecord(
+            self._description,
+            self._with_leftovers(described),
+            fallback=reversal.record,
+            is_first=is_first,
+            old_addresses=old_addresses,
+        )
+        number = self._basis.history[-1].status.number + 1 if self._basis.history else 1
+        awaited = [each.key for each in everything if self._is_awaited(each)]
+        ordered = steps.in_order(record, self._selected, everything, awaited, (self._name, number))
+        ordered = handovers.with_stops([*restarting, *ordered])
+        if self._is_watched(replaced):
+            starts = any(_starts_pods(each, replaced) for each in everything if each.key in awaited)
+            record = record._replace(steps=ordered, is_watched=starts or is_retry)
+        else:
+            record = record._replace(steps=[_without_waits(step) for step in ordered])
+        warnings = [*dict.fromkeys(self._warnings)]
+        return ReleasePlan(record, warnings, number, fallback_number, is_unchanged)
+
+    def _describe(self) -> dict[ObjectName, RecordedObject]:
+        facts = compilation.facts_of(self._observed, self._previous)
+        if self._is_description:
+            rolls_back = not self._options.unwatched or self._has_command()
+            facts = facts._replace(rolls_back=rolls_back, selected=self._selected)
+        sources = [each for each in (self._previous, self._basis.target) if each is not None]
+        described = compilation.describe_objects(self._description, sources, facts)
+        if errors := [*self._volumes.errors, *described.errors]:
+            raise guards.refusal(errors)
+        if self._is_description:
+            self._warnings += described.warnings
+        for service in self._spec.services:
+            key = variables_key(self._spec, service.name)
+            if key not in described.objects and key in self._bases and key in self._live:
+                base = self._bases[key]
+                described.objects[key] = base._replace(tree=objects.emptied(base.tree))
+        return described.objects
+
+    def _has_command(self) -> bool:
+        return any(each.releaseCommand for each in self._spec.services if each.name in self._selected)
+
+    def _has_unfinished(self) -> bool:
+        return not all(map(records.is_finished, self._basis.history[-1:]))
+
+    def _with_leftovers(
+        self, described: compilation.RecordedObjects
+    ) -> compilation.RecordedObjects:
+        """Keep the base of the data that a service leaves behind, for its return."""
+        data = {key for key, tree in self._live.items() if compilation.holds_data(tree)}
+        return {key: each for key, each in self._bases.items() if key in data} | {**described}
+
+    def _find_fallback(self) -> tuple[bool, int, Reversal]:
+        """Return whether nothing has served, and the number and the state of what has."""
+        previous, history = self._previous, self._basis.history
+        current = records.in_effect(history)
+        if previous is None or not self._has_workloads:
+            # Workloads that are older than the first release may well be serving.
+            return not self._has_workloads, 0, rollbacks.Reversal(None, {})
+        last = history[-1].status
+        has_served = last.phase in (ReleasePhase.SUCCEEDED, ReleasePhase.WATCHING)
+        if previous.is_first and not has_served:
+            return True, 0, rollbacks.Reversal(None, {})
+        if self._has_unfinished() and not previous.is_first:
+            taken_back = rollbacks.reversal_of(previous, last.step, last.keptServices, self._observed)
+            return False, last.fallback, taken_back
+        record = ReleaseRecord(
+            previous.description, previous.objects, old_addresses=previous.old_addresses
+        )
+        return False, current.status.number if current else 0, rollbacks.Reversal(record, {})
+
+    def _changes(self, described: compilation.RecordedObjects) -> dict[ObjectName, ObjectChange]:
+        wanted: dict[ObjectName, ObjectChange] = {}
+        # Claims come last, because only those that something mounts are created.
+        for key in sorted(described, key=lambda key: key[0] == CLAIM):
+            live = self._live.get(key)
+            if live is not None or self._creates(key, described[key], wanted):
+                after = self._with_overrides(described[key], self._update(key, described[key]))
+                wanted[key] = ObjectChange(*key, live, after, live)
+        leaving = {key for key in self._live.keys() - wanted.keys() if self._removes(key)}
+        staying = (wanted[key].after if key in wanted else self._live[key] for key in self._live)
+        read = {
+            source
+            for key, tree in zip(self._live, staying, strict=True)
+            if key not in leaving
+            for source in objects.sources_of(tree)
+        }
+        for key in leaving - read:
+            wanted[key] = ObjectChange(*key, self._live[key], None, self._live[key])
+        return wanted
+
+    def _creates(
+        self, key: ObjectName, described: RecordedObject, wanted: dict[ObjectName, ObjectChange]
+    ) -> bool:
+        """Only a description brings back what was deleted, and only for the services it names."""
+        if key[0] == CLAIM:
+            is_mounted = any(key[1] in objects.claims_of(each.after) for each in wanted.values())
+            return is_mounted and (self._is_description or not self._was_created(key))
+        if self._is_description:
+            return described.service in self._selected or not described.service
+        is_new = key not in self._bases and key[0] != "Job" and self._has_workloads
+        return is_new or compilation.holds_data(described.tree)
+
+    def _was_created(self, key: ObjectName) -> bool:
+        target = self._basis.target
+        return key in self._bases or (target is not None and key in target.objects)
+
+    def _removes(self, key: ObjectName) -> bool:
+        if compilation.holds_data(tree := self._live[key]):
+            return False
+        options = self._options
+        is_partial = options.services or options.inactiveServices or options.keepOrphans
+        is_whole = self._is_description and not is_partial
+        # The record of the release that has written it may be gone.
+        return key in self._bases or (is_whole and DESCRIBED in objects.annotations_of(tree))
+
+    def _update(self, key: ObjectName, described: RecordedObject) -> Tree:
+        live, base = self._live.get(key), self._bases.get(key)
+        wanted = DescribedObject(described.tree, base and base.tree, stated=())
+        if not self._is_description or described.service not in (*self._selected, ""):
+            is_kept = live is not None and key[0] == "Job"
+            return live if live and is_kept else changes.update_of(wanted, live).after
+        starts = key[0] == "Deployment" and live is not None and self._sets_replicas(key, live)
+        forced = ("image", "replicas") if starts else ("image",)
+        after, conflicts = changes.update_of(
+            wanted._replace(
+                forced=AllFields() if self._options.forceConflicts else forced,
+                stated=("args",) if self._is_site and key[0] != "Secret" else AllFields(),
+                defaults=self._default_paths(described.service),
+            ),
+            live,
+        )
+        if self._is_site and key == ("Deployment", self._spec.name) and not objects.has_pods(after):
+            self._warnings.append("the site is scaled to 0 pods: give --replicas to start it")
+        reported = [each for each in conflicts if not (starts and each.path == "spec.replicas")]
+        self._warnings += changes.describe_conflicts(key, reported)
+        return after
+
+    def _sets_replicas(self, key: ObjectName, live: Tree) -> bool:
+        """A project's service that has finished or was stopped starts again, as in Compose."""
+        if self._is_site:
+            return self._options.forceReplicas and key[1] == self._spec.name
+        return not objects.has_pods(live)
+
+    def _default_paths(self, service: str) -> list[str]:
+        """Return the paths in a service's objects that its description says nothing about."""
+        compression = f"metadata.annotations.{COMPRESSION_ANNOTATION}"
+        is_counted = service and descriptions.service_of(self._spec, service).HasField("replicas")
+        return [compression] if is_counted else [compression, "spec.replicas"]
+
+    def _with_overrides(self, described: RecordedObject, after: Tree) -> Tree:
+        """Let the variables that this release sets or unsets replace the edits of them."""
+        key = after["kind"], after["metadata"]["name"]
+        for variable in self._request.overrides.variables:
+            if key == variables_key(self._spec, variable.service):
+                data = after.get("data", {}) | {variable.name: None} | {
+                    name: text
+                    for name, text in described.tree.get("data", {}).items()
+                    if name == variable.name
+                }
+                data = {name: text for name, text in data.items() if text is not None}
+                after = objects.emptied(after) | ({"data": data} if data else {})
+            elif key[0] in ("Deployment", "CronJob"):
+                name = descriptions.container_name(self._spec, variable.service)
+                name = key[1] if self._is_site else name
+                if variable.name not in _inline_variables(described.tree, name):
+                    after = _without_variable(after, name, variable.name)
+        return after
+
+    def _kept_jobs(
+        self, wanted: dict[ObjectName, ObjectChange], *, is_idle: bool
+    ) -> Iterator[ObjectChange]:
+        """Yield the Jobs that still run, or that a `deploy` without changes need not repeat."""
+        same, ends = [], set()
+        for change in wanted.values():
+            if change.kind != "Job" or change.after is None or change.after is change.before:
+                continue
+            sides = change.before or {}, change.after
+            digests = {objects.annotations_of(tree).get(names.DIGEST_ANNOTATION) for tree in sides}
+            if change.before is None or len(digests) > 1:
+                ends.add("Changed")
+                continue
+            status = self._observed.own[change.key].status  # type: ignore[attr-defined]
+            found = (each for each in status.conditions if each.status == "True")
+            end = next((each.type for each in found if each.type in _ENDS), "")
+            same.append((change, end))
+            ends.add(end)
+        repeats = self._options.unwatched or not is_idle or not ends <= {"", "Complete"}
+        return (each._replace(after=each.before) for each, end in same if not (end and repeats))
+
+    def _replaces_pods(self, change: ObjectChange, wanted: dict[ObjectName, ObjectChange]) -> bool:
+        if change.kind != "Deployment" or not objects.has_pods(change.before):
+            return False
+        if objects.template_of(change.before) != objects.template_of(change.after):
+            return True
+        sources = (wanted[key] for key in objects.sources_of(change.after) if key in wanted)
+        return any(_data_of(each.before) != _data_of(each.after) for each in sources)
+
+    def _problems(
+        self,
+        wanted: dict[ObjectName, ObjectChange],
+        result: changes.LiveTrees,
+        replaced: set[ObjectName],
+        *,
+        has_served: bool,
+    ) -> Iterator[str]:
+        everything, options = [*wanted.values()], self._options
+        yield from guards.taken_names(self._spec, everything, self._observed)
+        if not options.allowDetach:
+            yield from guards.detached_volumes(everything, result)
+        renamed = transitions.predecessors(self._running, self._spec)
+        for name, paths in self._volumes.unsaved.items():
+            former = descriptions.service_of(self._running, renamed.get(name, name))
+            if (key := descriptions.workload_of(self._running, former)) in replaced:
+                yield guards.unsaved_files(key[1], name, paths, self._observed.namespace)
+        if self._request.HasField("undo"):
+            for change in everything:
+                for claim in objects.claims_of(change.after) - objects.claims_of(change.before):
+                    if (CLAIM, claim) not in {*result, *self._observed.others}:
+                        yield f"the volume {claim} is gone: deploy the earlier version instead"
+        if not self._is_description:
+            return
+        if has_served and not options.allowHostRemoval:
+            yield from guards.dropped_hosts(self._live, result)
+        known = transitions.known_services(self._request)
+        names_known = {descriptions.container_name(self._spec, name) for name in known}
+        orphans = [
+            tree
+            for key, tree in self._live.items()
+            if key[0] == "Deployment" and key in result and key[1] not in names_known
+        ]
+        yield from guards.shared_with_orphans(everything, orphans)
+        previous = self._previous and self._previous.description
+        yield from guards.blanked_values(
+            self._description, previous, self._selected, self._live, result
+        )
+
+    def _shadowed_variables(
+        self, wanted: dict[ObjectName, ObjectChange], result: changes.LiveTrees
+    ) -> Iterator[str]:
+        """Name the variables from `set env`, which take precedence over those in a Secret."""
+        for service in self._spec.services:
+            key = descriptions.workload_of(self._spec, service)
+            if service.name not in self._selected or key not in wanted:
+                continue
+            container = descriptions.container_name(self._spec, service.name)
+            stored = result.get(variables_key(self._spec, service.name), {}).get("data", {})
+            subject = f"{key[0].lower()}/{key[1]}"
+            for name in sorted(stored.keys() & _inline_variables(result[key], container)):
+                yield (
+                    f"{subject} sets {name} itself, which overrides the application's variable."
+                    f" To end that: holdfast set env {subject} {name}-"
+                )
+
+    def _complete(
+        self, wanted: dict[ObjectName, ObjectChange], reversal: Reversal, *, awaits_all: bool
+    ) -> list[ObjectChange]:
+        """Return the changes with their fallbacks, causes and marks, in the order of writing.
+
+        They include the objects that a superseded release has changed, so that this one waits for
+        all of them and can take all of them back.
+        """
+        by_key = dict(wanted)
+        for key, tree in reversal.trees.items():
+            unchanged = ObjectChange(*key, self._live.get(key), self._live.get(key), None)
+            by_key[key] = by_key.get(key, unchanged)._replace(fallback=tree)
+        affected = {key for key, change in by_key.items() if _differs_from_fallback(change)}
+        read = {source for tree in self._live.values() for source in objects.sources_of(tree)}
+        completed = []
+        for key in sorted(by_key, key=rollbacks.write_order):
+            change = by_key[key]
+            sources = sorted(affected & objects.sources_of(change.after).keys())
+            change = change._replace(cause=_cause_of(change, sources))
+            if change.after is None:
+                completed.append(change)
+                continue
+            is_rolled = key[0] != "Job" and (bool(sources) or awaits_all)
+            if key[0] in (*WORKLOADS, "Ingress") and (key in affected or is_rolled):
+                change = change._replace(after=objects.annotated(change.after, {RELEASE: self._name}))
+            elif key in read and change.fallback is None:
+                # Pods would keep their copy of a deleted object, so it is emptied instead.
+                emptied = objects.without_bookkeeping(objects.emptied(change.after))
+                change = change._replace(fallback=emptied)
+            completed.append(change)
+        return completed
+
+    def _is_awaited(self, change: ObjectChange) -> bool:
+        is_marked = objects.annotations_of(change.after or {}).get(RELEASE) == self._name
+        return is_marked and change.kind != "CronJob"
+
+    def _is_watched(self, replaced: set[ObjectName]) -> bool:
+        """Like Docker, `compose up` leaves a failing service as it is, unless it is told not to."""
+        asked = (each for each in self._spec.services if each.update.rollback)
+        is_asked = any(descriptions.workload_of(self._spec, each) in replaced for each in asked)
+        return not self._options.unwatched or self._has_command() or is_asked
+
+    def _restarts(self, replaced: set[ObjectName]) -> tuple[list[PlannedStep], list[str]]:
+        """Return the step that makes programs drop old addresses, and those that still have any."""
+        if self._previous is None or not self._previous.old_addresses:
+            return [], []
+        workloads = {
+            service.name: key
+            for service in self._running.services
+            if service.name in self._previous.old_addresses
+            if objects.has_pods(self._live.get(key := descriptions.workload_of(self._running, service)))
+        }
+        leaving = {name for name, key in workloads.items() if key in replaced}
+        # A pod that has the only copy of its files is worth more than an address.
+        marked = workloads.keys() - self._volumes.unsaved.keys()
+        holders = restarts.holders(self._previous.description, marked, leaving)
+        restarting = {}
+        for name, held in holders.items():
+            live = self._live[workloads[name]]
+            if (after := restarts.restarted(live)) != live:
+                after = objects.annotated(after, {RELEASE: self._name})
+                cause = f"it may hold the address of a pod of {held}"
+                restarting[workloads[name]] = ObjectChange(*workloads[name], live, after, None, cause)
+        remaining = sorted(workloads.keys() - leaving - holders.keys())
+        # A rollback replaces pods again, so it leaves the restart as it is.
+        written = [each._replace(fallback=each.after) for each in restarting.values()]
+        step = PlannedStep(StepPurpose.PREPARE, "names have stable addresses", written, [*restarting])
+        return [step] if written else [], remaining
+
+
+def _without_waits(step: PlannedStep) -> PlannedStep:
+    return step if step.purpose is StepPurpose.STOP else step._replace(awaited=())
+
+
+def _differs_from_fallback(change: ObjectChange) -> bool:
+    return any(map(changes.is_material, (change, change._replace(before=change.fallback))))
+
+
+def _starts_pods(change: ObjectChange, replaced: set[ObjectName]) -> bool:
+    """A change that a superseded release has made counts, because its watch has ended early."""
+    if change.kind != "Deployment" or not objects.has_pods(change.after):
+        return False
+    is_inherited = change.before != change.fallback or not change.cause
+    return change.key in replaced or is_inherited or not objects.has_pods(change.before)
+
+
+def _data_of(source: Tree | None) -> object:
+    return [(source or {}).get(field) for field in ("data", "binaryData")]
+
+
+def _inline_variables(workload: Tree, container: str) -> set[str]:
+    found = (each for each in objects.containers_of(workload) if each["name"] == container)
+    return {entry["name"] for each in found for entry in each.get("env", ())}
+
+
+def _without_variable(workload: Tree, container: str, name: str) -> Tree:
+    if name not in _inline_variables(workload, container):
+        return workload
+    workload = copy.deepcopy(workload)
+    (found,) = (each for each in objects.containers_of(workload) if each["name"] == container)
+    if others := [entry for entry in found.pop("env") if entry["name"] != name]:
+        found["env"] = others
+    return workload
+
+
+def _cause_of(change: ObjectChange, sources: Sequence[ObjectName]) -> str:
+    """Return why an object changes, or why its pods do. `sources` are those that change."""
+    before, after = change.before, change.after
+    if before is None or after is None:
+        return "" if before is after else "it is new" if after else "it is no longer described"
+    images = [[each["image"] for each in objects.containers_of(tree)] for tree in (before, after)]
+    if images[0] != images[1]:
+        return "its image has changed"
+    if change.kind == "Job":
+        return "" if before == after else "it runs again"
+    if objects.has_pods(after) and not objects.has_pods(before):
+        return "it was stopped"
+    if changes.is_material(change):
+        return "its description has changed"
+    listed = ", ".join(f"{kind.lower()}/{name}" for kind, name in sources)
+    return listed and f"{listed} has changed"

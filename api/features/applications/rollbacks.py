@@ -1,0 +1,119 @@
+"""Decide what takes a release back (I20).
+
+A rollback merges from what the release may have written into the live objects. It can therefore be
+planned again at any moment, as a new leader does.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import TYPE_CHECKING, NamedTuple
+
+from holdfast.api.features.applications import (
+    changes,
+    compilation,
+    handovers,
+    names,
+    objects,
+    records,
+    transitions,
+)
+from holdfast.api.features.applications.changes import DescribedObject
+from holdfast.api.features.applications.records import (
+    ObjectChange,
+    PlannedStep,
+    ReleaseRecord,
+    StepPurpose,
+)
+from holdfast.api.objects.release_marks import RELEASE
+
+if TYPE_CHECKING:
+    from holdfast.api.applications.v1.applications_pb2 import ApplicationRelease
+    from holdfast.api.features.applications.merge import Tree
+    from holdfast.api.features.applications.names import ObjectName
+    from holdfast.api.features.applications.observation import ObservedApplication
+
+
+class Reversal(NamedTuple):
+    """What an application would be if a release were taken back."""
+
+    record: ReleaseRecord | None
+    """What would be in effect."""
+    trees: dict[ObjectName, Tree | None]
+    """The objects that the release may have changed."""
+
+
+class RollbackPlan(NamedTuple):
+    """The result of `plan_rollback`."""
+
+    steps: list[PlannedStep]
+    fallback: ReleaseRecord | None
+    """What is in effect afterwards. It is the release's own `fallback`, unless images are kept."""
+
+
+def reversal_of(
+    record: ReleaseRecord, last_step: int, kept: Collection[str], observed: ObservedApplication
+) -> Reversal:
+    """Return the reversal of a release that has begun the step `last_step`. Raises ApiError.
+
+    The services in `kept` keep their images and commands.
+    """
+    begun, unwritten = record.steps[: last_step + 1], record.steps[last_step + 1 :]
+    trees = changes.taken_back(*map(records.lasting_changes, (begun, unwritten)), observed.live)
+    if (fallback := record.fallback) is None or not kept:
+        return Reversal(fallback, trees)
+    description = transitions.with_kept_images(fallback.description, record.description, kept)
+    facts = compilation.facts_of(observed, fallback)
+    described = compilation.describe_objects(description, [fallback], facts)
+    if described.errors:
+        return Reversal(fallback, trees)
+    for key, each in described.objects.items():
+        base, tree = fallback.objects.get(key), trees.get(key, observed.live.get(key))
+        if each != base and key[0] not in (names.CLAIM, "Job") and (tree or base is None):
+            wanted = DescribedObject(each.tree, base and base.tree)
+            trees[key] = changes.update_of(wanted, tree).after
+    amended = {**fallback.objects, **described.objects}
+    return Reversal(fallback._replace(description=description, objects=amended), trees)
+
+
+def plan_rollback(
+    release: ApplicationRelease, record: ReleaseRecord, observed: ObservedApplication
+) -> RollbackPlan:
+    """Return what takes back a release whose status says where it has failed. Raises ApiError."""
+    status, live = release.status, observed.live
+    fallback, trees = reversal_of(record, status.failedStep, status.keptServices, observed)
+    # What an interrupted rollback has stopped was not stopped by a user.
+    stopped = {
+        (item.kind, item.name)
+        for step in status.steps[len(record.steps) :]
+        for item in step.objects
+        if step.purpose == StepPurpose.STOP
+    }
+    for change in records.lasting_changes(record.steps):
+        if change.key in stopped and change.fallback and (tree := trees.get(change.key)):
+            trees[change.key] = objects.scaled(tree, change.fallback["spec"].get("replicas", 1))
+    differing = {key for key, tree in trees.items() if tree != live.get(key)}
+    begun = {change.key for step in record.steps[: status.failedStep + 1] for change in step.changes}
+    for key, tree in live.items():
+        if key[0] == "Deployment" and (
+            differing & objects.sources_of(tree).keys()
+            or (key in begun and objects.annotations_of(tree).get(RELEASE) == release.metadata.name)
+        ):
+            differing.add(key)
+            trees.setdefault(key, tree)
+    reverted = []
+    for key in sorted(differing, key=write_order):
+        after = trees[key]
+        if after is not None and key[0] in names.WORKLOADS:
+            after = objects.annotated(after, {RELEASE: release.metadata.name})
+        reverted.append(ObjectChange(*key, live.get(key), after, after))
+    awaited = [each.key for each in reverted if each.kind == "Deployment" and each.after]
+    step = PlannedStep(StepPurpose.ROLLOUT, "the release has failed", reverted, awaited)
+    return RollbackPlan(handovers.with_stops([step]), fallback)
+
+
+def write_order(key: ObjectName) -> tuple[int, str]:
+    """Return the position of an object among those that are written together."""
+    return [*names.API_VERSIONS].index(key[0]), key[1]

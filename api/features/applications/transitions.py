@@ -1,0 +1,358 @@
+"""Decide which description a request leads to, given the one in effect.
+
+The leader does this when the release begins, so a request that has waited builds on what the
+releases before it have left.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Container, Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING, NamedTuple
+
+from holdfast.api import phrases
+from holdfast.api.applications.v1.applications_pb2 import (
+    ApplicationOverrides,
+    ApplicationReleaseSpec,
+    ApplicationService,
+    ApplicationSpec,
+    ApplicationValues,
+    ResolvedImage,
+)
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.applications import descriptions, overrides, records, templates
+from holdfast.api.features.applications.descriptions import Description, VolumeOrigin
+from holdfast.api.features.applications.records import ReleaseBasis, ReleasePhase
+from holdfast.api.messages import copy_of
+from holdfast.api.names import image_repository
+
+if TYPE_CHECKING:
+    from holdfast.api.features.applications.observation import ObservedApplication
+
+KEEP, RESTORE = "Keep", "Restore"
+"""The values of `ReleaseUndo.variables`."""
+_PASSWORD_IN_URL = re.compile(rb"://[^/@\s]*:[^/@\s]+@")
+_SECRET_FILES = "/run/secrets/"
+_NAMED_MAX = 5
+
+
+class NextDescription(NamedTuple):
+    """The result of `next_description`."""
+
+    description: Description
+    warnings: Sequence[str] = ()
+    unresolved: Sequence[str] = ()
+    """The services whose images a node must pull before anything changes. Those that have a
+    `resolvedImage` must get that very image, and the others whatever their `image` is now."""
+
+
+def next_description(
+    request: ApplicationReleaseSpec,
+    values: ApplicationValues,
+    basis: ReleaseBasis,
+    observed: ObservedApplication,
+) -> NextDescription:
+    """Return what a request is to release. `values` came with it. Raises ApiError."""
+    previous = basis.previous and basis.previous.description
+    if request.HasField("description"):
+        result = _described(request, values, previous, observed)
+    elif previous is None:
+        raise ApiError(Reason.NOT_FOUND, "the application has no release yet: deploy it first")
+    elif request.HasField("undo"):
+        result = _undone(request, previous, basis)
+    else:
+        description = overrides.applied(previous, request.overrides, values, observed)
+        named = {each.service for each in (*request.overrides.variables, *request.overrides.hosts)}
+        unresolved = [
+            service.name
+            for service in description.spec.services
+            if service.name in named or description.spec.layout == descriptions.SITE
+            if not service.HasField("resolvedImage")
+        ]
+        result = NextDescription(description, unresolved=unresolved)
+    return result._replace(description=_canonical(result.description))
+
+
+def selected_services(request: ApplicationReleaseSpec) -> set[str]:
+    """Return the services that a request describes anew, which only a description does."""
+    described = {service.name for service in request.description.services}
+    return described.intersection(request.options.services or described)
+
+
+def known_services(request: ApplicationReleaseSpec) -> set[str]:
+    """Return the services in the files of a description. All others are orphans."""
+    described = (service.name for service in request.description.services)
+    return {*described, *request.options.inactiveServices}
+
+
+def with_images(description: Description, images: Mapping[str, ResolvedImage]) -> Description:
+    """Return a description whose services have these resolved images."""
+    spec = copy_of(description.spec)
+    for service in spec.services:
+        if service.name in images:
+            service.resolvedImage.CopyFrom(images[service.name])
+    return description._replace(spec=spec)
+
+
+def predecessors(previous: ApplicationSpec, spec: ApplicationSpec) -> dict[str, str]:
+    """Return the former name of each service that was renamed.
+
+    A new service succeeds one that has left, if no other has its code, command or volumes.
+    """
+    old = {service.name: service for service in previous.services}
+    new = {service.name: service for service in spec.services}
+    found: dict[str, str] = {}
+    for name in sorted(new.keys() - old.keys()):
+        likeness = {
+            other: _likeness(previous, old[other], spec, new[name])
+            for other in old.keys() - new.keys() - {*found.values()}
+        }
+        best = [other for other in likeness if likeness[other] == max(likeness.values()) > 0]
+        if len(best) == 1:
+            found[name] = best[0]
+    return found
+
+
+def _likeness(
+    previous: ApplicationSpec, old: ApplicationService, spec: ApplicationSpec, new: ApplicationService
+) -> int:
+    same_code = overrides.code_of(previous, old) == overrides.code_of(spec, new)
+    same_program = same_code or image_repository(old.image) == image_repository(new.image)
+    same_data = bool(overrides.written_volumes(old) & overrides.written_volumes(new))
+    same_hosts = bool({*old.http.hosts} & {*new.http.hosts})
+    same_command = same_program and old.command == new.command
+    return same_program + same_command + same_data + 2 * same_hosts
+
+
+def _described(
+    request: ApplicationReleaseSpec,
+    values: ApplicationValues,
+    previous: Description | None,
+    observed: ObservedApplication,
+) -> NextDescription:
+    options, selected = request.options, selected_services(request)
+    previous = previous or Description(
+        ApplicationSpec(), ApplicationValues(), ApplicationOverrides()
+    )
+    earlier = {service.name: service for service in previous.spec.services}
+    result = Description(copy_of(request.description), ApplicationValues(), ApplicationOverrides())
+    del result.spec.services[:]
+    for service in request.description.services:
+        if service.name in selected:
+            result.spec.services.append(_with_history(service, earlier, options.startSeconds))
+    result.values.services.extend(each for each in values.services if each.name in selected)
+    for own in result.values.services:
+        own.ClearField("overrides")
+
+    # An orphan that no longer runs would only count as a second writer of its volumes.
+    orphans = [
+        name
+        for name in sorted(earlier.keys() - known_services(request))
+        if options.keepOrphans
+        if descriptions.workload_of(previous.spec, earlier[name]) in observed.own
+    ]
+    for name in sorted(earlier.keys() & {*known_services(request), *orphans} - selected):
+        adopt(result, previous, earlier[name])
+    description, warnings = overrides.carried(
+        previous,
+        result,
+        predecessors(previous.spec, result.spec),
+        selected=selected,
+        forces_conflicts=options.forceConflicts,
+        is_copy=bool(observed.copied_from),
+    )
+    if orphans:
+        listed = ", ".join(orphans)
+        warnings.append(f"the files no longer have {listed}; remove with --remove-orphans")
+    unresolved = [
+        service.name
+        for service in description.spec.services
+        if service.name in selected
+        if not service.HasField("resolvedImage")
+        or descriptions.workload_of(description.spec, service) not in observed.own
+    ]
+    return NextDescription(description, warnings, unresolved)
+
+
+def _with_history(
+    described: ApplicationService, earlier: Mapping[str, ApplicationService], start_s: int
+) -> ApplicationService:
+    """Return a service with what its earlier releases have decided."""
+    service, old = copy_of(described), earlier.get(described.name, ApplicationService())
+    service.ClearField("resolvedImage")
+    is_same = (service.image, service.user) == (old.image, old.user)
+    if is_same and old.HasField("resolvedImage") and service.imagePullPolicy != "Always":
+        service.resolvedImage.CopyFrom(old.resolvedImage)
+    if allowed_s := max(service.update.startSeconds, old.update.startSeconds, start_s):
+        service.update.startSeconds = allowed_s
+    return service
+
+
+def adopt(description: Description, source: Description, service: ApplicationService) -> None:
+    """Add a service of `source` to a copy of a description, with what it refers to."""
+    description.spec.services.append(service)
+    description.values.services.append(descriptions.values_of(source, service.name))
+    adopt_volumes(description.spec, source.spec, (mount.volume for mount in service.mounts))
+    missing = {*service.networks} - {network.name for network in description.spec.networks}
+    description.spec.networks.extend(each for each in source.spec.networks if each.name in missing)
+
+
+def adopt_volumes(spec: ApplicationSpec, source: ApplicationSpec, wanted: Iterable[str]) -> None:
+    """Add volumes of `source` to a copy of a spec, unless it has them."""
+    missing = {*wanted} - {volume.name for volume in spec.volumes}
+    spec.volumes.extend(volume for volume in source.volumes if volume.name in missing)
+
+
+def _canonical(description: Description) -> Description:
+    """Return a description in the one form in which it can be compared with another."""
+    spec, values, current = overrides.editable(description)
+    for items in (spec.services, spec.volumes, spec.networks, values.services):
+        items.sort(key=lambda item: item.name)
+    return Description(spec, values, current)
+
+
+def _undone(
+    request: ApplicationReleaseSpec, previous: Description, basis: ReleaseBasis
+) -> NextDescription:
+    undo, current = request.undo, records.in_effect(basis.history)
+    target = records.find(basis.history, undo.target)
+    if target is None or basis.target is None or target.status.phase != ReleasePhase.SUCCEEDED:
+        message = f"release {undo.target} is not among those that have succeeded and are kept"
+        raise ApiError(Reason.NOT_FOUND, message)
+    number = current.status.number if current else 0
+    if undo.current not in (0, number):
+        if current is not None and undo.target in (number, current.spec.undo.target):
+            return NextDescription(previous)
+        raise ApiError(
+            Reason.CONFLICT,
+            f"the undo was meant for release {undo.current}, but release {number} is in effect by"
+            f" now. To return to release {undo.target} anyway: holdfast app undo {undo.target}",
+        )
+    description = overrides.editable(basis.target.description)
+    since = [
+        each
+        for each in basis.history
+        if each.status.number > undo.target and not records.was_rolled_back(each)
+    ]
+    is_one_set = len(since) == 1 and since[0].spec.HasField("overrides")
+    changed = _keep_secrets(kept := overrides.editable(description), previous)
+    if undo.variables == KEEP:
+        description = kept
+    elif changed and not (undo.variables or is_one_set):
+        raise ApiError(
+            Reason.BAD_REQUEST,
+            f"{phrases.join_first(changed, _NAMED_MAX)} changed after release {undo.target}, and an"
+            " earlier value may no longer work. Add --keep-variables to keep the present values, or"
+            " --restore-variables to return to the earlier ones.",
+        )
+    running = {each.name: (each.image, each.resolvedImage) for each in previous.spec.services}
+    unresolved = [
+        service.name
+        for service in description.spec.services
+        if running.get(service.name) != (service.image, service.resolvedImage)
+    ]
+    return NextDescription(description, unresolved=unresolved)
+
+
+def _keep_secrets(target: Description, current: Description) -> list[str]:
+    """Give the present secret values to a copy of an undo's target, and return their names."""
+    changed: set[str] = set()
+    renamed = predecessors(current.spec, target.spec)
+    present = {service.name for service in current.spec.services}
+    for service in target.spec.services:
+        if (name := renamed.get(service.name, service.name)) not in present:
+            continue
+        old, new = descriptions.values_of(target, service.name), descriptions.values_of(current, name)
+        secret_files = {
+            file.key
+            for mount in service.mounts
+            for file in mount.files
+            if mount.path.startswith(_SECRET_FILES)
+        }
+        for key in old.references.keys() & new.references.keys():
+            if _is_changed_secret(key, old.references[key], new.references[key]):
+                old.references[key] = new.references[key]
+                changed.add(key)
+        for key in secret_files & old.files.keys() & new.files.keys():
+            if old.files[key] != new.files[key]:
+                old.files[key] = new.files[key]
+                changed.add(key)
+        earlier = descriptions.variables_of(target, service.name)
+        for key, value in descriptions.variables_of(current, name).items():
+            if key in earlier and _is_changed_secret(key, earlier[key], value):
+                overrides.set_variable(target, service.name, key, value)
+                changed.add(key)
+    return sorted(changed)
+
+
+def _is_changed_secret(name: str, old: bytes, new: bytes) -> bool:
+    return old != new and (templates.is_private(name) or bool(_PASSWORD_IN_URL.search(new)))
+
+
+def with_kept_images(
+    fallback: Description, failed: Description, kept: Container[str]
+) -> Description:
+    """Return `fallback` with the images and commands that some services have in `failed`.
+
+    A newer database may have converted its files, whatever its service was called before.
+    """
+    result = overrides.editable(fallback)
+    renamed = predecessors(fallback.spec, failed.spec)
+    services = {service.name: service for service in result.spec.services}
+    for newer in (each for each in failed.spec.services if each.name in kept):
+        service = services.get(renamed.get(newer.name, newer.name))
+        if service is None:
+            continue
+        for field in ("image", "resolvedImage", "entrypoint", "command"):
+            service.ClearField(field)
+        service.MergeFrom(
+            ApplicationService(image=newer.image, entrypoint=newer.entrypoint, command=newer.command)
+        )
+        if newer.HasField("resolvedImage"):
+            service.resolvedImage.CopyFrom(newer.resolvedImage)
+        _keep_image_volumes(result.spec, service, failed.spec, newer)
+        words = (*newer.entrypoint, *newer.command)
+        used = {name for word in words for name in templates.names_in(word)}
+        references = descriptions.values_of(failed, newer.name).references
+        if all(each.name != service.name for each in result.values.services):
+            result.values.services.add(name=service.name)
+        own = descriptions.values_of(result, service.name).references
+        own.update({name: references[name] for name in used & references.keys() - own.keys()})
+    return _canonical(result)
+
+
+def _keep_image_volumes(
+    spec: ApplicationSpec,
+    service: ApplicationService,
+    source: ApplicationSpec,
+    newer: ApplicationService,
+) -> None:
+    own = {volume.name for volume in source.volumes if volume.origin == VolumeOrigin.IMAGE}
+    mounted = {mount.path for mount in service.mounts}
+    added = [each for each in newer.mounts if each.volume in own and each.path not in mounted]
+    service.mounts.extend(added)
+    adopt_volumes(spec, source, (mount.volume for mount in added))
+
+
+def may_keep_image(spec: ApplicationSpec, service: ApplicationService) -> bool:
+    """Return whether a service is ready-made and has data, so that a rollback spares its image."""
+    has_data = descriptions.is_lasting(service) and bool(overrides.written_volumes(service))
+    return has_data and overrides.is_ready_made(spec, service)
+
+
+def keepable_services(fallback: ApplicationSpec, spec: ApplicationSpec) -> set[str]:
+    """Return the services whose new image or command a rollback spares once they are ready."""
+    renamed = predecessors(fallback, spec)
+    earlier = {service.name: _process_of(service) for service in fallback.services}
+    return {
+        service.name
+        for service in spec.services
+        if may_keep_image(spec, service)
+        if earlier.get(renamed.get(service.name, service.name)) not in (None, _process_of(service))
+    }
+
+
+def _process_of(service: ApplicationService) -> object:
+    return service.image, service.resolvedImage.digest, [*service.entrypoint], [*service.command]
