@@ -223,6 +223,7 @@ class TermComponents:
             recorder,
             inputs.drivers,
             sessions.subscribe_metrics,
+            manager.node_images,
         )
         rng, advisor = manager.new_rng(), SmallestChangeAdvisor(manager.new_rng())
         scheduler = SchedulerLoop(

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from holdfast.api.identity import Identity
     from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem
     from holdfast.control.cache import CacheEntry, CacheUpdate
+    from holdfast.control.controllers.background import BackgroundCall
     from holdfast.control.registry.intents import Intent
     from holdfast.control.sessions.drivers import CsiDriverError
     from holdfast.control.sessions.metric_subscriptions import MetricSubscription
@@ -106,6 +107,8 @@ class Decision:
     """Events to record, whether or not anything is written."""
     csi_call: CsiCall | None = None
     """A call to a CSI driver. A decision with a call must have no writes."""
+    calls: Sequence[BackgroundCall] = ()
+    """Calls to start in the background. The key is reconciled again as each one ends."""
     atomic: bool = False
     """Whether all writes succeed or none. Limited to 100 writes, each of a different object."""
     subscription: MetricSubscription | None = None
@@ -122,8 +125,6 @@ class Decision:
     caller: Identity | None = None
     """The user for whom an atomic decision or a `deferred` result writes. Admission and the change
     history then see that user instead of the controller, which must have authorized the writes."""
-    dry_run: bool = False
-    """Whether the writes are only validated and admitted. Only a `deferred` result may set it."""
     deferred: Callable[[], Decision] | None = None
     """The rest of the reconcile, if it computes for too long to run on the event loop (I18).
 

@@ -26,6 +26,7 @@ from holdfast.api import identity, kinds
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.objects import template_namespaces
+from holdfast.control.controllers import background
 from holdfast.control.controllers.failures import ControllerFailures
 from holdfast.control.controllers.reconcile import (
     NOTHING,
@@ -50,6 +51,7 @@ if TYPE_CHECKING:
     from holdfast.control.cache import Cache, CacheUpdate
     from holdfast.control.recorder import EventRecorder
     from holdfast.control.registry import Registry, WriteResult
+    from holdfast.control.sessions.image_pulls import NodeImages
     from holdfast.control.sessions.metric_subscriptions import MetricSubscription
     from holdfast.control.sessions.request_metrics import FinishedRequests
 
@@ -109,6 +111,7 @@ class ControllerWorker:
         self.handles_templates = isinstance(controller, TemplateHandler)
         self.commits: dict[asyncio.Task[None], None] = {}
         self.csi_calls: dict[asyncio.Task[None], None] = {}
+        self.calls: dict[asyncio.Task[None], None] = {}
         self.webhook_waits: dict[asyncio.Task[None], None] = {}  # commits that wait for webhooks
         self.deferred: dict[asyncio.Task[None], None] = {}
         self.initial_keys: set[ReconcileKey] | None = None
@@ -129,10 +132,11 @@ class ControllerRunner:
         recorder: EventRecorder,
         drivers: CsiCaller | None = None,
         subscribe: Callable[[object, MetricSubscription], None] | None = None,
+        images: NodeImages | None = None,
     ) -> None:
         """Create the runner. `drivers` performs CSI calls, and may be None if none are made."""
         self._is_congested: Callable[[], bool] = lambda: False
-        self._drivers = drivers
+        self._drivers, self._images = drivers, images
         self.follow = subscribe
         """The callback that sets the pod metrics subscription of an autoscaler's key.
 
@@ -367,6 +371,8 @@ class ControllerRunner:
             self._recorder.record(event)
         if decision.subscription is not None and self.follow is not None:
             self.follow((worker.controller.name, key), decision.subscription)
+        for call in decision.calls:
+            self.informer.spawn(worker.calls, self._call_in_background(worker, key, call))
         return decision
 
     async def _compute(
@@ -389,6 +395,16 @@ class ControllerRunner:
             await self._commit(worker, [(key, decision)])
         else:
             self._finish_without_writes(worker, key, decision, started_at)
+
+    async def _call_in_background(
+        self, worker: ControllerWorker, key: ReconcileKey, call: background.BackgroundCall
+    ) -> None:
+        try:
+            await background.perform(call, self._registry, self._images)
+        except Exception:
+            worker.counters.exceptions += 1
+            log.exception("call failed", controller=worker.controller.name, key=tuple(key))
+        worker.queue.add(key, self._clock())
 
     async def _call_driver(
         self, worker: ControllerWorker, key: ReconcileKey, csi_call: CsiCall
@@ -428,11 +444,7 @@ class ControllerRunner:
         try:
             first = decisions[0][1]  # An atomic or deferred decision has a commit of its own.
             responses = await self._registry.commit(
-                intents,
-                first.caller or worker.identity,
-                term=self._term,
-                atomic=first.atomic,
-                dry_run=first.dry_run,
+                intents, first.caller or worker.identity, term=self._term, atomic=first.atomic
             )
         except Exception:
             worker.counters.exceptions += 1

@@ -19,11 +19,13 @@ from typing import Any
 from holdfast.api import kinds
 from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.errors import ApiError
+from holdfast.api.errors import ApiError, Reason
 from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.identity import ADMINS, Identity
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem
+from holdfast.api.rpc.v1.image_pulls_pb2 import ImagePullRequest, PulledImage
 from holdfast.control.cache import Cache, CacheEntry, CacheEventType, CacheUpdate
+from holdfast.control.controllers import background
 from holdfast.control.controllers.reconcile import (
     Controller,
     CsiCall,
@@ -74,13 +76,33 @@ class MemoryEngine:
         return applied.result
 
 
+class SimulatedImages:
+    """The nodes' pulls. Every image exists and declares nothing, unless `known` says otherwise."""
+
+    def __init__(self) -> None:
+        self.known: dict[str, PulledImage | ApiError] = {}
+        """The result by "NODE IMAGE", or else by the image's name as it is requested."""
+        self.unreachable: set[str] = set()
+        self.requests: list[tuple[str, ImagePullRequest]] = []
+
+    async def pull(self, node: str, request: ImagePullRequest) -> PulledImage:
+        if node in self.unreachable:
+            raise ApiError(Reason.UNAVAILABLE, f'node "{node}" is not connected')
+        self.requests.append((node, request))
+        result = self.known.get(f"{node} {request.image}", self.known.get(request.image))
+        if isinstance(result, ApiError):
+            raise result
+        return PulledImage(user="1000:1000" if request.user else "") if result is None else result
+
+
 class World:
     """An in-memory cluster whose controllers run one reconcile at a time.
 
     `events` holds the Events that the controllers recorded, as (reason, message), and `rejections`
     the errors of their rejected writes. `requeue_at` holds the times of delayed reconciles, by
     controller index and key. If `before_commit` is set, it is called between each decision and its
-    commit, to simulate concurrent writes. `drivers` serves the controllers' CSI calls.
+    commit, to simulate concurrent writes. `drivers` serves the controllers' CSI calls, and
+    `images` their pulls.
     """
 
     def __init__(self, seed: int = 1, webhooks: WebhookTransport | None = None) -> None:
@@ -95,6 +117,7 @@ class World:
         self.requeue_at: dict[tuple[int, ReconcileKey], float] = {}
         self.routing: dict[tuple[int, ReconcileKey], Sequence[RoutingItem]] = {}
         self.drivers: CsiCaller | None = None
+        self.images = SimulatedImages()
         self.writer = ADMIN  # the identity of the controllers' writes
         self.field_manager = ""  # of the controllers' writes; "" means the administrator
         self.before_commit: Callable[[], Awaitable[None]] | None = None
@@ -156,9 +179,14 @@ class World:
         key = self.rng.choice(list(self._keys[index]))
         del self._keys[index][key]
         decision = self._controllers[index].reconcile(self.cache, key, self.now)
+        if decision.deferred is not None:
+            decision = decision.deferred()
         if decision.csi_call is not None:
             decision = await self._call_driver(decision.csi_call)
         await self._apply_decision(index, key, decision)
+        for call in decision.calls:
+            await background.perform(call, self.registry, self.images)
+            self._keys[index][key] = None
         self.cache.verify()
         return True
 

@@ -22,7 +22,7 @@ from holdfast.api.features.applications import (
 )
 from holdfast.api.features.applications.observation import variables_key
 from holdfast.api.features.applications.records import ObjectChange, resource_of
-from holdfast.api.features.gateway.ingress.annotations import NGINX_PREFIX
+from holdfast.api.features.applications.compiler.ingresses import REDIRECT_ANNOTATION
 from holdfast.api.objects.application_labels import PROJECTS, application_in
 
 if TYPE_CHECKING:
@@ -32,7 +32,6 @@ if TYPE_CHECKING:
     from holdfast.api.features.applications.merge import Tree
     from holdfast.api.features.applications.observation import ObservedApplication
 
-_REDIRECT = NGINX_PREFIX + "permanent-redirect"
 
 
 def refusal(problems: Iterable[str]) -> ApiError:
@@ -94,7 +93,7 @@ def dropped_hosts(live: LiveTrees, result: LiveTrees) -> Iterator[str]:
     dropped = {
         host
         for key, tree in live.items()
-        if key[0] == "Ingress" and _REDIRECT not in objects.annotations_of(tree)
+        if key[0] == "Ingress" and REDIRECT_ANNOTATION not in objects.annotations_of(tree)
         for host in objects.hosts_of(tree)
     } - remaining
     if dropped:

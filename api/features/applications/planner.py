@@ -245,6 +245,7 @@ class _Planner:
             live = self._live.get(key)
             if live is not None or self._creates(key, described[key], wanted):
                 after = self._with_overrides(described[key], self._update(key, described[key]))
+                after = _stopped(after) if self._options.restoresData else after
                 wanted[key] = ObjectChange(*key, live, after, live)
         leaving = {key for key in self._live.keys() - wanted.keys() if self._removes(key)}
         staying = (wanted[key].after if key in wanted else self._live[key] for key in self._live)
@@ -279,12 +280,13 @@ class _Planner:
             return False
         options = self._options
         is_partial = options.services or options.inactiveServices or options.keepOrphans
-        is_whole = self._is_description and not is_partial
+        is_whole = self._is_description and not (is_partial or options.adopts)
         # The record of the release that has written it may be gone.
         return key in self._bases or (is_whole and DESCRIBED in objects.annotations_of(tree))
 
     def _update(self, key: ObjectName, described: RecordedObject) -> Tree:
         live, base = self._live.get(key), self._bases.get(key)
+        base = described if self._options.adopts else base
         wanted = DescribedObject(described.tree, base and base.tree, stated=())
         if not self._is_description or described.service not in (*self._selected, ""):
             is_kept = live is not None and key[0] == "Job"
@@ -320,7 +322,7 @@ class _Planner:
     def _with_overrides(self, described: RecordedObject, after: Tree) -> Tree:
         """Let the variables that this release sets or unsets replace the edits of them."""
         key = after["kind"], after["metadata"]["name"]
-        for variable in self._request.overrides.variables:
+        for variable in () if self._is_description else self._request.overrides.variables:
             if key == variables_key(self._spec, variable.service):
                 data = after.get("data", {}) | {variable.name: None} | {
                     name: text
@@ -489,6 +491,13 @@ class _Planner:
         written = [each._replace(fallback=each.after) for each in restarting.values()]
         step = PlannedStep(StepPurpose.PREPARE, "names have stable addresses", written, [*restarting])
         return [step] if written else [], remaining
+
+
+def _stopped(tree: Tree) -> Tree:
+    """Return an object that starts no pod, because the application's data is being restored."""
+    if tree["kind"] == "CronJob":
+        return tree | {"spec": tree["spec"] | {"suspend": True}}
+    return objects.scaled(tree, 0) if tree["kind"] == "Deployment" else tree
 
 
 def _without_waits(step: PlannedStep) -> PlannedStep:

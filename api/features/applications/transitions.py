@@ -78,6 +78,8 @@ def next_description(
 def selected_services(request: ApplicationReleaseSpec) -> set[str]:
     """Return the services that a request describes anew, which only a description does."""
     described = {service.name for service in request.description.services}
+    if request.options.adopts:
+        return set()
     return described.intersection(request.options.services or described)
 
 
@@ -133,6 +135,10 @@ def _described(
     observed: ObservedApplication,
 ) -> NextDescription:
     options, selected = request.options, selected_services(request)
+    if options.adopts:
+        if previous is not None:
+            raise ApiError(Reason.CONFLICT, "spec.options.adopts: the application has releases")
+        return NextDescription(Description(request.description, values, request.overrides))
     previous = previous or Description(
         ApplicationSpec(), ApplicationValues(), ApplicationOverrides()
     )
@@ -244,8 +250,8 @@ def _undone(
         raise ApiError(
             Reason.BAD_REQUEST,
             f"{phrases.join_first(changed, _NAMED_MAX)} changed after release {undo.target}, and an"
-            " earlier value may no longer work. Add --keep-variables to keep the present values, or"
-            " --restore-variables to return to the earlier ones.",
+            " earlier value may no longer work. Add --variables keep to keep the present values, or"
+            " --variables restore to return to the earlier ones.",
         )
     running = {each.name: (each.image, each.resolvedImage) for each in previous.spec.services}
     unresolved = [

@@ -10,7 +10,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -159,11 +159,10 @@ class ReleaseController:
             self._upkeep.pop(key, None)
             return NOTHING
         decision = self._advance(view, releases, now)
-        if decision.actions or decision.deferred:
+        if decision.actions or decision.deferred or decision.calls:
             return decision
         upkeep = self._keep_up(view, key, releases, now)
-        deadlines = filter(None, (decision.requeue_at, upkeep.requeue_at))
-        return Decision(upkeep.actions, min(deadlines, default=None))
+        return Decision(upkeep.actions, _earliest(decision.requeue_at, upkeep.requeue_at))
 
     def _advance(
         self, view: ClusterView, releases: Sequence[CacheEntry[ApplicationRelease]], now: float
@@ -189,7 +188,8 @@ class ReleaseController:
         if not queue:
             return decision
         prepared = self._preparations.setdefault(queue[0].message.metadata.uid, PreparationMemory())
-        return Preparation(view, queue[0], history, prepared, now).run()
+        following = Preparation(view, queue[0], history, prepared, now).run()
+        return replace(following, requeue_at=_earliest(decision.requeue_at, following.requeue_at))
 
     def _keep_up(
         self,
@@ -230,7 +230,7 @@ class ReleaseController:
             if task not in memory.retry_at
             for intent in intents
         ]
-        return Decision(actions, min(filter(None, (expires_at, *memory.retry_at.values())), default=None))
+        return Decision(actions, _earliest(expires_at, *memory.retry_at.values()))
 
     def _secrets_of(self, view: ClusterView, key: ReconcileKey) -> list[CacheEntry]:
         entries = (view.get("secrets", key.namespace, name) for name in self._secrets.get(key, ()))
@@ -265,6 +265,10 @@ class ReleaseController:
             return updates.remove_finalizer(application, retention.FINALIZER)
         actions = [WriteAction(each._replace(caller=CONTROLLER)) for each in deletions[:WRITES_MAX]]
         return Decision(actions, requeue_at=0.0)
+
+
+def _earliest(*times: float | None) -> float | None:
+    return min((each for each in times if each is not None), default=None)
 
 
 def _queue_position(entry: CacheEntry[ApplicationRelease]) -> tuple[bool, int]:

@@ -11,72 +11,65 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
+from itertools import chain
 from typing import TYPE_CHECKING
 
 from holdfast.api import phrases
 from holdfast.api.applications.v1.applications_pb2 import Application, ApplicationValues
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.applications import (
-    changes,
     descriptions,
     guards,
     kinds,
-    objects,
     planner,
     records,
     steps,
     transitions,
 )
 from holdfast.api.features.applications.records import ReleasePhase, StepPurpose
-from holdfast.control.controllers.reconcile import WRITES_MAX, Decision, WriteAction
+from holdfast.api.messages import copy_of
+from holdfast.control.controllers.reconcile import Decision, WriteAction
 from holdfast.control.features.applications import (
     application_status,
     authorship,
-    checks,
     release_writes,
     surroundings,
 )
-from holdfast.control.features.applications.release_writes import POLL_S, with_phase
-from holdfast.control.features.applications.resolution import ImageRequest, Resolver
+from holdfast.control.features.applications.release_writes import with_phase
+from holdfast.control.features.applications.resolution import Resolver
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationRelease, ApplicationSpec
-    from holdfast.api.features.applications.descriptions import Description
-    from holdfast.api.messages import ApiObject
+    from holdfast.api.features.applications.observation import ObservedApplication
     from holdfast.control.cache import CacheEntry
     from holdfast.control.controllers.reconcile import ClusterView
 
-RESOLVING_S_MAX = 3600.0
-"""How long a release may take before its first change."""
 WARNINGS_MAX = 100
 
 
 @dataclass(slots=True)
-class _Planned:
-    """A plan, and what must happen before its release begins."""
+class _Draft:
+    """A release's plan, while its images are pulled and its objects are checked."""
 
+    basis: records.ReleaseBasis
+    described: transitions.NextDescription
     plan: planner.ReleasePlan
-    stored: records.StoredRecord
-    access: Sequence[authorship.Access]
-    changed: Sequence[ApiObject]
-    """The objects that it creates or changes."""
-    untried: list[Intent]
-    """The writes that have had no dry run yet."""
-    is_checked: bool = False
+    resolver: Resolver
+    stored: records.StoredRecord | None = None
+    """The record, once the plan is final."""
+    access: Sequence[authorship.Access] = ()
+    """What the final plan needs its author to be allowed."""
 
 
 @dataclass(slots=True)
 class PreparationMemory:
     """What the leader has worked out about a release that has no number yet."""
 
-    resolver: Resolver = field(default_factory=Resolver)
     predecessor: object = None
-    """The state of the newest numbered release, on which all of the following builds."""
-    basis: records.ReleaseBasis = field(default_factory=records.ReleaseBasis)
-    described: transitions.NextDescription | None = None
-    planned: _Planned | None = None
+    """The state of the newest numbered release, on which the draft builds."""
+    draft: _Draft | None = None
     rejection: str = ""
     """Why its last commit was rejected."""
 
@@ -104,23 +97,18 @@ class Preparation:
             return self._progress(ReleasePhase.RESOLVING, "")
         if memory.rejection:
             return self._progress(ReleasePhase.REFUSED, memory.rejection)
-        if self._now >= status.since.seconds + RESOLVING_S_MAX:
-            cause = f"it has not begun within an hour: {status.message}".removesuffix(": ")
-            return self._progress(ReleasePhase.REFUSED, cause)
         predecessor = [
             (each.metadata.uid, each.status.phase, [*each.status.keptServices])
             for each in self._history[-1:]
         ]
         if predecessor != memory.predecessor:
-            memory.predecessor, memory.described, memory.planned = predecessor, None, None
+            memory.predecessor, memory.draft = predecessor, None
         return self._refusing(self._advance)
 
     def _advance(self) -> Decision:
-        if self._memory.described is None:
+        if (draft := self._memory.draft) is None:
             return self._describe()
-        if self._memory.planned is None:
-            return self._resolve(self._memory.described)
-        return self._begin(self._memory.planned)
+        return self._resolve(draft) if draft.stored is None else self._begin(draft, draft.stored)
 
     def _refusing(self, decide: Callable[[], Decision]) -> Decision:
         try:
@@ -133,7 +121,7 @@ class Preparation:
         return Decision(deferred=lambda: self._refusing(decide))
 
     def _describe(self) -> Decision:
-        request, memory = self._release.spec, self._memory
+        request = self._release.spec
         named = [*request.valueSecrets, *filter(None, [request.description.valuesFrom])]
         self._authorize([("get", "secrets", name) for name in named])
         wanted = [*named, *records.basis_secrets(request, self._history)]
@@ -141,11 +129,10 @@ class Preparation:
         observe, identity = surroundings.observer(self._view, self._release), self._identity()
 
         def describe() -> Decision:
-            memory.basis = basis = records.load_basis(request, self._history, secrets)
+            basis, observed = records.load_basis(request, self._history, secrets), observe(identity)
             values = _values_of(self._release, basis, secrets)
-            observed = observe(identity)
-            memory.described = transitions.next_description(request, values, basis, observed)
-            return Decision(requeue_at=self._now)
+            described = transitions.next_description(request, values, basis, observed)
+            return self._plan(basis, described, observed, None)
 
         return self._deferred(describe)
 
@@ -164,83 +151,65 @@ class Preparation:
                 raise ApiError(Reason.CONFLICT, message)
         return wanted
 
-    def _resolve(self, described: transitions.NextDescription) -> Decision:
-        spec = described.description.spec
-        wanted = [ImageRequest(spec, s) for s in spec.services if s.name in described.unresolved]
-        found = self._memory.resolver.advance(self._view, self._release, wanted, self._now)
-        if found.intents:
-            self._authorize([(each.verb, each.resource, each.name) for each in found.intents])
-            return self._deferred(lambda: self._commit(found.intents))
+    def _plan(
+        self,
+        basis: records.ReleaseBasis,
+        described: transitions.NextDescription,
+        observed: ObservedApplication,
+        earlier: Resolver | None,
+    ) -> Decision:
+        plan = planner.plan(self._release, described.description, basis, observed)
+        plan = plan._replace(warnings=[*described.warnings, *plan.warnings])
+        if plan.is_unchanged and not described.unresolved:
+            return self._progress(ReleasePhase.UNCHANGED, "", plan)
+        resolver = Resolver(self._release, plan, described.unresolved, earlier)
+        self._memory.draft = _Draft(basis, described, plan, resolver)
+        return Decision(requeue_at=self._now)
+
+    def _resolve(self, draft: _Draft) -> Decision:
+        found = draft.resolver.advance(self._view, self._now)
         if found.errors:
             raise guards.refusal(found.errors)
         if (images := found.images) is None:
-            status = self._entry.copy_message().status
+            status = copy_of(self._release.status)
             release_writes.set_message(status, found.waiting)
-            return release_writes.progress(self._entry, status, self._now)
+            actions = release_writes.progress(self._entry, status, self._now).actions
+            return Decision(actions, found.requeue_at, calls=found.calls)
         observe = surroundings.observer(self._view, self._release)
-        entries = surroundings.entries_of(self._view, self._namespace)
 
-        def plan() -> Decision:
-            description = transitions.with_images(described.description, images)
-            result = planner.plan(self._release, description, self._memory.basis, observe(spec))
-            result = result._replace(warnings=[*described.warnings, *result.warnings])
-            if result.is_unchanged:
-                return self._progress(ReleasePhase.UNCHANGED, "", result)
-            self._memory.planned = self._planned(result, description, entries)
+        def conclude() -> Decision:
+            description = transitions.with_images(draft.described.description, images)
+            if description != draft.described.description:
+                described = draft.described._replace(description=description, unresolved=())
+                return self._plan(draft.basis, described, observe(description.spec), draft.resolver)
+            if draft.plan.is_unchanged:
+                return self._progress(ReleasePhase.UNCHANGED, "", draft.plan)
+            everything = (change for step in draft.plan.record.steps for change in step.changes)
+            draft.access = [*chain.from_iterable(map(release_writes.access_of, everything))]
+            draft.stored = records.store(draft.plan.record, self._release)
             return Decision(requeue_at=self._now)
 
-        return self._deferred(plan)
+        return self._deferred(conclude)
 
-    def _planned(
-        self,
-        plan: planner.ReleasePlan,
-        description: Description,
-        entries: dict[tuple[str, str], CacheEntry],
-    ) -> _Planned:
-        commands = (step for step in plan.record.steps if step.purpose is StepPurpose.COMMAND)
-        wanted = [*plan.changes, *(change for step in commands for change in step.changes)]
-        intents = (
-            release_writes.intent_of(each, entries.get(each.key), description.spec, self._namespace)
-            for each in wanted
-        )
-        everything = (change for step in plan.record.steps for change in step.changes)
-        return _Planned(
-            plan,
-            records.store(plan.record, self._release),
-            [access for change in everything for access in release_writes.access_of(change)],
-            [
-                objects.message_of(each.after, self._namespace)
-                for each in wanted
-                if each.after is not None and changes.is_material(each)
-            ],
-            [intent._replace(expect_revision=None) for intent in intents if intent is not None],
-        )
-
-    def _begin(self, planned: _Planned) -> Decision:
-        if not planned.is_checked:
-            self._authorize([*planned.access, (IntentVerb.CREATE, "secrets", "")])
-            if problems := checks.check(self._view, self._namespace, self._author, planned.changed):
-                raise guards.refusal(problems)
-            planned.is_checked = True
-        if planned.untried:
-            tried, planned.untried = planned.untried[:WRITES_MAX], planned.untried[WRITES_MAX:]
-            return self._deferred(lambda: self._commit(tried, dry_run=True))
-        record = planned.plan.record
+    def _begin(self, draft: _Draft, stored: records.StoredRecord) -> Decision:
+        self._authorize([*draft.access, (IntentVerb.CREATE, "secrets", "")])
+        plan, record, draft.access = draft.plan, draft.plan.record, ()
         creation = self._application(record.description.spec) or release_writes.missing_secret(
-            self._view, planned.stored.secrets
+            self._view, stored.secrets
         )
         if creation is not None:
             self._authorize([(creation.verb, creation.resource, "")])
-            return self._deferred(lambda: self._commit([creation]))
+            action = WriteAction(creation._replace(caller=self._author), on_failure=self._on_rejected)
+            return Decision([action], self._now)
         status = with_phase(self._release.status, ReleasePhase.RELEASING, self._now, "")
-        status.number, status.recordDigest = planned.plan.number, planned.stored.digest
-        status.recordSecrets.extend(each.metadata.name for each in planned.stored.secrets)
+        status.number, status.recordDigest = plan.number, stored.digest
+        status.recordSecrets.extend(each.metadata.name for each in stored.secrets)
         status.spec.CopyFrom(record.description.spec)
         status.overrides.CopyFrom(record.description.overrides)
         status.steps.extend(map(steps.to_message, record.steps))
-        status.warnings.extend(phrases.list_first(planned.plan.warnings, WARNINGS_MAX))
-        if planned.plan.fallback:
-            status.fallback = planned.plan.fallback
+        status.warnings.extend(phrases.list_first(plan.warnings, WARNINGS_MAX))
+        if plan.fallback:
+            status.fallback = plan.fallback
         write = release_writes.status_write(self._entry, status, self._on_rejected)
         return Decision([write], self._now)
 
@@ -260,11 +229,6 @@ class Preparation:
 
     def _on_rejected(self, message: str) -> None:
         self._memory.rejection = message
-
-    def _commit(self, intents: Sequence[Intent], *, dry_run: bool = False) -> Decision:
-        actions = [WriteAction(intent, on_failure=self._on_rejected) for intent in intents]
-        requeue_at = self._now if dry_run else self._now + POLL_S
-        return Decision(actions, requeue_at, caller=self._author, dry_run=dry_run)
 
     def _progress(
         self, phase: ReleasePhase, message: str, plan: planner.ReleasePlan | None = None
