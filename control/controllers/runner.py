@@ -291,9 +291,7 @@ class ControllerRunner:
             decision = self._reconcile(worker, key, now)
             if decision is None:
                 continue
-            if decision.deferred is not None:
-                self.informer.spawn(worker.deferred, self._compute(worker, key, decision.deferred))
-            elif decision.csi_call is not None:
+            if decision.csi_call is not None:
                 self.informer.spawn(
                     worker.csi_calls, self._call_driver(worker, key, decision.csi_call)
                 )
@@ -345,6 +343,7 @@ class ControllerRunner:
     def _reconcile(
         self, worker: ControllerWorker, key: ReconcileKey, now: float
     ) -> Decision | None:
+        """Return the key's decision, or None if the key has failed or goes on in a thread."""
         worker.counters.reconciles += 1
         decision = None
         try:
@@ -373,6 +372,9 @@ class ControllerRunner:
             self.follow((worker.controller.name, key), decision.subscription)
         for call in decision.calls:
             self.informer.spawn(worker.calls, self._call_in_background(worker, key, call))
+        if decision.deferred is not None:
+            self.informer.spawn(worker.deferred, self._compute(worker, key, decision.deferred))
+            return None
         return decision
 
     async def _compute(

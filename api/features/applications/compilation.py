@@ -41,7 +41,9 @@ def facts_of(observed: ObservedApplication, previous: ReleaseRecord | None) -> C
     """Return the facts for a release that changes nothing about how an application is released."""
     trees = {key: each.tree for key, each in previous.objects.items()} if previous else {}
     classes = [
-        tree["spec"].get("ingressClassName", "") for key, tree in trees.items() if key[0] == "Ingress"
+        tree["spec"].get("ingressClassName", "")
+        for key, tree in trees.items()
+        if key[0] == "Ingress"
     ]
     return CompileFacts(
         observed.namespace,
@@ -94,7 +96,7 @@ def _compile(description: Description, facts: CompileFacts) -> DescribedObjects:
 
 
 def _with_resolutions(earlier: Description, description: Description) -> Description:
-    """Learning the digest of an image that already runs is no change, unless it is always pulled."""
+    """Learning the digest of a running image is no change, unless that is always pulled."""
     resolved = {
         (service.name, service.image): service.resolvedImage
         for service in description.spec.services

@@ -20,9 +20,9 @@ from holdfast.api.features.applications import (
     templates,
     transitions,
 )
+from holdfast.api.features.applications.compiler.ingresses import REDIRECT_ANNOTATION
 from holdfast.api.features.applications.observation import variables_key
 from holdfast.api.features.applications.records import ObjectChange, resource_of
-from holdfast.api.features.applications.compiler.ingresses import REDIRECT_ANNOTATION
 from holdfast.api.objects.application_labels import PROJECTS, application_in
 
 if TYPE_CHECKING:
@@ -31,7 +31,6 @@ if TYPE_CHECKING:
     from holdfast.api.features.applications.descriptions import Description, UnsetReference
     from holdfast.api.features.applications.merge import Tree
     from holdfast.api.features.applications.observation import ObservedApplication
-
 
 
 def refusal(problems: Iterable[str]) -> ApiError:
@@ -88,7 +87,10 @@ def detached_volumes(changes: Iterable[ObjectChange], result: LiveTrees) -> Iter
 def dropped_hosts(live: LiveTrees, result: LiveTrees) -> Iterator[str]:
     """A description without a host that is served may well be meant for another application."""
     remaining = {
-        host for key, tree in result.items() if key[0] == "Ingress" for host in objects.hosts_of(tree)
+        host
+        for key, tree in result.items()
+        if key[0] == "Ingress"
+        for host in objects.hosts_of(tree)
     }
     dropped = {
         host
@@ -108,7 +110,9 @@ def shared_with_orphans(changes: Sequence[ObjectChange], orphans: Iterable[Tree]
     for orphan in filter(handovers.needs_sole_use, orphans):
         name, volumes = orphan["metadata"]["name"], handovers.written_volumes(orphan)
         for change in changes:
-            gained = handovers.written_volumes(change.after) - handovers.written_volumes(change.before)
+            gained = handovers.written_volumes(change.after) - handovers.written_volumes(
+                change.before
+            )
             if shared := sorted(volumes & gained):
                 yield (
                     f"{name} has left the files but is still there, so it and {change.name} would"
@@ -121,7 +125,7 @@ def unsaved_files(workload: str, service: str, paths: Sequence[str], namespace: 
     """Return why the pods of a service that predates the volumes of its image are not replaced."""
     return (
         f"the image of {service} has a VOLUME at {', '.join(paths)}, whose files only the running"
-        f" pod has, and this release would replace that pod. Save them first, as with `holdfast exec"
+        " pod has, and this release would replace that pod. Save them first, as with `holdfast exec"
         f" deployment/{workload} -n {namespace} -- tar -c -C {paths[0]} . >files.tar`. Then add"
         " --allow-detach, which gives the service a new volume there, and copy them back."
     )

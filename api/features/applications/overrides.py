@@ -232,7 +232,9 @@ def _apply_host(description: Description, change: HostOverride, *, is_copy: bool
             message = f"{host} is the only host of ingress/{name}: add another one first"
             raise ApiError(Reason.BAD_REQUEST, message)
     elif not service.HasField("http") or (change.redirect and not http.hosts):
-        message = f"{service.name} has no host yet: give it one under x-holdfast.hosts, and deploy it"
+        message = (
+            f"{service.name} has no host yet: give it one under x-holdfast.hosts, and deploy it"
+        )
         raise ApiError(Reason.BAD_REQUEST, message)
     elif host in (http.redirects if change.redirect else http.hosts):
         return
@@ -286,7 +288,9 @@ def carried(
             inherited.service = service
             if is_copy or _keeps_host(inherited, result.spec, conflicts, forced=forces_conflicts):
                 result.overrides.hosts.append(inherited)
-    return result, [text for each in conflicts.items() for text in changes.describe_conflicts(*each)]
+    return result, [
+        text for each in conflicts.items() for text in changes.describe_conflicts(*each)
+    ]
 
 
 def _described_variables(description: Description) -> dict[str, dict[str, bytes]]:

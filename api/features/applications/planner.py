@@ -159,7 +159,9 @@ class _Planner:
         wanted |= {each.key: each for each in self._kept_jobs(wanted, is_idle=is_idle)}
         # The objects of a first release that has failed are there, but have never been good.
         is_retry = self._is_description and is_first and not self._has_unfinished()
-        is_unchanged = is_idle and not is_retry and not any(map(changes.is_material, wanted.values()))
+        is_unchanged = (
+            is_idle and not is_retry and not any(map(changes.is_material, wanted.values()))
+        )
         result = {**self._live, **{key: each.after for key, each in wanted.items()}}
         trees = {key: tree for key, tree in result.items() if tree is not None}
         replaced = {key for key in wanted if self._replaces_pods(wanted[key], wanted)}
@@ -207,7 +209,9 @@ class _Planner:
         return described.objects
 
     def _has_command(self) -> bool:
-        return any(each.releaseCommand for each in self._spec.services if each.name in self._selected)
+        return any(
+            each.releaseCommand for each in self._spec.services if each.name in self._selected
+        )
 
     def _has_unfinished(self) -> bool:
         return not all(map(records.is_finished, self._basis.history[-1:]))
@@ -231,7 +235,9 @@ class _Planner:
         if previous.is_first and not has_served:
             return True, 0, rollbacks.Reversal(None, {})
         if self._has_unfinished() and not previous.is_first:
-            taken_back = rollbacks.reversal_of(previous, last.step, last.keptServices, self._observed)
+            taken_back = rollbacks.reversal_of(
+                previous, last.step, last.keptServices, self._observed
+            )
             return False, last.fallback, taken_back
         record = ReleaseRecord(
             previous.description, previous.objects, old_addresses=previous.old_addresses
@@ -324,11 +330,15 @@ class _Planner:
         key = after["kind"], after["metadata"]["name"]
         for variable in () if self._is_description else self._request.overrides.variables:
             if key == variables_key(self._spec, variable.service):
-                data = after.get("data", {}) | {variable.name: None} | {
-                    name: text
-                    for name, text in described.tree.get("data", {}).items()
-                    if name == variable.name
-                }
+                data = (
+                    after.get("data", {})
+                    | {variable.name: None}
+                    | {
+                        name: text
+                        for name, text in described.tree.get("data", {}).items()
+                        if name == variable.name
+                    }
+                )
                 data = {name: text for name, text in data.items() if text is not None}
                 after = objects.emptied(after) | ({"data": data} if data else {})
             elif key[0] in ("Deployment", "CronJob"):
@@ -447,7 +457,9 @@ class _Planner:
                 continue
             is_rolled = key[0] != "Job" and (bool(sources) or awaits_all)
             if key[0] in (*WORKLOADS, "Ingress") and (key in affected or is_rolled):
-                change = change._replace(after=objects.annotated(change.after, {RELEASE: self._name}))
+                change = change._replace(
+                    after=objects.annotated(change.after, {RELEASE: self._name})
+                )
             elif key in read and change.fallback is None:
                 # Pods would keep their copy of a deleted object, so it is emptied instead.
                 emptied = objects.without_bookkeeping(objects.emptied(change.after))
@@ -473,7 +485,9 @@ class _Planner:
             service.name: key
             for service in self._running.services
             if service.name in self._previous.old_addresses
-            if objects.has_pods(self._live.get(key := descriptions.workload_of(self._running, service)))
+            if objects.has_pods(
+                self._live.get(key := descriptions.workload_of(self._running, service))
+            )
         }
         leaving = {name for name, key in workloads.items() if key in replaced}
         # A pod that has the only copy of its files is worth more than an address.
@@ -485,11 +499,15 @@ class _Planner:
             if (after := restarts.restarted(live)) != live:
                 after = objects.annotated(after, {RELEASE: self._name})
                 cause = f"it may hold the address of a pod of {held}"
-                restarting[workloads[name]] = ObjectChange(*workloads[name], live, after, None, cause)
+                restarting[workloads[name]] = ObjectChange(
+                    *workloads[name], live, after, None, cause
+                )
         remaining = sorted(workloads.keys() - leaving - holders.keys())
         # A rollback replaces pods again, so it leaves the restart as it is.
         written = [each._replace(fallback=each.after) for each in restarting.values()]
-        step = PlannedStep(StepPurpose.PREPARE, "names have stable addresses", written, [*restarting])
+        step = PlannedStep(
+            StepPurpose.PREPARE, "names have stable addresses", written, [*restarting]
+        )
         return [step] if written else [], remaining
 
 

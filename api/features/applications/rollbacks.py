@@ -95,7 +95,9 @@ def plan_rollback(
         if change.key in stopped and change.fallback and (tree := trees.get(change.key)):
             trees[change.key] = objects.scaled(tree, change.fallback["spec"].get("replicas", 1))
     differing = {key for key, tree in trees.items() if tree != live.get(key)}
-    begun = {change.key for step in record.steps[: status.failedStep + 1] for change in step.changes}
+    begun = {
+        change.key for step in record.steps[: status.failedStep + 1] for change in step.changes
+    }
     for key, tree in live.items():
         if key[0] == "Deployment" and (
             differing & objects.sources_of(tree).keys()

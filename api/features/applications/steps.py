@@ -47,7 +47,9 @@ def in_order(
     spec = record.description.spec
     releasing = [each for each in spec.services if each.name in selected and each.releaseCommand]
     if not releasing:
-        return [PlannedStep(StepPurpose.ROLLOUT, "its objects change together", everything, awaited)]
+        return [
+            PlannedStep(StepPurpose.ROLLOUT, "its objects change together", everything, awaited)
+        ]
     trees = {change.key: change.after for change in everything if change.after is not None}
     backing = backing_services(spec, selected)
     early = {
@@ -66,7 +68,9 @@ def in_order(
     steps = [PlannedStep(StepPurpose.PREPARE, "the release command needs them", prepared, ready)]
     if any(service.backup for service in releasing):
         needed = _with_dependencies(spec, [each.name for each in releasing]) & backing
-        keys = {descriptions.workload_of(spec, each) for each in spec.services if each.name in needed}
+        keys = {
+            descriptions.workload_of(spec, each) for each in spec.services if each.name in needed
+        }
         stores = [ObjectChange(*key, *[trees[key]] * 3) for key in ready if key in keys]
         cause = "the release command may change the data"
         steps.append(PlannedStep(StepPurpose.BACKUP, cause, stores, [each.key for each in stores]))
@@ -134,11 +138,16 @@ def _command_step(
             renames[kind, read_as] = copy = f"{name}-{names.digest(source)}"
             created.append(pending[kind, source] | {"metadata": {"name": copy}})
     message = objects.message_of(objects.with_sources(workload, renames))
-    created += map(objects.tree_of, one_off.release_objects(description, service.name, message, name))
+    created += map(
+        objects.tree_of, one_off.release_objects(description, service.name, message, name)
+    )
     return PlannedStep(
         StepPurpose.COMMAND,
         f"{service.name} has a release command",
-        [ObjectChange(tree["kind"], tree["metadata"]["name"], None, tree, None) for tree in created],
+        [
+            ObjectChange(tree["kind"], tree["metadata"]["name"], None, tree, None)
+            for tree in created
+        ],
         [("Job", name)],
     )
 

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 KEEP, RESTORE = "Keep", "Restore"
 """The values of `ReleaseUndo.variables`."""
 _PASSWORD_IN_URL = re.compile(rb"://[^/@\s]*:[^/@\s]+@")
-_SECRET_FILES = "/run/secrets/"
+_CREDENTIALS_DIRECTORY = "/run/secrets/"
 _NAMED_MAX = 5
 
 
@@ -118,7 +118,10 @@ def predecessors(previous: ApplicationSpec, spec: ApplicationSpec) -> dict[str, 
 
 
 def _likeness(
-    previous: ApplicationSpec, old: ApplicationService, spec: ApplicationSpec, new: ApplicationService
+    previous: ApplicationSpec,
+    old: ApplicationService,
+    spec: ApplicationSpec,
+    new: ApplicationService,
 ) -> int:
     same_code = overrides.code_of(previous, old) == overrides.code_of(spec, new)
     same_program = same_code or image_repository(old.image) == image_repository(new.image)
@@ -270,12 +273,15 @@ def _keep_secrets(target: Description, current: Description) -> list[str]:
     for service in target.spec.services:
         if (name := renamed.get(service.name, service.name)) not in present:
             continue
-        old, new = descriptions.values_of(target, service.name), descriptions.values_of(current, name)
+        old, new = (
+            descriptions.values_of(target, service.name),
+            descriptions.values_of(current, name),
+        )
         secret_files = {
             file.key
             for mount in service.mounts
             for file in mount.files
-            if mount.path.startswith(_SECRET_FILES)
+            if mount.path.startswith(_CREDENTIALS_DIRECTORY)
         }
         for key in old.references.keys() & new.references.keys():
             if _is_changed_secret(key, old.references[key], new.references[key]):
@@ -314,7 +320,9 @@ def with_kept_images(
         for field in ("image", "resolvedImage", "entrypoint", "command"):
             service.ClearField(field)
         service.MergeFrom(
-            ApplicationService(image=newer.image, entrypoint=newer.entrypoint, command=newer.command)
+            ApplicationService(
+                image=newer.image, entrypoint=newer.entrypoint, command=newer.command
+            )
         )
         if newer.HasField("resolvedImage"):
             service.resolvedImage.CopyFrom(newer.resolvedImage)

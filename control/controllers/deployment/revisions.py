@@ -16,7 +16,15 @@ from holdfast.api import codec, kinds, names
 from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.messages import copy_of
-from holdfast.api.objects import configuration, dependencies, last_good, owners, release_marks, rollouts, templates
+from holdfast.api.objects import (
+    configuration,
+    dependencies,
+    last_good,
+    owners,
+    release_marks,
+    rollouts,
+    templates,
+)
 from holdfast.api.objects.labels import LAST_APPLIED
 
 if TYPE_CHECKING:

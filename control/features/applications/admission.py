@@ -89,7 +89,9 @@ class ApplicationReleaseStrategy(_LeaderStatusStrategy):
             raise ApiError(Reason.CONFLICT, f'the application "{name}" is being deleted')
         if new.status.number:
             _authorize_everything(new.metadata.namespace, context, "create", "update", "delete")
-        others = context.view.by_index(kinds.RELEASES, kinds.APPLICATION_INDEX, f"{namespace}/{name}")
+        others = context.view.by_index(
+            kinds.RELEASES, kinds.APPLICATION_INDEX, f"{namespace}/{name}"
+        )
         waiting = sum(not records.is_finished(entry.message) for entry in others)
         is_exempt = records.is_finished(new) or REPEATS in new.metadata.annotations
         if waiting >= records.UNFINISHED_MAX and not is_exempt:

@@ -142,9 +142,14 @@ def status_update(
     )
     reason, message = ("ReleaseRefused", rejection) if rejection else _obstacle(application, parts)
     if not reason and status.readyReplicas < status.replicas:
-        reason, message = "PodsNotReady", f"{status.readyReplicas} of {status.replicas} pods are ready"
+        reason, message = (
+            "PodsNotReady",
+            f"{status.readyReplicas} of {status.replicas} pods are ready",
+        )
     is_ready = "False" if reason else "True"
-    conditions.set_condition(status.conditions, "Ready", is_ready, now, reason or "Released", message)
+    conditions.set_condition(
+        status.conditions, "Ready", is_ready, now, reason or "Released", message
+    )
     updated = entry.copy_message()
     updated.status.CopyFrom(status)
     codec.normalize(updated)

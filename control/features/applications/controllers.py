@@ -150,7 +150,9 @@ class ReleaseController:
 
     def reconcile(self, view: ClusterView, key: ReconcileKey, now: float) -> Decision:
         """Advance an application's releases, or else bring the Application up to date."""
-        found = view.by_index(kinds.RELEASES, kinds.APPLICATION_INDEX, f"{key.namespace}/{key.name}")
+        found = view.by_index(
+            kinds.RELEASES, kinds.APPLICATION_INDEX, f"{key.namespace}/{key.name}"
+        )
         releases = sorted(found, key=lambda entry: entry.created)
         application = view.get(kinds.APPLICATIONS, key.namespace, key.name)
         if application is not None and retention.is_being_removed(application.message):
@@ -202,7 +204,7 @@ class ReleaseController:
         memory = self._upkeep.pop(key, None) or _UpkeepMemory()
         memory.retry_at = {task: at for task, at in memory.retry_at.items() if at > now}
         doomed, expires_at = retention.expired(view, entries, self._secrets_of(view, key), now)
-        tasks = {"deletion": [*map(Intent.deletion_of, doomed[:WRITES_MAX - 1])]}
+        tasks = {"deletion": [*map(Intent.deletion_of, doomed[: WRITES_MAX - 1])]}
         if (entry := view.get(kinds.APPLICATIONS, key.namespace, key.name)) is not None:
             releases = [each.message for each in entries]
             request = application_status.request_of(entry.message, releases)
@@ -241,7 +243,9 @@ class ReleaseController:
     ) -> ApplicationParts:
         namespace = application.metadata.namespace
         members = sorted(self._members.get((namespace, observation.owner_of(application.spec)), ()))
-        entries = [*filter(None, (view.get(resource, namespace, name) for resource, name in members))]
+        entries = [
+            *filter(None, (view.get(resource, namespace, name) for resource, name in members))
+        ]
         return ApplicationParts(
             releases,
             [entry.message for entry in entries if entry.key.resource == _DEPLOYMENTS],

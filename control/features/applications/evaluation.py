@@ -18,13 +18,13 @@ from holdfast.control.planning import workloads
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationRelease
-    from holdfast.api.features.applications.names import ObjectName
-    from holdfast.control.sessions.request_metrics import FinishedRequests
     from holdfast.api.apps.v1.apps_pb2 import Deployment, ReplicaSet
     from holdfast.api.batch.v1.batch_pb2 import Job
     from holdfast.api.core.v1.core_pb2 import Pod
+    from holdfast.api.features.applications.names import ObjectName
     from holdfast.control.cache import CacheEntry
     from holdfast.control.controllers.reconcile import ClusterView, ReconcileKey
+    from holdfast.control.sessions.request_metrics import FinishedRequests
 
 REJECTED_S = 10.0
 """How long a quota or a policy may reject a workload's pods before the release fails."""
@@ -91,7 +91,9 @@ class ReleaseEvaluator:
             else:
                 pending.append(subject)
         waiting = f"waiting for {', '.join(pending)}" if pending else ""
-        return failed._replace(is_ready=not pending, ready_services=frozenset(ready), waiting=waiting)
+        return failed._replace(
+            is_ready=not pending, ready_services=frozenset(ready), waiting=waiting
+        )
 
 
 class WorkloadProgress(NamedTuple):

@@ -161,7 +161,9 @@ class Execution:
             if self._is_overdue(writer):
                 return self._fail(f"pod/{writer.metadata.name} has not stopped using its volume")
             status = copy_of(self._status)
-            set_message(status, f"waiting for pod/{writer.metadata.name} to stop and free its volume")
+            set_message(
+                status, f"waiting for pod/{writer.metadata.name} to stop and free its volume"
+            )
             return self._progress(status)
         if not is_written:
             return self._write_step(step)
@@ -365,7 +367,9 @@ class Execution:
             return Decision(requeue_at=self._now + POLL_S)
         if records.is_written(self._release):
             following = self._next_step(status)
-            following.since.CopyFrom(status.since)  # The next step must not wait for that pod again.
+            following.since.CopyFrom(
+                status.since
+            )  # The next step must not wait for that pod again.
             return self._progress(following)
         is_overdue = self._has_tried_for_long()
         if memory.is_careful and is_overdue:
@@ -383,7 +387,9 @@ class Execution:
         entries = [self._live(change.key) for change in batch]
         return Decision(deferred=lambda: self._write(batch, entries, status))
 
-    def _without_rival(self, change: ObjectChange, status: ApplicationReleaseStatus) -> ObjectChange:
+    def _without_rival(
+        self, change: ObjectChange, status: ApplicationReleaseStatus
+    ) -> ObjectChange:
         """Return a change that starts no second writer, and say so in a copy of the status."""
         if change.kind != "Deployment" or change.after is None:
             return change
@@ -391,8 +397,8 @@ class Execution:
             return change
         set_message(
             status,
-            f"{status.message}; {change.name} stays stopped. When pod/{writer.metadata.name} is gone,"
-            f" run `holdfast scale deployment/{change.name}"
+            f"{status.message}; {change.name} stays stopped. When pod/{writer.metadata.name} is"
+            f" gone, run `holdfast scale deployment/{change.name}"
             f" --replicas={change.after['spec'].get('replicas', 1)} -n {self._namespace}`",
         )
         return change._replace(after=objects.scaled(change.after, 0))
@@ -400,7 +406,9 @@ class Execution:
     def _await_rollback(
         self, history: Sequence[ApplicationRelease], rejection: str, *, is_followed: bool
     ) -> Decision:
-        awaited = [(each.kind, each.name) for each in self._status.steps[-1].objects if each.awaited]
+        awaited = [
+            (each.kind, each.name) for each in self._status.steps[-1].objects if each.awaited
+        ]
         if not is_followed and self._now < self._since + ROLLBACK_S:
             result = self._evaluate(awaited)
             if not (result.is_ready or result.failure):
@@ -419,12 +427,13 @@ class Execution:
                 status.recordSecrets[:] = [each.metadata.name for each in amended.secrets]
                 status.recordDigest = amended.digest
             status.warnings.extend(
-                f"{name} keeps its new image and command, on which it has become ready with its data"
+                f"{name} keeps its new image and command, because it has used its data with them"
                 for name in status.keptServices
             )
         repeated = [*_lost_overrides(self._release, history)]
         status.warnings.extend(
-            f"release {each.status.number} ({each.spec.summary}) is released again" for each in repeated
+            f"release {each.status.number} ({each.spec.summary}) is released again"
+            for each in repeated
         )
         return self._end(status, [*map(_repetition_of, repeated)])
 
@@ -435,7 +444,9 @@ class Execution:
             try:
                 with release_writes.as_api_error():
                     observed = observe(self._status.spec)
-                    fallback = rollbacks.plan_rollback(self._release, self._record, observed).fallback
+                    fallback = rollbacks.plan_rollback(
+                        self._release, self._record, observed
+                    ).fallback
                     record = self._record._replace(fallback=fallback)
                     self._memory.amended = records.store(record, self._release)
             except ApiError as error:
@@ -452,7 +463,9 @@ class Execution:
         return Decision([self._failure_write(status, self._entry)], self._now)
 
     def _end(self, status: ApplicationReleaseStatus, creations: Sequence[Intent]) -> Decision:
-        subject = self._view.get(kinds.APPLICATIONS, self._namespace, self._release.spec.application)
+        subject = self._view.get(
+            kinds.APPLICATIONS, self._namespace, self._release.spec.application
+        )
         actions = [WriteAction(each, on_failure=self._on_rejected) for each in creations]
         actions.append(self._failure_write(status, subject or self._entry))
         return Decision(actions, self._now, atomic=bool(creations))
@@ -471,7 +484,9 @@ class Execution:
     def _progress(self, status: ApplicationReleaseStatus) -> Decision:
         return release_writes.progress(self._entry, status, self._now)
 
-    def _commit(self, intents: Sequence[Intent], status: ApplicationReleaseStatus | None) -> Decision:
+    def _commit(
+        self, intents: Sequence[Intent], status: ApplicationReleaseStatus | None
+    ) -> Decision:
         actions = [WriteAction(intent, on_failure=self._on_rejected) for intent in intents]
         if status is not None:
             actions.append(release_writes.status_write(self._entry, status))

@@ -42,8 +42,9 @@ def _diagnose_application(
 ) -> Diagnosis:
     application, diagnosis = entry.message, Diagnosis()
     releases = _releases_of(context, *entry.key[1:])
-    history, ready = records.history(releases), conditions.condition(
-        application.status.conditions, "Ready"
+    history, ready = (
+        records.history(releases),
+        conditions.condition(application.status.conditions, "Ready"),
     )
     if not context.is_brief:
         diagnosis.related += (
@@ -60,10 +61,9 @@ def _diagnose_application(
         diagnosis.progress = application_status.describe_progress(unfinished[0])
     elif failed is not None and GENERATION in failed.metadata.annotations:
         _report_failure(failed, diagnosis)
-    elif history and history[-1].status.phase == ReleasePhase.FAILED:
-        if context.now < history[-1].status.since.seconds + FAILED_S:
-            _report_failure(history[-1], diagnosis)
-            diagnosis.update(state=ProblemState.LASTING, topic="rollback", blocks=failed is not None)
+    elif history and _has_failed_lately(history[-1], context.now):
+        _report_failure(history[-1], diagnosis)
+        diagnosis.update(state=ProblemState.LASTING, topic="rollback", blocks=failed is not None)
     if ready is not None and ready.status != "True" and not diagnosis.obstacle():
         if ready.reason == "Removed":
             diagnosis.note(ready.reason, ready.message)
@@ -73,11 +73,18 @@ def _diagnose_application(
     return diagnosis
 
 
+def _has_failed_lately(release: ApplicationRelease, now: float) -> bool:
+    status = release.status
+    return status.phase == ReleasePhase.FAILED and now < status.since.seconds + FAILED_S
+
+
 def _report_failure(release: ApplicationRelease, diagnosis: Diagnosis) -> None:
     hint = _advice(release)
     if GENERATION in release.metadata.annotations:
         annotation = application_status.OPTIONS
-        hint = f"correct the spec, or put a flag that the error names into the annotation {annotation}"
+        hint = (
+            f"correct the spec, or put a flag that the error names into the annotation {annotation}"
+        )
     diagnosis.report(
         "ReleaseRefused" if release.status.phase == ReleasePhase.REFUSED else "ReleaseFailed",
         records.describe_failure(release),

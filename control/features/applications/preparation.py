@@ -199,7 +199,9 @@ class Preparation:
         )
         if creation is not None:
             self._authorize([(creation.verb, creation.resource, "")])
-            action = WriteAction(creation._replace(caller=self._author), on_failure=self._on_rejected)
+            action = WriteAction(
+                creation._replace(caller=self._author), on_failure=self._on_rejected
+            )
             return Decision([action], self._now)
         status = with_phase(self._release.status, ReleasePhase.RELEASING, self._now, "")
         status.number, status.recordDigest = plan.number, stored.digest

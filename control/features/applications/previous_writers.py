@@ -38,7 +38,11 @@ def find(view: ClusterView, namespace: str, changes: Iterable[ObjectChange]) -> 
         if shared := wanted & _volumes_of(pod.spec):
             workload = dependencies.top_workload(pod, lookup)
             is_gone = workload is None or workload.metadata.HasField("deletionTimestamp")
-            if is_gone or not workload.spec.replicas or shared - _volumes_of(workload.spec.template.spec):
+            if (
+                is_gone
+                or not workload.spec.replicas
+                or shared - _volumes_of(workload.spec.template.spec)
+            ):
                 found.append(pod)
     return max(found, key=lambda pod: (patience_s(pod), pod.metadata.name), default=None)
 

@@ -5,7 +5,6 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from traceback import extract_tb
@@ -86,7 +85,9 @@ def missing_secret(view: ClusterView, secrets: Sequence[Secret]) -> Intent | Non
         if (entry := view.get(*key)) is None:
             return Intent(IntentVerb.CREATE, *key, secret)
         if (entry.message.type, entry.message.data) != (secret.type, secret.data):
-            raise ApiError(Reason.ALREADY_EXISTS, f'the Secret "{key[2]}" is in the way of its record')
+            raise ApiError(
+                Reason.ALREADY_EXISTS, f'the Secret "{key[2]}" is in the way of its record'
+            )
     return None
 
 
@@ -145,6 +146,6 @@ def as_api_error() -> Iterator[None]:
         raise
     except Exception as error:
         frames = [f"{each.filename}:{each.lineno}" for each in extract_tb(error.__traceback__)]
-        log.error("release not planned", error=type(error).__name__, frames=frames)  # noqa: TRY400
+        log.error("release not planned", error=type(error).__name__, frames=frames)
         message = f"the leader could not plan it, because of an internal {type(error).__name__}"
         raise ApiError(Reason.INTERNAL, message) from error

@@ -75,7 +75,9 @@ def _protected(
     targets.update(each.status.fallback for each in history[-1:])
     for each in history:
         # A rollback requests the overrides of superseded releases again.
-        may_repeat = each.status.phase == ReleasePhase.SUPERSEDED and each.spec.HasField("overrides")
+        may_repeat = each.status.phase == ReleasePhase.SUPERSEDED and each.spec.HasField(
+            "overrides"
+        )
         if each.status.number in targets or (may_repeat and unfinished):
             yield each
     if (written := application_status.written_release(releases)) is not None:

@@ -1,12 +1,12 @@
 """A release command runs only after its backup, and an undo offers the right one."""
 
 import pytest
+from tests.features.releases.applications import Shop, services
 
 from holdfast.api.errors import ApiError
 from holdfast.api.features.backups import backups
 from holdfast.api.features.releases.records import ReleasePhase
 from holdfast.cli.features.applications import data_offers
-from tests.features.releases.applications import Shop, services
 from tests.support.backup_objects import REPOSITORY, finish, offer, write
 
 

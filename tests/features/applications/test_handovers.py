@@ -1,6 +1,7 @@
 """A volume never has a second writer because its service was renamed, or because it moved."""
 
 import pytest
+from tests.features.releases.applications import LABEL, Shop, services
 
 from holdfast.api.errors import ApiError
 from holdfast.api.features.compose import drafts, names
@@ -8,7 +9,6 @@ from holdfast.api.features.releases import changes, planner
 from holdfast.api.features.releases.records import ReleasePhase, undo_range
 from holdfast.control.controllers.garbagecollector import GarbageCollector
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
-from tests.features.releases.applications import LABEL, Shop, services
 
 SUCCEEDED, FAILED = ReleasePhase.SUCCEEDED, ReleasePhase.FAILED
 

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from holdfast.api.features.releases.merge import AllFields, EditConflict, merge
+from holdfast.api.features.applications.merge import AllFields, EditConflict, merge
 
 
 def deployment(container=None, **spec):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from holdfast.api.features.releases.changes import DescribedObject, update_of
+from holdfast.api.features.applications.changes import DescribedObject, update_of
 
 
 def deployment(**spec):
@@ -14,5 +14,5 @@ def deployment(**spec):
 def test_only_an_edited_value_is_reported_as_replaced(live_s, warnings):
     described = DescribedObject(deployment(progressDeadlineSeconds=900), deployment())
     update = update_of(described, deployment(progressDeadlineSeconds=live_s))
-    assert update.change.after["spec"]["progressDeadlineSeconds"] == 900
-    assert len(update.warnings) == warnings
+    assert update.after["spec"]["progressDeadlineSeconds"] == 900
+    assert len(update.conflicts) == warnings
