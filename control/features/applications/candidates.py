@@ -42,6 +42,8 @@ class CandidateObject(NamedTuple):
     """Whether it exists only while a release command runs."""
     starts_pods: bool
     """Whether it gets pods that it would not get without the release."""
+    is_provisional: bool
+    """Whether an image that is always pulled may turn out to be the one that it runs."""
 
     def pod(self) -> Pod:
         """Return a new pod of a workload."""
@@ -93,9 +95,12 @@ def candidate_of(
         if each.after is not None and each.key not in written
     }
     planned = {each.key: each.after for each in plan.changes}
-    unchanged = {}
+    unchanged, provisional = {}, set()
     for service in (each for each in spec.services if each.name in unresolved):
-        if (key := descriptions.workload_of(spec, service)) in record.objects:
+        key = descriptions.workload_of(spec, service)
+        if service.imagePullPolicy == "Always" and not service.HasField("resolvedImage"):
+            provisional.add(key)
+        if key in record.objects:
             tree = planned.get(key) or record.objects[key].tree
             unchanged[key] = ObjectChange(*key, tree, tree, tree)
     found = [
@@ -106,6 +111,7 @@ def candidate_of(
             is_written=key in written or key in temporary,
             is_temporary=key in temporary,
             starts_pods=_starts_pods(change),
+            is_provisional=key in provisional,
         )
         for key, change in (unchanged | written | temporary).items()
     ]

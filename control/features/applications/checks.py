@@ -38,6 +38,7 @@ _RACES = (Reason.CONFLICT, Reason.ALREADY_EXISTS, Reason.NOT_FOUND)
 """The errors which mean that another writer was faster. The real write starts from its result."""
 _REPLICA_SETS = identity.for_controller("replicaset-controller")
 _JOBS = identity.for_controller("job-controller")
+_TAKEN = "belongs to the namespace"
 _POD_SECURITY = "violates PodSecurity"
 _VIOLATIONS = {
     "privileged (": "privileged",
@@ -154,9 +155,12 @@ class AdmissionCheck:
             for each in candidate.objects
             if each.is_written
         ]
+        hosts = {each.change.key: [*_ingress_errors(view, candidate, each)] for each in admitted}
+        # Admission names one taken host of an Ingress, with advice that does not suit a release.
+        repeated = {key for key in hosts if any(_TAKEN in line for line in hosts[key])}
         return [
-            *(self._errors[key] for key in sorted(self._errors)),
-            *(line for each in admitted for line in _ingress_errors(view, candidate, each)),
+            *(self._errors[key] for key in sorted(self._errors.keys() - repeated)),
+            *(line for lines in hosts.values() for line in lines),
             *quotas.shortages(view, candidate._replace(objects=admitted), self.pods),
         ]
 
@@ -198,7 +202,7 @@ def _conflict(view: ClusterView, candidate: ReleaseCandidate, claim: claims.Ingr
     host = f'the host "{claim.host}"' if claim.host else "traffic for unnamed hosts"
     if not owner.admits(namespace):
         is_host = claim.type is claims.ClaimType.HOST
-        return f'{host} belongs to the namespace "{owner.namespace}"' if is_host else ""
+        return f'{host} {_TAKEN} "{owner.namespace}"' if is_host else ""
     if claim.type is not claims.ClaimType.PATH:
         return ""
     own = descriptions.labels_of(candidate.spec).items()

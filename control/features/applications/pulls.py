@@ -56,7 +56,7 @@ class PullProgress(NamedTuple):
     calls: Sequence[ImagePullCall]
     retry_at: float | None
     waiting: Sequence[str]
-    """For each unfinished image, its line of the description and what is happening."""
+    """What is happening to each unfinished image."""
     errors: Sequence[str]
     images: Mapping[str, ResolvedImage]
     """Those that are finished, by service."""
@@ -104,7 +104,7 @@ class ImagePulls:
         *,
         is_undo: bool,
     ) -> None:
-        self._namespace, self._is_undo = candidate.namespace, is_undo
+        self._candidate, self._is_undo = candidate, is_undo
         self._images = [
             image
             for each in candidate.objects
@@ -128,8 +128,12 @@ class ImagePulls:
             except ApiError as error:
                 errors.append(f"{image.subject}: {error.message}")
             else:
-                if image.service is not None:
-                    resolved[image.service.name] = result
+                if (service := image.service) is None:
+                    continue
+                resolved[service.name] = result
+                if has_named_user(service.user) and not result.user:
+                    key = self._candidate.key_of(service.name, "user")
+                    errors.append(f'{key}: the image {service.image} has no "{service.user}"')
         return PullProgress(
             self._calls, min(self._retries, default=None), waiting, errors, resolved
         )
@@ -147,13 +151,10 @@ class ImagePulls:
             pulled |= self._pull_on(behind, exact, now)
         if image.service is None:
             return ResolvedImage()
-        first = pulled[image.nodes[0]]
-        if request.user and not first.user:
-            raise ApiError(Reason.NOT_FOUND, f'{image.name} has no user "{request.user}"')
         if self._is_undo and image.service.HasField("resolvedImage"):
             _check_unmoved(image, image.service, pulled.values())
             return image.service.resolvedImage
-        return _resolution(image.service, first, digest)
+        return _resolution(image.service, pulled[image.nodes[0]], digest)
 
     def _wait_for_a_node(self, image: _Image, now: float) -> list[str]:
         self._nodeless_since = self._nodeless_since or now

@@ -44,6 +44,8 @@ def shortages(
     view: ClusterView, candidate: ReleaseCandidate, pods: Mapping[names.ObjectName, Pod]
 ) -> Iterator[str]:
     """Yield a line for each need that a quota denies. `pods` has a new pod of each workload."""
+    # What may not be needed at all is checked in the plan that has the images' digests.
+    is_provisional = any(each.is_provisional for each in candidate.objects)
     for entry in view.list(QUOTAS, candidate.namespace):
         account, quota = QuotaAccount(entry), f'the ResourceQuota "{entry.key.name}"'
         for each in candidate.objects:
@@ -58,6 +60,7 @@ def shortages(
         demands = [
             _demand(view, candidate.namespace, account, each, pods.get(each.change.key))
             for each in candidate.objects
+            if not (each.is_temporary and is_provisional)
         ]
         for name, limit in sorted(account.limits.items()):
             used = entry.message.status.used.get(name)
@@ -107,7 +110,13 @@ def _demand(
             needed.update({name: count * amount for name, amount in charge("pods", pod).items()})
             for usage in old:
                 needed.subtract(usage)
-        if old and count and isinstance(after, Deployment) and _must_surge(each, after):
+        if (
+            old
+            and count
+            and not each.is_provisional
+            and isinstance(after, Deployment)
+            and _must_surge(each, after)
+        ):
             passing = old[0]
     return _Demand(each, Counter(), needed) if each.is_temporary else _Demand(each, needed, passing)
 

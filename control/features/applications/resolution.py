@@ -12,8 +12,8 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import phrases
-from holdfast.api.identity import Identity
-from holdfast.control.features.applications import candidates
+from holdfast.api.features.applications.records import ReleasePhase
+from holdfast.control.features.applications import authorship, candidates
 from holdfast.control.features.applications.checks import AdmissionCheck
 from holdfast.control.features.applications.pulls import ImagePulls
 
@@ -57,14 +57,11 @@ class Resolver:
         unresolved: Collection[str],
         earlier: Resolver | None = None,
     ) -> None:
-        user = release.spec.author
-        extra = tuple((key, tuple(user.extra[key].items)) for key in sorted(user.extra))
-        author = Identity(user.username, tuple(user.groups), user.uid, extra)
         self._candidate = candidates.candidate_of(release.metadata.namespace, plan, unresolved)
-        self._check = AdmissionCheck(self._candidate, author)
+        self._check = AdmissionCheck(self._candidate, authorship.identity_of(release.spec.author))
         self._unresolved, self._is_undo = unresolved, release.spec.HasField("undo")
         self._needs_pulls = earlier is None
-        is_resumed = release.status.phase == "Resolving"
+        is_resumed = release.status.phase == ReleasePhase.RESOLVING
         self.since: float = earlier.since if earlier else release.status.since.seconds * is_resumed
         """When the phase began, or 0 until the first `advance`."""
         self._has_begun = False
