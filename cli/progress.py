@@ -4,8 +4,8 @@
         progress.text("waiting for 2 objects")
         progress.echo("pod/web deleted")
 
-Print to standard output through `echo`, so that output and status line do not mix. rich is imported
-only when the line appears, so commands that finish within a second do not load it.
+Print through `echo` and `note`, so that output and status line do not mix. rich is imported only
+when the line appears, so commands that finish within a second do not load it.
 """
 
 from __future__ import annotations
@@ -61,10 +61,7 @@ class StatusLine:
     ) -> None:
         if self._show_timer is not None:
             self._show_timer.cancel()
-        if self._live is not None:
-            self._live.stop()
-            self._live = None
-            StatusLine._visible = False
+        self._hide()
         self._flush()
 
     def text(self, text: str) -> None:
@@ -84,16 +81,30 @@ class StatusLine:
         elif len(self._lines) == 1:
             asyncio.get_running_loop().call_later(ECHO_EVERY_S, self._flush)
 
+    def note(self, line: str) -> None:
+        """Print a line to standard error, above the status line."""
+        self._flush()
+        self._print(line, err=True)
+
     def _flush(self) -> None:
         """Print the buffered lines above the status line."""
         lines, self._lines = self._lines, []
-        if not lines:
-            return
+        if lines:
+            self._print("\n".join(lines), err=False)
+
+    def _print(self, text: str, *, err: bool) -> None:
+        was_visible = self._live is not None
+        # A display that is started again would erase as many lines as it had, so it is replaced.
+        self._hide()
+        click.echo(text, err=err)
+        if was_visible:
+            self._show()
+
+    def _hide(self) -> None:
         if self._live is not None:
             self._live.stop()
-        click.echo("\n".join(lines))
-        if self._live is not None:
-            self._live.start()
+            self._live = None
+            StatusLine._visible = False
 
     def _show(self) -> None:
         if StatusLine._visible:

@@ -52,6 +52,20 @@ async def test_slow_operation_shows_one_status_line(
     assert capsys.readouterr().out == "pod/web deleted\n"
 
 
+async def test_a_note_gets_a_line_of_its_own_which_no_redraw_erases(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    terminal = on_a_terminal(monkeypatch)
+    async with StatusLine("0 of 1 ready\n  job/migrate: running") as status_line:
+        await until(lambda: "running" in terminal.getvalue())
+        status_line.note("migrated")
+        await until(lambda: "running" in terminal.getvalue().partition("migrated")[2])
+    before, _, after = terminal.getvalue().partition("migrated\n")
+    erase_line, line_up = "\x1b[2K", "\x1b[1A"
+    assert before.endswith(erase_line)
+    assert line_up not in after.partition("0 of 1 ready")[0]
+
+
 async def test_status_line_is_not_redrawn_for_every_output_line(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:

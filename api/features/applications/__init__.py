@@ -1,6 +1,5 @@
-"""What a team does with a deployed application, for `holdfast app` and the dashboard.
+"""Applications: their descriptions, how those become objects, and their releases.
 
-An application is a site or a Compose project. `application` finds it, `edits` decides what a change
-of its variables or hosts writes, and `operations` turns that and an undo into releases. Such a
-change is an edit of the live objects, so later releases keep it as they keep any other (I20).
+The leader plans and carries out each release, with the pure modules of this package. `client`,
+`operations` and `removal` are what `holdfast` and the dashboard use to request one.
 """

@@ -1,187 +1,262 @@
-"""The releases with which a team changes a deployed application, and running its tasks.
+"""What a team does with a deployed application, for `holdfast app` and the dashboard.
 
-Every function raises ApiError. A `Drafter` is for `ReleaseClient.publish`. It computes in a thread,
-because a control node runs it for the dashboard.
+A function that returns a `ReleaseRequest` has changed nothing: give the request to
+`ApplicationClient.submit`. Every function raises ApiError, which never quotes a value.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
-from functools import partial
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from holdfast.api import identity, phrases, users
-from holdfast.api.bulk import lookups
-from holdfast.api.bulk.batching import BulkKey
-from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.applications import edits
-from holdfast.api.features.applications.application import Application, application_of
-from holdfast.api.features.compose import sites
-from holdfast.api.features.compose.context import ConvertOptions
-from holdfast.api.features.compose.drafts import DraftOptions
-from holdfast.api.features.releases import changes, objects
-from holdfast.api.features.releases.changes import LiveTrees
-from holdfast.api.features.releases.planner import ReleaseDraft
-from holdfast.api.features.releases.publishing import Drafter
-from holdfast.api.features.releases.records import (
-    IN_EFFECT,
-    ObjectChange,
-    ReleasePhase,
-    ReleasePlan,
-    StoredRelease,
-    undo_range,
+from holdfast.api.applications.v1.applications_pb2 import (
+    ApplicationOverrides,
+    ApplicationRelease,
+    ApplicationReleaseSpec,
+    ApplicationSpec,
+    ReleaseOptions,
 )
-from holdfast.api.objects import cron_jobs
+from holdfast.api.errors import ApiError, Reason, tolerating
+from holdfast.api.features.applications import (
+    descriptions,
+    names,
+    objects,
+    observation,
+    one_off,
+    overrides,
+    records,
+)
+from holdfast.api.features.applications.client import ApplicationClient, ReleaseRequest
+from holdfast.api.features.applications.descriptions import Description
+from holdfast.api.features.gateway.ingress.annotations import NGINX_PREFIX
+from holdfast.api.objects import conditions, cron_jobs
 
 if TYPE_CHECKING:
     from holdfast.api.batch.v1.batch_pb2 import Job
-    from holdfast.api.client import Client
+    from holdfast.api.features.applications.names import ObjectName
+    from holdfast.api.messages import UnknownObject
 
+DEPLOY_SUMMARY, UP_SUMMARY = "deploy", "compose up"
+"""The summaries of the releases that the two commands request."""
+_REDIRECT = NGINX_PREFIX + "permanent-redirect"
 _NAMED_MAX = 5
 
 
-def deploying(
-    client: Client,
-    describe: Callable[[LiveTrees], sites.Site],
-    application: Application,
-    target: ConvertOptions,
-    options: DraftOptions,
-) -> Drafter:
-    """Return the drafter of a site's release. `describe` gets its live objects."""
-
-    async def draft(_history: Sequence[StoredRelease]) -> ReleaseDraft:
-        live = await application.trees(client)
-        release = await asyncio.to_thread(sites.draft, describe(live), target, live, options)
-        await _check_names(client, application, release.changes)
-        return release
-
-    return draft
+def describing(
+    description: Description, options: ReleaseOptions, commit: str = ""
+) -> ReleaseRequest:
+    """Return the request to release a description. The leader carries the overrides over."""
+    summary = UP_SUMMARY if options.unwatched else DEPLOY_SUMMARY
+    spec = ApplicationReleaseSpec(
+        summary=summary, commit=commit, description=description.spec, options=options
+    )
+    return ReleaseRequest(spec, description.values)
 
 
-def editing(
-    client: Client,
-    application: Application,
-    summary: str,
-    edit: Callable[[LiveTrees], Sequence[ObjectChange]],
-) -> Drafter:
-    """Return the drafter of a release that makes the changes of a function from `edits`."""
+async def latest_description(application: ApplicationClient) -> Description | None:
+    """Return the description that the next one follows: the last in the queue, or that in effect.
 
-    async def draft(history: Sequence[StoredRelease]) -> ReleaseDraft:
-        live = await application.trees(client)
-        wanted = await asyncio.to_thread(edit, live)
-        await _check_names(client, application, wanted)
-        return ReleaseDraft(summary, wanted, live, commit=_commit_of(history))
+    A site's next description is made from this one, and must not drop what a waiting one adds.
+    """
+    releases = await application.releases()
+    basis = await application.basis(
+        ApplicationReleaseSpec(description=application.identity), records.history(releases)
+    )
+    current = basis.previous and basis.previous.description
+    waiting = [
+        each
+        for each in releases
+        if each.spec.HasField("description")
+        and not (each.status.number or records.is_finished(each))
+    ]
+    if not waiting:
+        return current
+    request = max(waiting, key=lambda each: each.metadata.creationTimestamp.seconds).spec
+    found = await application.secrets(request.valueSecrets)
+    with tolerating(Reason.NOT_FOUND, Reason.INVALID):
+        values = await asyncio.to_thread(records.read_values, request, found)
+        return Description(request.description, values, ApplicationOverrides())
+    return current
 
-    return draft
 
-
-def changing_variables(
-    client: Client,
-    application: Application,
-    values: Mapping[str, bytes | None],
+async def changing_variables(
+    application: ApplicationClient,
+    variables: Mapping[str, bytes | None],
     services: Sequence[str] = (),
-) -> Drafter:
-    """Return the drafter of a release that sets variables, or removes those that are None."""
-    verb = "unset" if all(value is None for value in values.values()) else "set"
-    summary = f"{verb} {phrases.join_first(sorted(values), _NAMED_MAX)}"
-    edit = partial(edits.change_variables, values=values, services=services)
-    return editing(client, application, summary, edit)
+) -> ReleaseRequest:
+    """Return the request that sets variables, and removes those whose value is None."""
+    running = await application.running()
+    changed, values = overrides.changing_variables(running.status.spec, variables, services)
+    verb = "unset" if all(value is None for value in variables.values()) else "set"
+    summary = f"{verb} {phrases.join_first(sorted(variables), _NAMED_MAX)}"
+    return ReleaseRequest(_overriding(running, summary, changed), values)
 
 
-def adding_host(
-    client: Client, application: Application, host: str, service: str = "", *, redirects: bool
-) -> Drafter:
-    """Return the drafter of a release that serves a host, or redirects it to the main one."""
-    edit = partial(edits.add_host, host=host, service=service, redirects=redirects)
-    return editing(client, application, f"add host {host}", edit)
+async def adding_host(
+    application: ApplicationClient, host: str, service: str = "", *, redirects: bool
+) -> ReleaseRequest:
+    """Return the request that serves a host, or redirects it to the main one."""
+    running = await application.running()
+    changed = overrides.adding_host(running.status.spec, host, service, redirects=redirects)
+    return ReleaseRequest(_overriding(running, f"add host {host}", changed))
 
 
-def removing_host(client: Client, application: Application, host: str) -> Drafter:
-    """Return the drafter of a release that ends the service of a host."""
-    edit = partial(edits.remove_host, host=host)
-    return editing(client, application, f"remove host {host}", edit)
+async def removing_host(application: ApplicationClient, host: str) -> ReleaseRequest:
+    """Return the request that ends the service of a host."""
+    running, stored = await application.running(), application.stored
+    is_copy = stored is not None and bool(stored.status.copiedFrom)
+    status = running.status
+    changed = overrides.removing_host(status.spec, status.overrides, host, is_copy=is_copy)
+    return ReleaseRequest(_overriding(running, f"remove host {host}", changed))
 
 
 def undoing(
-    client: Client, application: Application, number: int = 0, *, allows_detach: bool = False
-) -> Drafter:
-    """Return the drafter of a release that returns to release `number`, or to the previous one."""
+    history: Sequence[ApplicationRelease],
+    number: int = 0,
+    *,
+    variables: str = "",
+    allows_detach: bool = False,
+) -> ReleaseRequest:
+    """Return the request to go back to release `number`, or to the previous one.
 
-    async def draft(history: Sequence[StoredRelease]) -> ReleaseDraft:
-        target, undone = undo_range(history, number)
-        live = await application.trees(client)
-        wanted = await asyncio.to_thread(changes.undo, map(_plan_to_undo, undone), live)
-        if not allows_detach:
-            changes.check_detached(wanted, live)
-        await _check_names(client, application, wanted)
-        summary = f"undo to {target.info.number}" if target else "undo"
-        return ReleaseDraft(summary, wanted, live, commit=target.info.commit if target else "")
+    The target is fixed here, so an undo that waits in the queue never takes back a later release.
+    `variables` is a value of `ReleaseUndo.variables`.
+    """
+    current = records.in_effect(history)
+    is_undone = current is not None and current.spec.HasField("undo")
+    # The release before an undo is the one that it took back, which a repeated command, or a
+    # colleague's, must not bring back.
+    if current is not None and is_undone and not number and records.is_finished(current):
+        raise ApiError(
+            Reason.CONFLICT,
+            f"release {current.status.number} has already returned to release"
+            f" {current.spec.undo.target}. To return to another one, give its number",
+        )
+    undo = records.undo_of(history, number)
+    if variables:
+        undo.variables = variables
+    target = records.find(history, undo.target)
+    spec = ApplicationReleaseSpec(
+        summary=f"undo to {undo.target}",
+        commit=target.spec.commit if target else "",
+        undo=undo,
+        options=ReleaseOptions(allowDetach=allows_detach),
+    )
+    return ReleaseRequest(spec)
 
-    return draft
+
+async def check_idle(application: ApplicationClient) -> None:
+    """Refuse to go on while a release or a restore has left the application half changed."""
+    name = records.data_restore_name(application.object_name)
+    if await application.secrets([name]):
+        raise ApiError(
+            Reason.CONFLICT,
+            "the application's data is being restored. If that was interrupted, complete it:"
+            f" holdfast app undo --restore-data {application.flags}",
+        )
+    if (busy := next(filter(records.is_busy, await application.releases()), None)) is not None:
+        subject = f"release {busy.status.number}" if busy.status.number else "a release"
+        message = f"{subject} has not finished: holdfast app releases {application.flags}"
+        raise ApiError(Reason.CONFLICT, message)
 
 
-def current_of(history: Sequence[StoredRelease]) -> StoredRelease | None:
-    """Return the release that is in effect or is being rolled out, or None."""
-    return next((each for each in reversed(history) if each.state.phase in IN_EFFECT), None)
-
-
-def status_of(release: StoredRelease) -> str:
-    """Return a release's phase, or "Watching" while only its rollback windows are open."""
-    is_watched = release.state.is_live and release.state.phase is ReleasePhase.RELEASING
-    return "Watching" if is_watched else release.state.phase.value
-
-
-def author_of(release: StoredRelease) -> str:
+def author_of(release: ApplicationRelease) -> str:
     """Return the name of a release's author, in the form that `user add` was given."""
     prefix = identity.for_service_account(users.HOME, "").name
-    return release.author.name.removeprefix(prefix) if release.author else "<unknown>"
+    return release.spec.author.username.removeprefix(prefix) or "<unknown>"
 
 
-async def run_task(client: Client, application: Application, service: str) -> Job:
-    """Start a scheduled task now, and return its Job."""
-    live = await application.trees(client)
-    task = edits.find_service(live, service)
-    if task["kind"] != "CronJob":
-        listed = ", ".join(name for kind, name in sorted(live) if kind == "CronJob")
+def failed_workload(release: ApplicationRelease) -> ObjectName | None:
+    """Return the workload of the service that has failed a release, or None."""
+    spec = release.status.spec
+    failed = (each for each in spec.services if each.name == release.status.failedService)
+    return next((descriptions.workload_of(spec, each) for each in failed), None)
+
+
+def ran_after_backup(release: ApplicationRelease) -> bool:
+    """Return whether a release has completed its backup, so that its command may have run."""
+    status = release.status
+    done = status.steps[: status.failedStep if status.phase in records.FAILING else status.step]
+    return bool(status.backup) and any(step.purpose == records.StepPurpose.BACKUP for step in done)
+
+
+def hosts_in(live: Mapping[ObjectName, UnknownObject]) -> dict[str, str]:
+    """Return each host with the URL to which it redirects, or with "" if it is served."""
+    return {
+        rule.host: live[key].metadata.annotations.get(_REDIRECT, "").partition("$")[0]
+        for key in sorted(live)
+        if key[0] == "Ingress"
+        for rule in live[key].spec.rules
+        if rule.host
+    }
+
+
+def url_of(ingress: UnknownObject, host: str) -> str:
+    """Return the address at which an Ingress serves a host."""
+    return f"{'https' if ingress.spec.tls else 'http'}://{host}/"
+
+
+def find_workload(
+    spec: ApplicationSpec, live: Mapping[ObjectName, UnknownObject], service: str = ""
+) -> tuple[UnknownObject, str]:
+    """Return the workload of a service or of the main one, and the name of its container."""
+    found = overrides.find_service(spec, service)
+    if (workload := live.get(descriptions.workload_of(spec, found))) is None:
+        raise ApiError(Reason.NOT_FOUND, f"{found.name} is not deployed: deploy it again")
+    return workload, descriptions.container_name(spec, found.name)
+
+
+def variables_in(
+    spec: ApplicationSpec, live: Mapping[ObjectName, UnknownObject], service: str = ""
+) -> dict[str, bytes]:
+    """Return the variables that a service has in its Secret or its template, with any edits."""
+    found = overrides.find_service(spec, service)
+    secret = live.get(observation.variables_key(spec, found.name))
+    variables: dict[str, bytes] = {} if secret is None else dict(secret.data)
+    if (workload := live.get(descriptions.workload_of(spec, found))) is not None:
+        name = descriptions.container_name(spec, found.name)
+        for entry in one_off.main_container(workload, name).env:
+            if not entry.HasField("valueFrom"):
+                variables[entry.name] = entry.value.encode()
+    return variables
+
+
+async def run_task(application: ApplicationClient, service: str) -> Job:
+    """Start a scheduled task now, and return its Job. Its runs overlap only if it allows that."""
+    client, namespace = application.client, application.namespace
+    spec = (await application.running()).status.spec
+    task, _ = find_workload(spec, await application.objects(names.WORKLOADS), service)
+    if not overrides.find_service(spec, service).schedule:
+        listed = ", ".join(each.name for each in spec.services if each.schedule)
         hint = f"the scheduled tasks are {listed}" if listed else "use `holdfast app run`"
         raise ApiError(Reason.BAD_REQUEST, f"{service} has no schedule: {hint}")
-    cron_job = await client.get("cronjobs.batch", task["metadata"]["name"], application.namespace)
-    job = cron_jobs.manual_job(cron_job, {"generateName": f"{cron_job.metadata.name[:50]}-manual-"})
-    return await client.create("jobs.batch", objects.message_of(job), application.namespace)
+    runs = [
+        job
+        for job in (await client.list("jobs.batch", namespace)).objects
+        if any(owner.uid == task.metadata.uid for owner in job.metadata.ownerReferences)
+    ]
+    prefix, busy = f"{task.metadata.name[:50]}-manual-", f"{service} is already running"
+    naming = {"generateName": prefix}
+    if task.spec.concurrencyPolicy != "Allow":
+        if active := next((job for job in runs if not _has_ended(job)), None):
+            raise ApiError(Reason.CONFLICT, f"{busy}, in job/{active.metadata.name}")
+        # Two callers who have seen the same runs choose the same name, so only one succeeds.
+        seen = " ".join((task.metadata.uid, *sorted(job.metadata.uid for job in runs)))
+        naming = {"name": prefix + names.digest(seen)[:8]}
+    with tolerating(Reason.ALREADY_EXISTS):
+        message = objects.message_of(cron_jobs.manual_job(task, naming))
+        job: Job = await client.create("jobs.batch", message, namespace)
+        return job
+    raise ApiError(Reason.CONFLICT, busy)
 
 
-def _plan_to_undo(release: StoredRelease) -> ReleasePlan:
-    """Releases outlive `compose down`, and taking back the next start would delete everything."""
-    if (plan := release.plan()).is_first:
-        raise ApiError(
-            Reason.BAD_REQUEST,
-            f"release {release.info.number} has created the application again, so an undo cannot go"
-            " further back: deploy the earlier version instead",
-        )
-    return plan
+def _has_ended(job: Job) -> bool:
+    return any(conditions.is_true(job.status.conditions, end) for end in ("Complete", "Failed"))
 
 
-def _commit_of(history: Sequence[StoredRelease]) -> str:
-    """Return the commit of the code that runs."""
-    current = current_of(history)
-    return current.info.commit if current else ""
-
-
-async def _check_names(
-    client: Client, application: Application, wanted: Sequence[ObjectChange]
-) -> None:
-    """Raise ApiError if an object that is to be created exists, and belongs to another."""
-    new = (each for each in wanted if each.before is None and each.after is not None)
-    keys = [BulkKey(each.resource, application.namespace, each.name) for each in new]
-    for key, message in (await lookups.get_existing(client, keys)).items():
-        owner = application_of(message.metadata)
-        if owner == application:
-            continue  # A release of another client has just created it.
-        hint = "give another --name"
-        if owner is not None and not owner.is_site:
-            hint = f"it belongs to the Compose project {owner.name}, which `deploy -f` deploys"
-        raise ApiError(
-            Reason.ALREADY_EXISTS,
-            f'{key.resource} "{key.name}" exists, and `deploy` did not create it: {hint}',
-        )
+def _overriding(
+    running: ApplicationRelease, summary: str, changed: ApplicationOverrides
+) -> ApplicationReleaseSpec:
+    return ApplicationReleaseSpec(summary=summary, commit=running.spec.commit, overrides=changed)

@@ -1,138 +1,316 @@
-"""Delete all that belongs to an application, but its data only if asked (I14)."""
+"""Stop or delete an application's objects, but its data only if asked (I14).
+
+`compose down`, `app remove`, Ctrl-C of `compose up` and the dashboard all use this. Unfinished
+releases go first, because they would create the objects again. After an interruption, another call
+continues. Every function raises ApiError.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import re
-from collections.abc import Callable, Iterator, Mapping
-from typing import TYPE_CHECKING, NamedTuple
+from collections.abc import Callable, Collection, Iterator, Sequence
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from holdfast.api import names as name_rules
 from holdfast.api.bulk import claim_users
 from holdfast.api.errors import Reason, tolerating
-from holdfast.api.features.applications.application import Application, application_of
-from holdfast.api.features.compose import copies, names
+from holdfast.api.features.applications import inventory, names, records
+from holdfast.api.features.applications.client import ApplicationClient, follow_list
+from holdfast.api.features.applications.inventory import ApplicationObject
+from holdfast.api.features.applications.kinds import APPLICATIONS, RELEASES
+from holdfast.api.features.applications.names import CLAIM, ObjectName
 from holdfast.api.features.gateway.gateway import ISSUER_ANNOTATION
 from holdfast.api.features.images import images
-from holdfast.api.features.releases import objects, records
-from holdfast.api.features.releases.publishing import POLL_S
-from holdfast.api.features.releases.records import CLAIM, WORKLOADS, ObjectName
-from holdfast.api.objects import applysets
 
 if TYPE_CHECKING:
-    from holdfast.api.client import Client
-    from holdfast.api.messages import UnknownObject
+    from holdfast.api.core.v1.core_pb2 import Pod
     from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
 
-STOP_S = 120.0
-"""How long to wait for the pods to stop. Images that are still in use then expire by themselves."""
-
-_Objects = Mapping[ObjectName, "UnknownObject"]
+STOP_MARGIN_S = 60.0
+"""How long to wait for pods to stop, in addition to their grace period."""
 
 
-class KeptData(NamedTuple):
-    """What stays of a removed application."""
+class RemovalProgress(Protocol):
+    """Where a removal reports. A `StatusLine` is one."""
 
-    claims: list[str]
-    has_variables: bool
+    def text(self, text: str) -> None:
+        """Say what it is waiting for."""
+
+    def echo(self, line: str) -> None:
+        """Say what it has done, such as "deployment/web deleted"."""
+
+
+class RemovalScope(NamedTuple):
+    """What to remove."""
+
+    services: Collection[str] | None = None
+    """The label values of a project's services. None stands for all objects."""
+    with_data: bool = False
+    """Whether claims and variables go too. A claim that something else mounts always stays, and
+    while any claim does, so do the variables, without which its data may be unreadable."""
+    is_partial: bool = False
+    """Whether a named volume goes only with a service that mounts it."""
+    spared: Collection[ObjectName] = ()
+    is_final: bool = False
+    """Whether the certificates, the images and the earlier releases go too."""
+
+
+class RemovalPlan(NamedTuple):
+    """What a removal deletes, and what it keeps."""
+
+    doomed: Sequence[ApplicationObject]
+    staying: Sequence[ApplicationObject]
+    unstopped: Sequence[str] = ()
+    """After `remove`, the workloads whose pods have not stopped in time."""
+
+    @property
+    def kept_claims(self) -> list[str]:
+        """The names of the claims that stay."""
+        return sorted(item.name for item in self.staying if item.kind == CLAIM)
+
+    @property
+    def kept_services(self) -> list[str]:
+        """The label values of the services whose workloads stay."""
+        return sorted({item.service for item in self.staying if item.is_workload})
+
+
+async def plan(application: ApplicationClient, scope: RemovalScope) -> RemovalPlan:
+    """Return what `remove` would do."""
+    live = inventory.listed(await application.objects())
+    kept = {*scope.spared, *(await _lent_claims(application, live) if scope.with_data else ())}
+    services = {item.service for item in live} if scope.services is None else scope.services
+    doomed = inventory.removable(
+        live, services, kept=kept, volumes=scope.with_data, whole_project=not scope.is_partial
+    )
+    return RemovalPlan(doomed, [item for item in live if item not in doomed])
 
 
 async def remove(
-    client: Client, application: Application, report: Callable[[str], None], *, with_data: bool
-) -> KeptData:
-    """Delete an application, and `with_data` also its claims and variables. Raises ApiError.
+    application: ApplicationClient, scope: RemovalScope, progress: RemovalProgress | None = None
+) -> RemovalPlan:
+    """Delete objects, each workload after those that depend on it have stopped."""
+    await application.check_changeable()
+    remover = _Remover(application, progress)
+    result = await plan(application, scope)
+    if not result.kept_services:
+        await remover.end_releases()
+        result = await plan(application, scope)  # They may have written more meanwhile.
+    # Requests stop first. Claims go last, because they are in use until then.
+    others = [item for item in result.doomed if not item.is_workload]
+    for item in (item for item in others if item.kind == "Ingress"):
+        await remover.delete_and_report(item)
+    for group in inventory.stop_order(result.doomed):
+        await asyncio.gather(*map(remover.delete, group))
+        await remover.wait_for_stop(group, "deleted")
+    if not result.kept_services:
+        await remover.delete_one_off_pods(result.doomed)
+    for item in (item for item in others if item.kind != "Ingress"):
+        await remover.delete_and_report(item)
+    result = result._replace(unstopped=remover.unstopped)
+    if result.kept_services:
+        return result
+    keeps_data = any(item.holds_data for item in result.staying)
+    is_gone = (scope.with_data or scope.is_final) and not (keeps_data or result.unstopped)
+    if is_gone:
+        await remover.forget(with_policy=scope.with_data)
+    if scope.is_final:
+        await remover.delete_artifacts(result.doomed)
+    return result
 
-    `report` gets each deleted object, such as "deployment/web". A claim that something else mounts
-    always stays. While any claim stays, so do the variables, because its data may be unreadable
-    without a password among them. After an interruption, another call continues.
+
+async def stop(
+    application: ApplicationClient,
+    services: Collection[str],
+    progress: RemovalProgress | None = None,
+    *,
+    in_order: bool = True,
+) -> list[str]:
+    """Scale the Deployments of some services to zero, and delete their Jobs and CronJobs.
+
+    With `in_order`, each stops before those that it depends on, and the result has the workloads
+    whose pods have not stopped in time.
     """
-    namespace, found = application.namespace, await application.objects(client)
-    await application.releases(client).forget()  # An unfinished one would create objects again.
-    lent = {
-        claim
-        for user in await claim_users.find(client, namespace)
-        if not _is_own(user.pod_metadata, application, found)
-        if application_of(user.metadata) != application
+    remover, client = _Remover(application, progress), application.client
+    await remover.end_releases()
+    live = inventory.listed(await application.objects(names.WORKLOADS))
+    for group in inventory.stop_order([item for item in live if item.service in services]):
+        for item in group:
+            if item.kind != "Deployment":
+                await remover.delete(item)
+                continue
+            with tolerating(Reason.NOT_FOUND):
+                resource, patch = records.resource_of(item.kind), b'{"spec": {"replicas": 0}}'
+                await client.patch(resource, item.name, application.namespace, "merge", patch)
+        if in_order:
+            await remover.wait_for_stop(group, "stopped")
+    return remover.unstopped
+
+
+def describe_unstopped(unstopped: Sequence[str]) -> str:
+    """Return the warning about the workloads whose pods have not stopped in time."""
+    return f"pods of {', '.join(unstopped)} have not stopped; is their node down?"
+
+
+class _Remover:
+    """The steps of one removal."""
+
+    def __init__(self, application: ApplicationClient, progress: RemovalProgress | None) -> None:
+        self._application, self._progress = application, progress
+        self._client, self._namespace = application.client, application.namespace
+        self.unstopped: list[str] = []
+
+    async def end_releases(self) -> None:
+        """Delete the unfinished releases, and the Jobs of all release commands."""
+        releases = await self._application.releases()
+        # Those that wait go first, so that none of them begins in the place of a deleted one.
+        for release in sorted(releases, key=lambda each: each.status.number):
+            if not records.is_finished(release):
+                await self._delete(RELEASES, release.metadata)
+        uids = {release.metadata.uid for release in releases}
+        for job in (await self._client.list("jobs.batch", self._namespace)).objects:
+            if any(owner.uid in uids for owner in job.metadata.ownerReferences):
+                await self._delete("jobs.batch", job.metadata)
+
+    async def delete(self, item: ApplicationObject) -> None:
+        """Delete an object, unless it has been replaced by another of its name."""
+        await self._delete(records.resource_of(item.kind), item.message.metadata)
+
+    async def delete_and_report(self, item: ApplicationObject) -> None:
+        """Delete an object that has no pods to wait for."""
+        await self.delete(item)
+        self._report(f"{item.reference} deleted")
+
+    async def wait_for_stop(self, group: Sequence[ApplicationObject], verb: str) -> None:
+        """Wait until some workloads have no pods, and report them with `verb`."""
+        subjects = sorted({item.service or item.name for item in group})
+        grace_s = max(item.template.spec.terminationGracePeriodSeconds for item in group)
+        if self._progress is not None:
+            self._progress.text(f"stopping {', '.join(subjects)}")
+
+        def is_awaited(pod: Pod) -> bool:
+            is_managed = bool(pod.metadata.ownerReferences)
+            return is_managed and self._subject_of(pod.metadata) in subjects
+
+        if not await self._wait_for_none(is_awaited, grace_s):
+            self.unstopped += subjects
+        for item in group:
+            self._report(f"{item.reference} {verb}")
+
+    async def delete_one_off_pods(self, doomed: Sequence[ApplicationObject]) -> None:
+        """Delete the pods that `run` has left, which keep claims and images in use."""
+        workloads = {item.name for item in doomed if item.is_workload}
+        for pod in (await self._client.list("pods", self._namespace)).objects:
+            subject = self._subject_of(pod.metadata)
+            if subject is not None and (subject in workloads or not self._application.is_site):
+                await self._delete("pods", pod.metadata)
+
+    async def forget(self, *, with_policy: bool) -> None:
+        """Delete what stays as long as the data does: the Application, and a copy's policy."""
+        application = self._application
+        await self._client.delete_collection(
+            RELEASES, self._namespace, fields=application.release_selector
+        )
+        with tolerating(Reason.NOT_FOUND):
+            await self._client.delete(APPLICATIONS, application.object_name, self._namespace)
+        # Its finalizer would remove what a deploy creates before it is gone.
+        fields = f"metadata.name={application.object_name}"
+        found = follow_list(self._client, APPLICATIONS, self._namespace, fields=fields)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(STOP_MARGIN_S), contextlib.aclosing(found):
+                async for remaining in found:
+                    if not remaining:
+                        break
+        if with_policy:
+            with tolerating(Reason.NOT_FOUND):
+                policy, resource = names.egress_policy(application.name), "NetworkPolicy"
+                await self._client.delete(records.resource_of(resource), policy, self._namespace)
+
+    async def delete_artifacts(self, doomed: Sequence[ApplicationObject]) -> None:
+        """Delete the certificates, the earlier releases and the builds.
+
+        The newest release stays with the data, because its record says what a later deploy must
+        mount and keep. The API server refuses to delete an image that something else uses.
+        """
+        for name in _certificates(doomed):
+            with tolerating(Reason.NOT_FOUND):
+                await self._client.delete("secrets", name, self._namespace)
+                self._report(f"secret/{name} deleted")
+        releases = await self._application.releases()
+        history = records.history(releases)
+        for release in releases:
+            if release not in (*history[-1:], records.in_effect(history)):
+                await self._delete(RELEASES, release.metadata)
+        if not (repositories := {*_repositories(self._application, doomed)}):
+            return
+        for stored in (await self._client.list(images.RESOURCE, self._namespace)).objects:
+            repository, _, tag = stored.spec.image.rpartition(":")
+            if repository in repositories and re.fullmatch("[0-9a-f]{12}", tag):
+                with tolerating(Reason.NOT_FOUND, Reason.FORBIDDEN, Reason.CONFLICT):
+                    name = stored.metadata.name
+                    await self._client.delete(images.RESOURCE, name, self._namespace)
+                    self._report(f"image {stored.spec.image} deleted")
+
+    def _subject_of(self, pod: ObjectMeta) -> str | None:
+        """Return the service of a project's pod, the workload of any site's, or else None."""
+        if self._application.is_site:
+            is_of_site = names.PROCESS_ANNOTATION in pod.annotations
+            return pod.labels.get(names.SITE_LABEL) if is_of_site else None
+        is_own = self._application.is_named_by(pod)
+        return pod.labels.get(names.SERVICE_LABEL, "") if is_own else None
+
+    async def _wait_for_none(self, is_awaited: Callable[[Pod], bool], grace_s: float) -> bool:
+        selector = names.SITE_LABEL if self._application.is_site else self._application.selector
+        listings = follow_list(self._client, "pods", self._namespace, labels=selector)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(grace_s + STOP_MARGIN_S), contextlib.aclosing(listings):
+                async for pods in listings:
+                    if not any(map(is_awaited, pods)):
+                        return True
+        return False
+
+    async def _delete(self, resource: str, metadata: ObjectMeta) -> None:
+        with tolerating(Reason.NOT_FOUND):
+            await self._client.delete(resource, metadata.name, self._namespace, uid=metadata.uid)
+
+    def _report(self, line: str) -> None:
+        if self._progress is not None:
+            self._progress.echo(line)
+
+
+async def _lent_claims(
+    application: ApplicationClient, live: Sequence[ApplicationObject]
+) -> set[ObjectName]:
+    """Return the claims that something outside the application mounts."""
+    # A site's pods have only the name of their workload as a label.
+    own = {application.name, *(item.name for item in live if item.is_workload)}
+    return {
+        (CLAIM, claim)
+        for user in await claim_users.find(application.client, application.namespace)
+        if not any(map(application.is_named_by, (user.metadata, user.pod_metadata)))
+        if not (application.is_site and user.pod_metadata.labels.get(names.SITE_LABEL) in own)
         for claim in user.claims
     }
-    kept = sorted(name for kind, name in found if kind == CLAIM and (name in lent or not with_data))
-    keeps_data = bool(kept) or not with_data
-    variables = {key for key in found if keeps_data and _has_variables(key)}
-    spared = {(CLAIM, name) for name in kept} | variables
-    # Requests stop first. `find` needs a workload or a claim, so those go last.
-    order = {"Ingress": 0, **dict.fromkeys(WORKLOADS, 2), CLAIM: 3}
-    doomed = [*(found.keys() - spared), *_certificates(found)]
-    for kind, name in sorted(doomed, key=lambda key: (order.get(key[0], 1), key)):
-        with tolerating(Reason.NOT_FOUND):
-            uid = found[kind, name].metadata.uid if (kind, name) in found else ""
-            await client.delete(records.resource_of(kind), name, namespace, uid=uid)
-            report(f"{kind.lower()}/{name}")
-    if not application.is_site:
-        parent = applysets.id_of(
-            names.object_name("compose", application.name), namespace, "ConfigMap"
-        )
-        await client.delete_collection("configmaps", namespace, labels=f"{applysets.ID}={parent}")
-        await client.delete_collection("pods", namespace, labels=application.selector)
-    has_stopped = await _await_stop(client, application, found)
-    if has_stopped and not keeps_data:
-        with tolerating(Reason.NOT_FOUND):
-            policy = copies.egress_policy(application.name)
-            await client.delete(records.resource_of("NetworkPolicy"), policy, namespace)
-    await _delete_images(client, namespace, {*_repositories(application, found)}, report)
-    return KeptData(kept, bool(variables))
 
 
-def _is_own(pod: ObjectMeta, application: Application, found: _Objects) -> bool:
-    if not application.is_site:
-        return application_of(pod) == application
-    label = pod.labels.get(names.SITE_LABEL, "")
-    return label == application.name or ("Deployment", label) in found
-
-
-def _has_variables(key: ObjectName) -> bool:
-    return key[0] == "Secret" and key[1].endswith(names.variables_secret(""))
-
-
-def _certificates(found: _Objects) -> Iterator[ObjectName]:
+def _certificates(doomed: Sequence[ApplicationObject]) -> Iterator[str]:
     """Yield the Secrets that an issuer has filled for the application's own Ingresses."""
-    for (kind, name), message in found.items():
-        is_issued = kind == "Ingress" and ISSUER_ANNOTATION in message.metadata.annotations
-        if is_issued and any(entry.secretName == f"{name}-tls" for entry in message.spec.tls):
-            yield "Secret", f"{name}-tls"
+    for item in doomed:
+        secret, message = f"{item.name}-tls", item.message
+        is_issued = item.kind == "Ingress" and ISSUER_ANNOTATION in message.metadata.annotations
+        if is_issued and any(entry.secretName == secret for entry in message.spec.tls):
+            yield secret
 
 
-def _repositories(application: Application, found: _Objects) -> Iterator[str]:
+def _repositories(
+    application: ApplicationClient, doomed: Sequence[ApplicationObject]
+) -> Iterator[str]:
     """Yield the repositories into which `deploy` and `compose up` build for the application."""
     if application.is_site:
         yield name_rules.STORED_IMAGES + application.name
         return
-    for message in found.values():
-        for container in objects.containers_of(objects.tree_of(message)):
-            if container["image"].startswith(names.PUSHED_IMAGE_PREFIX):
-                yield name_rules.image_repository(container["image"])
-
-
-async def _await_stop(client: Client, application: Application, found: _Objects) -> bool:
-    with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(STOP_S):
-            while True:
-                pods = (await client.list("pods", application.namespace)).objects
-                if not any(_is_own(pod.metadata, application, found) for pod in pods):
-                    return True
-                await asyncio.sleep(POLL_S)
-    return False
-
-
-async def _delete_images(
-    client: Client, namespace: str, repositories: set[str], report: Callable[[str], None]
-) -> None:
-    """Delete the builds. The API server refuses that for one which something else uses."""
-    if not repositories:
-        return
-    for stored in (await client.list(images.RESOURCE, namespace)).objects:
-        repository, _, tag = stored.spec.image.rpartition(":")
-        if repository in repositories and re.fullmatch("[0-9a-f]{12}", tag):
-            with tolerating(Reason.NOT_FOUND, Reason.FORBIDDEN, Reason.CONFLICT):
-                await client.delete(images.RESOURCE, stored.metadata.name, namespace)
-                report(f"image {stored.spec.image}")
+    for spec in (item.template.spec for item in doomed if item.is_workload):
+        for container in (*spec.initContainers, *spec.containers):
+            if container.image.startswith(names.PUSHED_IMAGE_PREFIX):
+                yield name_rules.image_repository(container.image)

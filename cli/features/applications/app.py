@@ -13,28 +13,34 @@ import click
 
 from holdfast.api import escapes, phrases
 from holdfast.api.describe.table import format_table
-from holdfast.api.features.applications import application as applications
-from holdfast.api.features.applications import edits, operations, removal
-from holdfast.api.features.applications.application import Application
-from holdfast.api.features.compose import env_files, names, one_off, variables
+from holdfast.api.features.applications import client as applications
+from holdfast.api.features.applications import (
+    inventory,
+    names,
+    one_off,
+    operations,
+    records,
+    removal,
+)
+from holdfast.api.features.applications.client import ApplicationClient
+from holdfast.api.features.applications.names import CLAIM
+from holdfast.api.features.applications.records import ReleasePhase, StepPurpose
+from holdfast.api.features.applications.removal import RemovalScope
+from holdfast.api.features.compose import env_files, variables
 from holdfast.api.features.compose.errors import located
-from holdfast.api.features.releases import objects
-from holdfast.api.features.releases.records import CLAIM, ReleasePhase, StepPurpose
 from holdfast.api.kinds import cells
 from holdfast.api.objects.storage import deleted
 from holdfast.cli import confirmation, session, waits
-from holdfast.cli.apply import waiting
 from holdfast.cli.commands.apply import MANAGER
-from holdfast.cli.failures import ErrorCollector
-from holdfast.cli.features.compose import one_off_pods
+from holdfast.cli.features.applications import following, one_off_pods, release_flags
+from holdfast.cli.features.applications.following import ChangeOptions
+from holdfast.cli.features.applications.one_off_pods import OneOffOptions
 from holdfast.cli.features.compose.files import LocalFiles
-from holdfast.cli.features.releases import following, release_flags
 from holdfast.cli.progress import StatusLine
 from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
-    from holdfast.api.features.releases.publishing import Drafter
 
 _NAMED_MAX = 5
 _service = click.option(
@@ -44,7 +50,7 @@ _services = click.option(
     "--service",
     "services",
     multiple=True,
-    help="Service to change. Defaults to all that run the web service's code. May be repeated.",
+    help="Service to change. Defaults to all that run the application's own code. May be repeated.",
 )
 
 
@@ -60,7 +66,7 @@ def with_application(
     function: Callable[..., Awaitable[None]],
     announce: Callable[[ClusterTarget, str, str], None] | None = None,
 ) -> Callable[..., None]:
-    """Add -a and the connection flags to a coroutine `function(client, application, ...)`."""
+    """Add -a and the connection flags to a coroutine `function(application, ...)`."""
 
     @click.option(
         "-a",
@@ -76,7 +82,7 @@ def with_application(
             application = await applications.find(client, target.namespace, app_name)
             if announce is not None:
                 announce(target, application.namespace, application.title)
-            await function(client, application, **given)
+            await function(application, **given)
 
         session.run(target, work, MANAGER)
 
@@ -89,19 +95,6 @@ entering_application = functools.partial(with_application, announce=one_off_pods
 """Like `changing_application`, for a command whose output is that of the user's program."""
 
 
-async def release(
-    client: Client, application: Application, drafter: Drafter, timeout_s: float
-) -> None:
-    """Make a release and follow it. Exit with 1 unless it succeeds."""
-    failures = ErrorCollector()
-    draft, _ = await following.publish(
-        application.releases(client), drafter, timeout_s or None, failures
-    )
-    if not draft.changes:
-        click.echo("nothing needs to change", err=True)
-    failures.exit_if_failed()
-
-
 @command.command("list")
 @click.option("-A", "--all-namespaces", is_flag=True, help="List those of all namespaces.")
 @session.connected
@@ -111,21 +104,13 @@ async def list_applications(client: Client, target: ClusterTarget, *, all_namesp
     for application in await applications.find_all(
         client, "" if all_namespaces else target.namespace
     ):
-        found, history = (
-            await application.objects(client),
-            await application.releases(client).history(),
-        )
+        found = await application.objects(("Deployment", "Ingress"))
         deployments = [message for (kind, _), message in found.items() if kind == "Deployment"]
         ready = sum(each.status.readyReplicas for each in deployments)
         wanted = sum(each.spec.replicas for each in deployments)
-        served = edits.all_hosts(
-            {key: objects.tree_of(found[key]) for key in found if key[0] == "Ingress"}
-        )
-        latest = (
-            f"{history[-1].info.number} ({operations.status_of(history[-1])})"
-            if history
-            else "<none>"
-        )
+        served, latest = operations.hosts_in(found), "<none>"
+        if history := application.stored and await application.history():
+            latest = f"{history[-1].status.number} ({history[-1].status.phase})"
         listed = phrases.join_first([*served], _NAMED_MAX) or "<none>"
         rows.append([application.namespace, application.name, f"{ready}/{wanted}", latest, listed])
     if not rows:
@@ -139,34 +124,34 @@ async def list_applications(client: Client, target: ClusterTarget, *, all_namesp
 
 @command.command("releases")
 @with_application
-async def list_releases(client: Client, application: Application) -> None:
-    """List the last releases, with their commits and authors."""
-    history = await application.releases(client).history()
-    if not history:
+async def list_releases(application: ApplicationClient) -> None:
+    """List the last releases, with their commits and authors, and those that wait."""
+    releases = [] if application.stored is None else await application.releases()
+    queue = [each for each in releases if not (each.status.number or records.is_finished(each))]
+    queue.sort(key=lambda each: each.metadata.creationTimestamp.seconds)
+    history = records.history(releases)
+    if not (history or queue):
+        await application.check_changeable()
         click.echo("No releases found. The next `holdfast deploy` makes the first.", err=True)
         return
     rows = [
         [
-            str(each.info.number),
-            operations.status_of(each),
-            cells.age(each.secret.metadata.creationTimestamp, time.time()),
+            str(each.status.number or "<none>"),
+            each.status.phase or ReleasePhase.QUEUED,
+            cells.age(each.metadata.creationTimestamp, time.time()),
             operations.author_of(each),
-            each.info.commit or "<none>",
-            ": ".join(filter(None, (each.info.summary, each.state.message))),
+            each.spec.commit or "<none>",
+            ": ".join(filter(None, (each.spec.summary, each.status.message))),
         ]
-        for each in history
+        for each in (*history, *queue)
     ]
     _print_table(["RELEASE", "STATUS", "AGE", "AUTHOR", "COMMIT", "DESCRIPTION"], rows)
-    state, number = history[-1].state, history[-1].info.number
-    if state.phase is ReleasePhase.RELEASING:
-        step = history[-1].plan().steps[state.step]
-        if step.purpose is StepPurpose.COMMAND:
-            for _, job in step.awaited:
-                cancel = f"holdfast delete job {job} -n {application.namespace}"
-                click.echo(
-                    f"Release {number} is running its release command. To end both: {cancel}",
-                    err=True,
-                )
+    if history and (status := history[-1].status).phase == ReleasePhase.RELEASING:
+        step = status.steps[status.step]
+        if step.purpose == StepPurpose.COMMAND:
+            cancel = f"holdfast delete job {step.objects[-1].name} -n {application.namespace}"
+            running = f"Release {status.number} is running its release command"
+            click.echo(f"{running}. To end both: {cancel}", err=True)
 
 
 @command.command("undo")
@@ -183,11 +168,23 @@ async def list_releases(client: Client, application: Application) -> None:
     " on. May be repeated.",
 )
 @click.option("--backup", default="", help="Backup to restore instead.")
+@click.option(
+    "--variables",
+    "secret_variables",
+    type=click.Choice(["keep", "restore"]),
+    help="Whether the secret variables that have changed since keep their present values.",
+)
 @confirmation.yes_flag
-@release_flags.allow_detach
-@release_flags.timeout
+@release_flags.change
 @changing_application
-async def undo(client: Client, application: Application, number: int | None, **opts: Any) -> None:
+async def undo(
+    application: ApplicationClient,
+    number: int | None,
+    secret_variables: str | None,
+    *,
+    restore_data: bool,
+    **flags: Any,
+) -> None:
     """Return to the images, variables and configuration of the previous release, or of NUMBER.
 
     It runs no release command, and changes no data unless you give --restore-data. After a release
@@ -195,31 +192,26 @@ async def undo(client: Client, application: Application, number: int | None, **o
     """
     from holdfast.cli.features.applications import data
 
-    if opts["restore_data"]:
-        request = data.DataRequest(
-            number or 0,
-            opts["backup"],
-            opts["volume"],
-            allows_detach=opts["allow_detach"],
-            is_confirmed=opts["yes"],
-            timeout_s=opts["timeout"] or None,
-        )
-        await data.restore(client, application, request)
-        return
-    if opts["volume"] or opts["backup"]:
+    options = data.UndoOptions(number or 0, (secret_variables or "").capitalize(), **flags)
+    if not restore_data and (options.volume or options.backup):
         raise click.UsageError("--volume and --backup need --restore-data")
-    history = await application.releases(client).history()
-    drafter = operations.undoing(
-        client, application, number or 0, allows_detach=opts["allow_detach"]
+    await application.running()
+    if restore_data:
+        await data.restore(application, options)
+        return
+    history = await application.history()
+    request = operations.undoing(history, options.number, variables=options.variables)
+    await following.change(
+        application, request, ChangeOptions(options.timeout, options.allow_detach)
     )
-    await release(client, application, drafter, opts["timeout"])
-    for line in await data.describe_offer(client, application, history, number or 0):
+    for line in await data.describe_offer(application, history, request.spec.undo.target):
         click.echo(line, err=True)
 
 
 @command.command("copy")
 @click.argument("destination", metavar="NAMESPACE")
 @click.option("--host", default="", help="Host name under which to serve the copy.")
+@click.option("--service", default="", help="Service that gets --host, if several have hosts.")
 @click.option(
     "--allow-egress",
     is_flag=True,
@@ -227,24 +219,17 @@ async def undo(client: Client, application: Application, number: int | None, **o
 )
 @release_flags.timeout
 @with_application
-async def copy(client: Client, application: Application, destination: str, **opts: Any) -> None:
+async def copy(application: ApplicationClient, destination: str, **flags: Any) -> None:
     """Copy the application with its data into NAMESPACE, for example for staging.
 
     The copy reaches only its namespace and DNS, its scheduled tasks are suspended, and it never
     serves the original's hosts. If the command is interrupted, run it again.
     """
-    from holdfast.cli.features.applications.copy import make_copy
+    from holdfast.cli.features.applications.copy import CopyOptions, make_copy
 
     target = session.target_of(click.get_current_context())
     session.announce(target, destination, f"a copy of {application.namespace}/{application.name}")
-    await make_copy(
-        client,
-        application,
-        destination,
-        opts["host"],
-        opts["timeout"] or None,
-        allows_egress=opts["allow_egress"],
-    )
+    await make_copy(application, destination, CopyOptions(**flags))
 
 
 @command.command("variables")
@@ -252,11 +237,11 @@ async def copy(client: Client, application: Application, destination: str, **opt
 @click.option("--show-values", is_flag=True, help="Print the values too, as an env file.")
 @with_application
 async def list_variables(
-    client: Client, application: Application, service: str, *, show_values: bool
+    application: ApplicationClient, service: str, *, show_values: bool
 ) -> None:
     """List the names of the application's variables."""
-    live = await application.trees(client)
-    for name, value in sorted(edits.variables_of(live, edits.find_service(live, service)).items()):
+    spec, live = (await application.running()).status.spec, await application.objects()
+    for name, value in sorted(operations.variables_in(spec, live, service).items()):
         click.echo(env_files.format_line(name, value) if show_values else name)
 
 
@@ -268,19 +253,23 @@ async def list_variables(
     help="File of KEY=VALUE lines, or - for standard input.",
 )
 @_services
-@release_flags.timeout
+@release_flags.change
 @changing_application
 async def set_variables(
-    client: Client, application: Application, assignments: Sequence[str], **opts: Any
+    application: ApplicationClient,
+    assignments: Sequence[str],
+    env_file: str | None,
+    services: Sequence[str],
+    **flags: Any,
 ) -> None:
     """Set variables, and release the application with them.
 
     For a KEY without a value, it asks for one, which keeps a secret out of your shell's history.
     """
     values: dict[str, bytes | None] = {}
-    if opts["env_file"]:
-        data = LocalFiles().read(opts["env_file"])
-        with located(opts["env_file"]):
+    if env_file:
+        data = LocalFiles().read(env_file)
+        with located(env_file):
             values |= env_files.parse(variables.decode(data), os.environ, {}, session.warn)
     for name, equals, value in (text.partition("=") for text in assignments):
         if not equals and not sys.stdin.isatty():
@@ -292,29 +281,21 @@ async def set_variables(
         )
     if not values:
         raise click.UsageError("name a variable, such as DEBUG=0, or give --env-file")
-    await _change_variables(client, application, values, opts)
+    request = await operations.changing_variables(application, values, services)
+    await following.change(application, request, ChangeOptions(**flags))
 
 
 @command.command("unset")
 @click.argument("keys", metavar="KEY...", nargs=-1, required=True)
 @_services
-@release_flags.timeout
+@release_flags.change
 @changing_application
 async def unset_variables(
-    client: Client, application: Application, keys: Sequence[str], **opts: Any
+    application: ApplicationClient, keys: Sequence[str], services: Sequence[str], **flags: Any
 ) -> None:
     """Remove variables, and release the application without them."""
-    await _change_variables(client, application, dict.fromkeys(keys), opts)
-
-
-async def _change_variables(
-    client: Client,
-    application: Application,
-    values: dict[str, bytes | None],
-    opts: dict[str, Any],
-) -> None:
-    drafter = operations.changing_variables(client, application, values, opts["services"])
-    await release(client, application, drafter, opts["timeout"])
+    request = await operations.changing_variables(application, dict.fromkeys(keys), services)
+    await following.change(application, request, ChangeOptions(**flags))
 
 
 @command.group("host")
@@ -324,9 +305,9 @@ def host_command() -> None:
 
 @host_command.command("list")
 @with_application
-async def list_hosts(client: Client, application: Application) -> None:
+async def list_hosts(application: ApplicationClient) -> None:
     """List the hosts, and where they redirect to."""
-    served = edits.all_hosts(await application.trees(client))
+    served = operations.hosts_in(await application.objects(("Ingress",)))
     _print_table(["HOST", "REDIRECT"], [[host, url or "<none>"] for host, url in served.items()])
 
 
@@ -336,16 +317,16 @@ async def list_hosts(client: Client, application: Application) -> None:
     "--redirect", is_flag=True, help="Redirect it to the main host instead of serving it."
 )
 @_service
-@release_flags.timeout
+@release_flags.change
 @changing_application
-async def add_host(client: Client, application: Application, host: str, **opts: Any) -> None:
+async def add_host(
+    application: ApplicationClient, host: str, service: str, *, redirect: bool, **flags: Any
+) -> None:
     """Serve the application under another HOST, with a certificate if it has HTTPS."""
-    drafter = operations.adding_host(
-        client, application, host, opts["service"], redirects=opts["redirect"]
-    )
-    await release(client, application, drafter, opts["timeout"])
-    for (kind, name), message in (await application.objects(client)).items():
-        if kind == "Ingress" and any(rule.host == host for rule in message.spec.rules):
+    request = await operations.adding_host(application, host, service, redirects=redirect)
+    await following.change(application, request, ChangeOptions(**flags))
+    for (_, name), message in (await application.objects(("Ingress",))).items():
+        if any(rule.host == host for rule in message.spec.rules):
             entries = message.status.loadBalancer.ingress
             addresses = ", ".join(filter(None, (each.ip or each.hostname for each in entries)))
             why = f"holdfast why ingress/{name} -n {application.namespace}"
@@ -357,11 +338,13 @@ async def add_host(client: Client, application: Application, host: str, **opts: 
 
 @host_command.command("remove")
 @click.argument("host")
-@release_flags.timeout
+@release_flags.change
 @changing_application
-async def remove_host(client: Client, application: Application, host: str, timeout: float) -> None:
+async def remove_host(application: ApplicationClient, host: str, **flags: Any) -> None:
     """Stop serving or redirecting HOST."""
-    await release(client, application, operations.removing_host(client, application, host), timeout)
+    await following.change(
+        application, await operations.removing_host(application, host), ChangeOptions(**flags)
+    )
 
 
 @command.command("run", context_settings={"allow_interspersed_args": False})
@@ -370,13 +353,14 @@ async def remove_host(client: Client, application: Application, host: str, timeo
 @one_off_pods.flags
 @entering_application
 async def run(
-    client: Client, application: Application, arguments: Sequence[str], **opts: Any
+    application: ApplicationClient, arguments: Sequence[str], service: str, **flags: Any
 ) -> None:
     """Run a command, or a shell, in a new pod with the same image, variables and volumes."""
-    workload = edits.find_service(await application.trees(client), opts["service"])
-    opts["rm"] = True
+    spec = (await application.running()).status.spec
+    live = await application.objects(names.WORKLOADS)
+    workload, container = operations.find_workload(spec, live, service)
     code = await one_off_pods.run(
-        client, application.namespace, workload, arguments or one_off.SHELL, opts
+        application, workload, container, arguments or one_off.SHELL, OneOffOptions(**flags)
     )
     click.get_current_context().exit(code)
 
@@ -387,54 +371,55 @@ async def run(
     "--timeout", default="1h", help="How long to wait for the task, or 0 for no limit."
 )
 @changing_application
-async def run_task(client: Client, application: Application, service: str, timeout: float) -> None:
+async def run_task(application: ApplicationClient, service: str, timeout: float) -> None:
     """Run the scheduled task SERVICE now, and print the end of its log."""
-    job, failures = await operations.run_task(client, application, service), ErrorCollector()
-    name = job.metadata.name
+    name = (await operations.run_task(application, service)).metadata.name
     click.echo(f"job.batch/{name} created")
-    awaited = following.awaited_object(application.releases(client), ("Job", name))
-    if await waiting.wait_until_ready(client, [awaited], timeout or None, failures):
-        await following.print_log(
-            application.releases(client), f"batch.kubernetes.io/job-name={name}"
-        )
-    failures.exit_if_failed()
+    await following.wait_until_ready(application, [("Job", name)], timeout or None)
+    for line in await following.log_of(application, f"batch.kubernetes.io/job-name={name}"):
+        click.echo(line, err=True)
 
 
 @command.command("remove")
 @click.option("--delete-data", is_flag=True, help="Also delete the volumes and the variables.")
 @confirmation.yes_flag
 @changing_application
-async def remove(client: Client, application: Application, *, delete_data: bool, yes: bool) -> None:
+async def remove(application: ApplicationClient, *, delete_data: bool, yes: bool) -> None:
     """Delete the application, with its releases, certificates and images, but not its data."""
-    claims = [name for kind, name in await application.objects(client) if kind == CLAIM]
+    await application.check_changeable()
     if delete_data:
-        await _check_no_namesake(client, application)
-        data = ", ".join(("the variables", *(f"the volume {name}" for name in claims)))
+        await _check_no_namesake(application)
+        claims = await application.objects((CLAIM,))
+        data = ", ".join(("the variables", *(f"the volume {name}" for _, name in claims)))
         confirmation.confirm(f"Delete {data}?", yes=yes, action="delete the data")
     async with StatusLine(f"removing {application.name}") as progress:
-        kept = await removal.remove(
-            client,
-            application,
-            lambda name: progress.echo(f"{name} deleted"),
-            with_data=delete_data,
-        )
-    if set(claims) - set(kept.claims):
+        scope = RemovalScope(with_data=delete_data, is_final=True)
+        result = await removal.remove(application, scope, progress)
+    if any(item.kind == CLAIM for item in result.doomed):
         click.echo(deleted.way_back(application.namespace), err=True)
     reason = f"To delete them: holdfast app remove --delete-data {application.flags}"
-    if kept.claims:
+    if result.kept_claims:
         reason = "Other workloads mount them." if delete_data else reason
-        listed = ", ".join(kept.claims)
+        listed = ", ".join(result.kept_claims)
         session.warn(f"the variables and these volumes were kept: {listed}. {reason}")
-    elif kept.has_variables:
+    elif any(item.is_variables for item in result.staying):
         session.warn(f"the variables were kept. {reason}")
+    if result.unstopped:
+        session.warn(removal.describe_unstopped(result.unstopped))
 
 
-async def _check_no_namesake(client: Client, application: Application) -> None:
+async def _check_no_namesake(application: ApplicationClient) -> None:
     """Refuse to delete data if the user may mean what a removal has left under the same name."""
-    namesake = application._replace(is_site=not application.is_site)
-    if namesake not in await applications.with_variables(client, application.namespace):
-        return
     name, namespace = application.name, application.namespace
+    namesake = await applications.locate(
+        application.client, namespace, name, is_site=not application.is_site
+    )
+    if not any(
+        item.is_variables
+        for item in inventory.listed(await namesake.objects(("Secret",)))
+        if namesake.is_named_by(item.message.metadata)
+    ):
+        return
     step = f"holdfast compose -p {name} -n {namespace} down -v"
     message = f"both a site and a project are named {name}. To delete the project: {step}"
     if namesake.is_site:

@@ -1,94 +1,115 @@
 """`holdfast app copy`: a backup, and the restore of one application in another namespace.
 
-An interrupted copy goes on with the backup that its objects name, so its parts are of one moment.
+The restore brings the objects with their edits and data. A first release then gives them the
+original's description, so that the copy is an application of its own. An interrupted copy goes on
+with the backup that its objects name, so its parts are of one moment.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 import click
 
 from holdfast.api import names, times
+from holdfast.api.applications.v1.applications_pb2 import (
+    ApplicationOverrides,
+    ApplicationReleaseSpec,
+    HostOverride,
+)
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.api.features.applications import edits
-from holdfast.api.features.applications.application import Application
+from holdfast.api.features.applications import client as applications
+from holdfast.api.features.applications import descriptions, objects, operations, records
+from holdfast.api.features.applications.client import ApplicationClient, ReleaseRequest
 from holdfast.api.features.backups import backups
 from holdfast.api.features.backups.client import may_create
 from holdfast.api.features.backups.restore import reading
 from holdfast.api.features.backups.restore.copies import egress
 from holdfast.api.features.backups.restore.copies.references import NamespaceRenamer
 from holdfast.api.features.backups.restore.objects import RESTORED_FROM, RestoreScope
-from holdfast.api.features.compose import copies, hosts
-from holdfast.api.features.releases import objects, planner, records
-from holdfast.api.features.releases.changes import LiveTrees
 from holdfast.api.objects import network_policy
 from holdfast.api.objects.storage import claims
 from holdfast.cli import session
-from holdfast.cli.apply import waiting
-from holdfast.cli.failures import ErrorCollector
-from holdfast.cli.features.applications import copy_plans
+from holdfast.cli.features.applications import copy_plans, following
 from holdfast.cli.features.backups import restore, team_backups
 from holdfast.cli.features.gateway import exposed_hosts
-from holdfast.cli.features.releases import following
 from holdfast.cli.progress import StatusLine
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup
     from holdfast.api.client import Client
+    from holdfast.api.features.applications.changes import LiveTrees
+    from holdfast.api.features.applications.merge import Tree
     from holdfast.api.features.backups.restore.plan import RestorePlan
 
 
-async def make_copy(
-    client: Client,
-    original: Application,
-    namespace: str,
-    host: str,
-    timeout_s: float | None,
-    *,
-    allows_egress: bool = False,
-) -> None:
+class CopyOptions(NamedTuple):
+    """The flags of `app copy`."""
+
+    host: str
+    service: str
+    allow_egress: bool
+    timeout: float
+
+
+async def make_copy(original: ApplicationClient, namespace: str, options: CopyOptions) -> None:
     """Copy an application, and exit with 1 unless the copy becomes ready. Raises ApiError."""
-    target = original._replace(namespace=namespace)
-    live = await original.trees(client)
+    client, host, timeout_s = original.client, options.host, options.timeout or None
+    if options.service and not host:
+        raise click.UsageError("--service needs --host")
+    spec, live = (await original.running()).status.spec, objects.trees_of(await original.objects())
+    hosts = ApplicationOverrides()
     if host:
-        copy_plans.check_host(host, live)
-    await _check_namespace(client, original, namespace)
-    scope = copy_plans.scope_of(original, namespace, allows_egress=allows_egress)
-    backup = await _choose_backup(client, original, target)
-    if allows_egress:
+        service = copy_plans.choose_service(host, options.service, spec, live)
+        hosts.hosts.append(HostOverride(service=service, host=host))
+    await _check_namespace(client, original.namespace, namespace)
+    target = await applications.locate(client, namespace, original.name, is_site=original.is_site)
+    scope = copy_plans.scope_of(
+        spec, original.namespace, namespace, allows_egress=options.allow_egress
+    )
+    backup = await _choose_backup(original, target)
+    request = None if backup is None else await _first_release(original, target, backup, hosts)
+    if options.allow_egress:
         with tolerating(Reason.NOT_FOUND):
             await client.delete(network_policy.RESOURCE, scope.copied_pods.policy, namespace)
-    if backup:
+    if backup is not None:
         plan = await _plan(client, backup, live, scope)
-        await restore.carry_out(client, plan, waits=True, timeout_s=timeout_s or 0.0)
-    copied, failures = await target.trees(client), ErrorCollector()
-    awaited = [key for key in copied if key[0] == "Deployment"]
+        await restore.carry_out(client, plan, waits=True, timeout_s=options.timeout)
     if host:
-        copied = {**copied, **await _serve(client, host, live, copied, original, target)}
-        awaited += [key for key in copied if key[0] == "Ingress"]
+        ingress = live["Ingress", descriptions.container_name(spec, service)]
+        await _serve(host, ingress, original, target)
+        request = request or ReleaseRequest(
+            ApplicationReleaseSpec(summary=f"add host {host}", overrides=hosts)
+        )
+    if request and not await following.carry_out(target, request, timeout_s, prints_lines=False):
+        raise click.exceptions.Exit(1)
+    await _report(target, scope, host, timeout_s)
+
+
+async def _report(
+    target: ApplicationClient, scope: RestoreScope, host: str, timeout_s: float | None
+) -> None:
+    copied, namespace = await target.objects(), target.namespace
     if tasks := sorted(name for kind, name in copied if kind == "CronJob"):
         click.echo(f"these scheduled tasks are suspended: {', '.join(tasks)}", err=True)
     with tolerating(Reason.NOT_FOUND):
-        await client.get(network_policy.RESOURCE, scope.copied_pods.policy, namespace)
+        await target.client.get(network_policy.RESOURCE, scope.copied_pods.policy, namespace)
         click.echo(
             "the copy reaches only its namespace and DNS, because it has the original's"
             f" credentials. Change them with `holdfast app set {target.flags}`, and then open it:"
             f" {egress.opening_command(scope.copied_pods, namespace)}",
             err=True,
         )
-    releases = target.releases(client)
-    waits = [following.awaited_object(releases, key) for key in awaited]
-    if await waiting.wait_until_ready(client, waits, timeout_s, failures):
-        click.echo(f'the copy of {original.name} runs in the namespace "{namespace}"')
-        for (kind, _), tree in copied.items():
-            if kind == "Ingress" and host in hosts.hosts_of(tree):
-                click.echo(f"{hosts.url_of(tree, host)}/")
-    failures.exit_if_failed()
+    awaited = [key for key in copied if key[0] == "Deployment" or (host and key[0] == "Ingress")]
+    await following.wait_until_ready(target, awaited, timeout_s)
+    click.echo(f'the copy of {target.name} runs in the namespace "{namespace}"')
+    for key, message in copied.items():
+        if host in operations.hosts_in({key: message}):
+            click.echo(operations.url_of(message, host))
 
 
-async def _check_namespace(client: Client, original: Application, namespace: str) -> None:
-    if names.label(namespace) or namespace == original.namespace:
+async def _check_namespace(client: Client, source: str, namespace: str) -> None:
+    if names.label(namespace) or namespace == source:
         raise click.UsageError("NAMESPACE must be the name of another namespace")
     for resource in (claims.CLAIMS, "secrets", records.resource_of("Deployment")):
         if not await may_create(client, resource, namespace):
@@ -100,36 +121,51 @@ async def _check_namespace(client: Client, original: Application, namespace: str
     await client.get("namespaces", namespace)
 
 
-async def _choose_backup(
-    client: Client, original: Application, target: Application
-) -> Backup | None:
-    """Return the backup to restore, or None if the copy is complete and has had releases."""
-    if not (existing := await target.trees(client)):
-        releases = original.releases(client)
-        await releases.check_no_data_restore()
-        for busy in filter(planner.is_busy, await releases.history()):
-            command = f"holdfast app releases {original.flags}"
-            message = f"release {busy.info.number} has not finished: {command}"
-            raise ApiError(Reason.CONFLICT, message)
-        return await team_backups.take(client, original.namespace)
+async def _choose_backup(original: ApplicationClient, target: ApplicationClient) -> Backup | None:
+    """Return the backup to restore, or None if the copy is complete."""
+    existing, is_used = objects.trees_of(await target.objects()), bool(await target.history())
     removal = f"holdfast app remove --delete-data {target.flags}"
-    if copies.original_of(existing) != original.namespace:
+    if not (existing or is_used):
+        await operations.check_idle(original)
+        return await team_backups.take(original.client, original.namespace)
+    if copy_plans.original_of(existing) != original.namespace:
         message = (
             f'the namespace "{target.namespace}" has a {target.name} that is not a copy of this one'
         )
         raise ApiError(Reason.ALREADY_EXISTS, f"{message}: choose another namespace")
     origins = (objects.annotations_of(tree).get(RESTORED_FROM) for tree in existing.values())
-    backup = (
-        await team_backups.find(client, name)
-        if (name := min(filter(None, origins), default=""))
-        else None
-    )
-    is_used = bool(await target.releases(client).history())
+    name = "" if is_used else min(filter(None, origins), default="")
+    backup = await team_backups.find(original.client, name) if name else None
     if not is_used and (backup is None or not backups.is_usable(backup)):
         message = f"the backup of the earlier copy is gone. For a new copy, first run: {removal}"
         raise ApiError(Reason.ALREADY_EXISTS, message)
     session.warn(f"the copy exists, and keeps its data. For new data, first run: {removal}")
-    return None if is_used else backup
+    return backup
+
+
+async def _first_release(
+    original: ApplicationClient,
+    target: ApplicationClient,
+    backup: Backup,
+    hosts: ApplicationOverrides,
+) -> ReleaseRequest:
+    """Return the request for the description that the original had when the backup was taken."""
+    history = [
+        release
+        for release in await original.history()
+        if release.metadata.creationTimestamp.seconds <= backups.taken_at(backup)
+    ]
+    record = (await original.basis(ApplicationReleaseSpec(), history)).previous
+    if record is None or (running := records.in_effect(history)) is None:
+        raise ApiError(
+            Reason.NOT_FOUND,
+            "the release of the earlier copy is gone. For a new copy, first run:"
+            f" holdfast app remove --delete-data {target.flags}",
+        )
+    is_deployed = original.stored is not None and original.stored.status.deployed
+    return copy_plans.adopting(
+        record.description, hosts, running.spec.commit, is_deployed=is_deployed
+    )
 
 
 async def _plan(
@@ -152,22 +188,18 @@ async def _plan(
 
 
 async def _serve(
-    client: Client,
-    host: str,
-    live: LiveTrees,
-    copied: LiveTrees,
-    original: Application,
-    target: Application,
-) -> LiveTrees:
-    """Create the copy's Ingress unless it has the host, and return the new one."""
-    if served := edits.all_hosts(copied):
+    host: str, model: Tree, original: ApplicationClient, target: ApplicationClient
+) -> None:
+    """Create the copy's Ingress after the `model` of the original's, unless it has the host."""
+    if served := operations.hosts_in(await target.objects(("Ingress",))):
         if host in served:
-            return {}
+            return
         message = f"the copy already has a host. To add one: holdfast app host add {host}"
         raise ApiError(Reason.ALREADY_EXISTS, f"{message} {target.flags}")
-    renamer = NamespaceRenamer(original.namespace, target.namespace, {})
-    ingress = copy_plans.ingress_for(host, live, copied, renamer)
-    name, message = ingress["metadata"]["name"], objects.message_of(ingress, target.namespace)
-    await client.create(records.resource_of("Ingress"), message, target.namespace)
-    click.echo(await exposed_hosts.directions(client, target.namespace, name), err=True)
-    return {("Ingress", name): ingress}
+    client, namespace = target.client, target.namespace
+    ingress = copy_plans.ingress_for(
+        host, model, NamespaceRenamer(original.namespace, namespace, {})
+    )
+    await client.create(records.resource_of("Ingress"), objects.message_of(ingress, namespace))
+    name = ingress["metadata"]["name"]
+    click.echo(await exposed_hosts.directions(client, namespace, name), err=True)

@@ -7,30 +7,35 @@ from __future__ import annotations
 
 import copy
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from holdfast.api import names as name_rules
+from holdfast.api.applications.v1.applications_pb2 import (
+    ApplicationOverrides,
+    ApplicationReleaseSpec,
+    ReleaseOptions,
+)
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.applications import edits
+from holdfast.api.features.applications import descriptions, names, objects, overrides, records
+from holdfast.api.features.applications.client import ReleaseRequest
 from holdfast.api.features.backups import restores
 from holdfast.api.features.backups.restore.copies.references import NamespaceRenamer
 from holdfast.api.features.backups.restore.objects import CopiedPods, RestoreScope
 from holdfast.api.features.backups.restore.plan import RestoreAction, RestoreItem, RestorePlan
-from holdfast.api.features.compose import copies, hosts, sites
-from holdfast.api.features.compose.extension import NO_ISSUER
 from holdfast.api.features.gateway import exposure
+from holdfast.api.features.gateway.gateway import ISSUER_ANNOTATION
 from holdfast.api.features.images import images
-from holdfast.api.features.releases import objects, records
-from holdfast.api.features.releases.changes import LiveTrees
-from holdfast.api.features.releases.merge import Tree
-from holdfast.api.objects import applysets, network_policy
-from holdfast.api.objects.release_marks import RELEASE
+from holdfast.api.objects import network_policy
+from holdfast.api.objects.release_marks import DESCRIBED, RELEASE
 from holdfast.api.objects.storage import claims
 
 if TYPE_CHECKING:
-    from holdfast.api.features.applications.application import Application
+    from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
+    from holdfast.api.features.applications.changes import LiveTrees
+    from holdfast.api.features.applications.descriptions import Description
+    from holdfast.api.features.applications.merge import Tree
 
 _SHARING = re.compile(
     "share-|external-dns|server-alias|canary|mirror|from-to-www|al-redirect|nt-redirect"
@@ -41,22 +46,51 @@ _Key = tuple[str, str]
 """The resource and the name of an object."""
 
 
-def check_host(host: str, original: LiveTrees) -> None:
-    """Raise ApiError unless a copy may be served under a host."""
+def choose_service(host: str, service: str, spec: ApplicationSpec, original: LiveTrees) -> str:
+    """Return the service that a copy serves under a host. Raises ApiError if it may not."""
     if not exposure.is_host(host):
         raise ApiError(Reason.BAD_REQUEST, f'--host: "{host}" is not a lowercase DNS name')
-    if {host, f"*.{host.partition('.')[2]}"} & edits.all_hosts(original).keys():
+    if {host, f"*.{host.partition('.')[2]}"} & all_hosts(original):
         raise ApiError(Reason.BAD_REQUEST, f"--host: {host} is a host of the original")
-    _main_ingress(original)
+    name = overrides.adding_host(spec, host, service, redirects=False).hosts[0].service
+    if not objects.hosts_of(original.get(("Ingress", descriptions.container_name(spec, name)))):
+        raise ApiError(Reason.BAD_REQUEST, f"--host: the original's {name} has no host")
+    return name
 
 
-def scope_of(original: Application, namespace: str, *, allows_egress: bool) -> RestoreScope:
-    """Return the restore of which the copy in `namespace` is a part."""
-    labels = copies.pod_labels(original.name, is_site=original.is_site)
-    pods = CopiedPods(copies.egress_policy(original.name), labels)
-    return RestoreScope(
-        {original.namespace: namespace}, allows_egress=allows_egress, copied_pods=pods
+def all_hosts(live: LiveTrees) -> set[str]:
+    """Return the hosts that an application serves or redirects."""
+    return {host for key in live if key[0] == "Ingress" for host in objects.hosts_of(live[key])}
+
+
+def original_of(live: LiveTrees) -> str:
+    """Return the namespace from which an application was copied, or ""."""
+    marks = (objects.annotations_of(tree).get(names.COPIED_FROM, "") for tree in live.values())
+    return next(filter(None, marks), "")
+
+
+def scope_of(
+    spec: ApplicationSpec, source: str, namespace: str, *, allows_egress: bool
+) -> RestoreScope:
+    """Return the restore of which the copy from `source` into `namespace` is a part."""
+    labels = names.copy_labels(spec.name, is_site=spec.layout == descriptions.SITE)
+    pods = CopiedPods(names.egress_policy(spec.name), labels)
+    return RestoreScope({source: namespace}, allows_egress=allows_egress, copied_pods=pods)
+
+
+def adopting(
+    original: Description, hosts: ApplicationOverrides, commit: str, *, is_deployed: bool
+) -> ReleaseRequest:
+    """Return the first release of a copy, which has only its own `hosts` (I14)."""
+    spec = ApplicationReleaseSpec(
+        summary="copy",
+        commit=commit,
+        description=original.spec,
+        overrides=ApplicationOverrides(variables=original.overrides.variables, hosts=hosts.hosts),
+        options=ReleaseOptions(adopts=True, unwatched=not is_deployed),
     )
+    spec.description.ClearField("valuesFrom")
+    return ReleaseRequest(spec, original.values)
 
 
 def of_application(plan: RestorePlan, original: LiveTrees, scope: RestoreScope) -> RestorePlan:
@@ -85,48 +119,42 @@ def of_application(plan: RestorePlan, original: LiveTrees, scope: RestoreScope) 
         if is_taken and (key in own or key[0] == claims.CLAIMS) and not _is_copy(item, source):
             message = f'{key[0]} "{key[1]}" exists in the namespace "{item.key.namespace}"'
             raise ApiError(Reason.ALREADY_EXISTS, f"{message}: delete it, or choose another one")
-        marks = (
-            {RELEASE: None, records.FAILURE: None, copies.COPIED_FROM: source} if key in own else {}
-        )
+        marks = {RELEASE: None, DESCRIBED: None, names.COPIED_FROM: source} if key in own else {}
         if key[0] == claims.CLAIMS and key[1] not in mounted:
             marks[restores.WAIT_FOR_POD] = None  # The pod that used it is not copied.
-        tree = copies.with_pod_labels(objects.annotated(item.tree, marks), pods.labels or {})
+        tree = _with_pod_labels(objects.annotated(item.tree, marks), pods.labels or {})
         items.append(replace(item, tree=tree))
     return replace(plan, items=items, skipped={}, withheld=(), held_back={})
 
 
-def ingress_for(
-    host: str, original: LiveTrees, copied: LiveTrees, renamer: NamespaceRenamer
-) -> Tree:
-    """Return the Ingress that serves a copy under a host, as the original's main host is served."""
-    ingress = copy.deepcopy(_main_ingress(original))
-    metadata, spec, issuer = ingress["metadata"], ingress["spec"], hosts.issuer_of(ingress)
-    main = sites.main_host(metadata["name"], original)
+def ingress_for(host: str, original: Tree, renamer: NamespaceRenamer) -> Tree:
+    """Return the Ingress that serves a copy under a host, as the original's first host is served.
+
+    It keeps the original's edits, such as a password in front of the site.
+    """
+    ingress, main = copy.deepcopy(original), objects.hosts_of(original)[0]
+    spec, annotations = ingress["spec"], objects.annotations_of(ingress)
     spec["rules"] = [rule | {"host": host} for rule in spec["rules"] if rule.get("host") == main]
     for field in ("tls", "defaultBackend"):
         spec.pop(field, None)
-    hosts.set_issuer(ingress, NO_ISSUER)
-    dropped = [*objects.BOOKKEEPING, *filter(_SHARING.search, objects.annotations_of(ingress))]
+    if ISSUER_ANNOTATION in annotations:
+        spec["tls"] = [{"hosts": [host], "secretName": f"{ingress['metadata']['name']}-tls"}]
+    dropped = [*objects.BOOKKEEPING, *filter(_SHARING.search, annotations)]
     ingress = objects.annotated(ingress, dict.fromkeys(dropped))
-    hosts.set_issuer(ingress, issuer)
     renamer.rewrite(records.resource_of("Ingress"), ingress)
-    labels = copied.get(("Deployment", metadata["name"]), {}).get("metadata", {}).get("labels", {})
-    if applysets.PART_OF in labels:
-        ingress["metadata"]["labels"][applysets.PART_OF] = labels[applysets.PART_OF]
     return ingress
 
 
-def _main_ingress(original: LiveTrees) -> Tree:
-    name = edits.find_service(original)["metadata"]["name"]
-    if not hosts.hosts_of(ingress := original.get(("Ingress", name))) or ingress is None:
-        raise ApiError(Reason.BAD_REQUEST, f"--host: the original's {name} has no host")
-    return ingress
+def _with_pod_labels(tree: Tree, labels: Mapping[str, str]) -> Tree:
+    if not labels or not objects.template_of(tree):
+        return tree
+    tree = copy.deepcopy(tree)
+    objects.template_of(tree).setdefault("metadata", {}).setdefault("labels", {}).update(labels)
+    return tree
 
 
 def _references(tree: Tree) -> Iterator[_Key]:
-    """Yield what an object needs. An image, and an ApplySet's parent, are named by other means."""
-    if parent := tree["metadata"].get("labels", {}).get(applysets.PART_OF):
-        yield applysets.ID, parent
+    """Yield what an object needs. An image is named by its reference, and not by its object."""
     if tree["kind"] == "Ingress":
         for key, value in objects.annotations_of(tree).items():
             if key.endswith("secret"):
@@ -147,9 +175,8 @@ def _is_needed(item: RestoreItem, needed: Collection[_Key]) -> bool:
         repository = name_rules.image_repository(image)
         pinned = (f"{repository}@{blob['digest']}" for blob in item.tree["spec"].get("blobs", ()))
         return any((images.RESOURCE, name) in needed for name in (image, *pinned))
-    parent = applysets.ID, item.tree["metadata"].get("labels", {}).get(applysets.ID)
-    return (item.key.resource, item.key.name) in needed or parent in needed
+    return (item.key.resource, item.key.name) in needed
 
 
 def _is_copy(item: RestoreItem, source: str) -> bool:
-    return objects.annotations_of(item.existing or {}).get(copies.COPIED_FROM) == source
+    return objects.annotations_of(item.existing or {}).get(names.COPIED_FROM) == source

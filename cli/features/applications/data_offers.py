@@ -9,58 +9,49 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import times
-from holdfast.api.errors import ApiError, Reason, tolerating
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.applications import objects, records
+from holdfast.api.features.applications.names import CLAIM
+from holdfast.api.features.applications.operations import ran_after_backup
+from holdfast.api.features.applications.records import ReleasePhase, StepPurpose
 from holdfast.api.features.backups import backups
-from holdfast.api.features.releases import objects
-from holdfast.api.features.releases.changes import LiveTrees
-from holdfast.api.features.releases.records import (
-    CLAIM,
-    IN_EFFECT,
-    ReleasePhase,
-    StepPurpose,
-    StoredRelease,
-    undo_range,
-)
 from holdfast.api.kinds.cells import duration
 
 if TYPE_CHECKING:
+    from holdfast.api.applications.v1.applications_pb2 import ApplicationRelease
     from holdfast.api.backups.v1.backups_pb2 import Backup
+    from holdfast.api.features.applications.changes import LiveTrees
 
 
 class DataOffer(NamedTuple):
     """The release that an undo returns to, and the data that can go with it."""
 
     number: int
-    """The release to return to, or 0 for the application as it was before the oldest one."""
-    releases: Sequence[StoredRelease]
+    """The release to return to."""
+    releases: Sequence[ApplicationRelease]
     """The later releases whose commands ran after a backup. The first one's is the default."""
 
 
-def offer_for(history: Sequence[StoredRelease], number: int = 0) -> DataOffer:
+def offer_for(history: Sequence[ApplicationRelease], number: int = 0) -> DataOffer:
     """Return what `undo --restore-data` returns to. Raises ApiError if there is no such release.
 
     After a release that has failed, the default is the one that serves again.
     """
-    with_backup = [release for release in history if _ran_after_backup(release)]
-    serving = [release for release in history if release.state.phase in IN_EFFECT][-1:]
-    if (
-        not number
-        and serving
-        and with_backup
-        and with_backup[-1].info.number > serving[0].info.number
-    ):
-        number = serving[0].info.number
+    with_backup = [release for release in history if ran_after_backup(release)]
+    serving = records.in_effect(history)
+    if not number and serving is not None and with_backup:
+        is_taken_back = with_backup[-1].status.number > serving.status.number
+        number = serving.status.number if is_taken_back else 0
     return offer_after(history, number)
 
 
-def offer_after(history: Sequence[StoredRelease], number: int = 0) -> DataOffer:
+def offer_after(history: Sequence[ApplicationRelease], number: int = 0) -> DataOffer:
     """Return the offer that goes with a plain undo. Raises ApiError as `offer_for` does."""
-    target, _ = undo_range(history, number)
-    number = target.info.number if target else 0
-    later = [each for each in history if each.info.number > number and _ran_after_backup(each)]
+    number = records.undo_of(history, number).target
+    later = [each for each in history if each.status.number > number and ran_after_backup(each)]
     # The earlier code last ran on the data from before the oldest release that replaced it. If all
     # have failed, it ran on the data from before each, and the newest backup loses the least.
-    replacing = [release for release in later if release.state.phase is not ReleasePhase.FAILED]
+    replacing = [release for release in later if release.status.phase != ReleasePhase.FAILED]
     first = replacing[:1] or later[-1:]
     return DataOffer(number, [*first, *(release for release in later if release not in first)])
 
@@ -71,17 +62,18 @@ def undo_command(number: int, flags: str, *more: str) -> str:
     return " ".join(filter(None, words))
 
 
-def missing_backup(history: Sequence[StoredRelease], flags: str) -> ApiError:
+def missing_backup(history: Sequence[ApplicationRelease], flags: str) -> ApiError:
     """Return the error for an undo that has no backup, with the newest one that there is."""
     message = "no release that this would undo has a backup"
-    for release in reversed([*filter(_ran_after_backup, history)]):
+    for release in reversed([*filter(ran_after_backup, history)]):
         earlier = [
-            each.info.number
+            each.status.number
             for each in history
-            if each.info.number < release.info.number and each.state.phase is ReleasePhase.SUCCEEDED
+            if each.status.number < release.status.number
+            and each.status.phase == ReleasePhase.SUCCEEDED
         ]
         if earlier:
-            hint = f"For the data from before release {release.info.number}"
+            hint = f"For the data from before release {release.status.number}"
             return ApiError(
                 Reason.NOT_FOUND, f"{message}. {hint}: {undo_command(earlier[-1], flags)}"
             )
@@ -89,12 +81,11 @@ def missing_backup(history: Sequence[StoredRelease], flags: str) -> ApiError:
     return ApiError(Reason.NOT_FOUND, f"{message}: {hint} with --backup")
 
 
-def default_volumes(release: StoredRelease, live: LiveTrees, backup: Backup) -> list[str]:
+def default_volumes(release: ApplicationRelease, live: LiveTrees, backup: Backup) -> list[str]:
     """Return the saved claims of the services on which a release's commands depend."""
-    steps = (step for step in release.plan().steps if step.purpose is StepPurpose.BACKUP)
-    used = {
-        name for step in steps for key in step.awaited for name in objects.claims_of(live.get(key))
-    }
+    steps = (step for step in release.status.steps if step.purpose == StepPurpose.BACKUP)
+    stores = (live.get((item.kind, item.name)) for step in steps for item in step.objects)
+    used = {name for store in stores for name in objects.claims_of(store)}
     return [name for name in saved_volumes(live, backup) if name in used]
 
 
@@ -116,10 +107,3 @@ def loss_text(backup: Backup, volumes: Sequence[str], live: LiveTrees, now: floa
     )
     others = sorted(name for kind, name in live if kind == CLAIM and name not in volumes)
     return f"{text} It would not change {', '.join(others)}." if others else text
-
-
-def _ran_after_backup(release: StoredRelease) -> bool:
-    with tolerating(Reason.INVALID):
-        done = release.plan().steps[: release.state.step] if release.state.backup else ()
-        return any(step.purpose is StepPurpose.BACKUP for step in done)
-    return False

@@ -21,8 +21,9 @@ from holdfast.api import codec, phrases
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.core.v1.core_pb2 import PersistentVolumeClaim, Pod, Secret
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.api.features.applications import operations
-from holdfast.api.features.applications.application import Application, application_of
+from holdfast.api.features.applications import objects, operations, records
+from holdfast.api.features.applications.client import TRANSIENT, ApplicationClient, ReleaseRequest
+from holdfast.api.features.applications.merge import Tree
 from holdfast.api.features.backups import backups, restores
 from holdfast.api.features.backups.restore import plan
 from holdfast.api.features.backups.restore.objects import (
@@ -30,25 +31,18 @@ from holdfast.api.features.backups.restore.objects import (
     BackupContents,
     RestoreScope,
 )
-from holdfast.api.features.releases import objects, records
-from holdfast.api.features.releases.changes import LiveTrees
-from holdfast.api.features.releases.merge import Tree
-from holdfast.api.features.releases.planner import ReleaseDraft
-from holdfast.api.features.releases.publishing import POLL_S, TRANSIENT
-from holdfast.api.features.releases.records import ObjectChange, ReleasePhase, StoredRelease
 from holdfast.api.objects import readiness
 from holdfast.api.objects.storage import claims, replicated
 from holdfast.cli import session
-from holdfast.cli.apply import waiting
-from holdfast.cli.failures import ErrorCollector
-from holdfast.cli.features.applications import data_offers
+from holdfast.cli.features.applications import data_offers, following
 from holdfast.cli.features.backups import restore, team_backups
-from holdfast.cli.features.releases import following
 from holdfast.cli.progress import StatusLine
 
 if TYPE_CHECKING:
-    from holdfast.api.client import Client
+    from holdfast.api.features.applications.changes import LiveTrees
+    from holdfast.api.features.applications.planner import ReleasePlan
 
+POLL_S = 0.25
 _KEY = "journal"
 _NAMED_MAX = 5
 _PROVISIONED_PREFIX = "pvc-"
@@ -61,12 +55,12 @@ class RestoreJournal:
 
     backup: str
     number: int
-    """The release to return to. See `DataOffer.number`."""
-    last: int
-    """The newest release when the restore began. Any later one is its own."""
+    """The release to return to."""
     allows_detach: bool
     uids: dict[str, str]
     """The UID of each claim that is to be replaced."""
+    variables: str = ""
+    """A value of `ReleaseUndo.variables`, or ""."""
     manifests: dict[str, Tree] = field(default_factory=dict)
     """Each of those claims as it was, to make its replacement from."""
     replicas: dict[str, int] = field(default_factory=dict)
@@ -81,16 +75,32 @@ class RestoreJournal:
     """Each command counts itself, so that the next write of an earlier one fails."""
 
 
+async def preview_undo(
+    application: ApplicationClient, journal: RestoreJournal
+) -> tuple[ReleaseRequest, ReleasePlan]:
+    """Return the undo of a restore, and the plan that it would have as a plain undo."""
+    history, observed = await application.history(), await application.observe()
+    request = operations.undoing(
+        history, journal.number, variables=journal.variables, allows_detach=journal.allows_detach
+    )
+    basis = await application.basis(request.spec, history)
+    claimed = {key: each for key, each in observed.others.items() if key[0] != "Secret"}
+    return request, await application.preview(request, basis, replace(observed, others=claimed))
+
+
 async def check_replaceable(
-    client: Client, application: Application, chosen: Sequence[PersistentVolumeClaim]
+    application: ApplicationClient, chosen: Sequence[PersistentVolumeClaim]
 ) -> None:
     """Raise ApiError if a claim would not get a new volume, or if another's pod mounts it."""
     for claim in chosen:
         if not claim.spec.volumeName.startswith(_PROVISIONED_PREFIX):
             message = f"{claim.metadata.name} has a static volume, which a restore cannot replace"
             raise ApiError(Reason.BAD_REQUEST, message)
-    names, live = {claim.metadata.name for claim in chosen}, await application.trees(client)
-    for pod in (await client.list("pods", application.namespace)).objects:
+    names, live = (
+        {claim.metadata.name for claim in chosen},
+        objects.trees_of(await application.objects()),
+    )
+    for pod in (await application.client.list("pods", application.namespace)).objects:
         used = sorted(names & _claims_of(pod))
         if used and not readiness.pod_finished(pod) and not _is_own(pod, application, live):
             message = f"{used[0]} is mounted by pod/{pod.metadata.name}: stop that first"
@@ -102,14 +112,12 @@ class DataRestore:
 
     def __init__(
         self,
-        client: Client,
-        application: Application,
+        application: ApplicationClient,
         secret: Secret,
         timeout_s: float | None,
     ) -> None:
-        self._client, self._application, self._secret = client, application, secret
+        self._client, self._application, self._secret = application.client, application, secret
         self._namespace, self._timeout_s = application.namespace, timeout_s
-        self._releases = replace(application.releases(client), restores_data=True)
         try:
             self.journal = RestoreJournal(**json.loads(secret.data.get(_KEY, b"")))
         except (ValueError, TypeError):
@@ -119,28 +127,27 @@ class DataRestore:
     @classmethod
     async def begin(
         cls,
-        client: Client,
-        application: Application,
+        application: ApplicationClient,
         journal: RestoreJournal,
         timeout_s: float | None,
     ) -> DataRestore:
         """Record a new restore, which has changed nothing yet."""
-        label = application.releases(client).application
+        label = application.object_name
         secret = Secret(type=records.DATA_RESTORE_TYPE, data={_KEY: _encode(journal)})
         secret.metadata.name = records.data_restore_name(label)
         secret.metadata.labels.update({records.APPLICATION: label})
-        created = await client.create("secrets", secret, application.namespace)
-        return cls(client, application, created, timeout_s)
+        created = await application.client.create("secrets", secret, application.namespace)
+        return cls(application, created, timeout_s)
 
     @classmethod
     async def resume(
-        cls, client: Client, application: Application, timeout_s: float | None
+        cls, application: ApplicationClient, timeout_s: float | None
     ) -> DataRestore | None:
         """Return the application's interrupted restore, or None."""
-        name = records.data_restore_name(application.releases(client).application)
+        name = records.data_restore_name(application.object_name)
         with tolerating(Reason.NOT_FOUND):
-            secret = await client.get("secrets", name, application.namespace)
-            return cls(client, application, secret, timeout_s)
+            secret = await application.client.get("secrets", name, application.namespace)
+            return cls(application, secret, timeout_s)
         return None
 
     async def change_backup(self, name: str) -> None:
@@ -173,14 +180,13 @@ class DataRestore:
             elif journal.saved:
                 outcome += f" (add --backup {journal.saved} for the data that it had before)"
             raise ApiError(error.reason, f"{error.message}. {outcome}") from None
-        started, failures = await self._start(), ErrorCollector()
+        started = await self._start()
         click.echo(
             f"Restored {', '.join(journal.uids)} from the backup {journal.backup}."
             f" The data that this replaced is in the backup {journal.saved}."
         )
-        awaited = [following.awaited_object(self._releases, ("Deployment", n)) for n in started]
-        await waiting.wait_until_ready(self._client, awaited, self._timeout_s, failures)
-        failures.exit_if_failed()
+        awaited = [("Deployment", name) for name in started]
+        await following.wait_until_ready(self._application, awaited, self._timeout_s)
 
     async def _prepare(self) -> None:
         """Stop the pods, save the claims that are still to be deleted, and release the code."""
@@ -221,7 +227,7 @@ class DataRestore:
 
     async def _stop(self, sparing: Collection[str] = ()) -> None:
         """Stop the application's pods, except those that mount one of these claims."""
-        live = await self._application.trees(self._client)
+        live = objects.trees_of(await self._application.objects())
         held = [(tree, self._held(tree)) for tree in live.values()]
         await self._save()
         for tree, fields in held:
@@ -251,31 +257,22 @@ class DataRestore:
         return {}
 
     async def _release_earlier_code(self) -> None:
-        journal, failures = self.journal, ErrorCollector()
+        journal = self.journal
 
         async def unfinished() -> list[str]:
-            history = await self._releases.history()
-            return [f"release {each.info.number}" for each in history if not each.state.is_finished]
-
-        def without_pods(change: ObjectChange) -> ObjectChange:
-            if change.after is None or not (fields := self._held(change.after)):
-                return change
-            return change._replace(after=change.after | {"spec": change.after["spec"] | fields})
-
-        async def draft(history: Sequence[StoredRelease]) -> ReleaseDraft:
-            undoing = operations.undoing(
-                self._client, self._application, journal.number, allows_detach=journal.allows_detach
-            )
-            release = await undoing(history)
-            wanted = [*map(without_pods, release.changes)]
-            await self._save()
-            return release._replace(changes=wanted, summary=f"{release.summary}, with its data")
+            history = await self._application.history()
+            return [f"release {r.status.number}" for r in history if not records.is_finished(r)]
 
         await self._wait_for_none(unfinished, "finish")
-        later = [each for each in await self._releases.history() if each.info.number > journal.last]
-        if journal.number or all(each.state.phase is ReleasePhase.FAILED for each in later):
-            await following.publish(self._releases, draft, self._timeout_s, failures)
-        if failures.count:
+        request, planned = await preview_undo(self._application, journal)
+        # The release starts no pod, so what it would have started is recorded for later.
+        for change in planned.changes:
+            if change.after is not None:
+                self._held(change.after)
+        await self._save()
+        request.spec.summary += ", with its data"
+        request.spec.options.restoresData = True
+        if await following.carry_out(self._application, request, self._timeout_s) is None:
             raise ApiError(Reason.NOT_READY, "the earlier code could not be released")
 
     async def _replace_claims(self) -> None:
@@ -319,7 +316,7 @@ class DataRestore:
         """Start the pods and the tasks, end the restore, and return the started Deployments."""
         self.journal.runs += 1
         await self._save()  # It fails if another command has taken over.
-        live = await self._application.trees(self._client)
+        live = objects.trees_of(await self._application.objects())
         started = [name for name in self.journal.replicas if ("Deployment", name) in live]
         for name in started:
             await self._patch("Deployment", name, {"replicas": self.journal.replicas[name]})
@@ -403,13 +400,13 @@ def _claims_of(pod: Pod) -> set[str]:
     }
 
 
-def _is_own(pod: Pod, application: Application, live: LiveTrees) -> bool:
+def _is_own(pod: Pod, application: ApplicationClient, live: LiveTrees) -> bool:
     labels = dict(pod.metadata.labels).items()
     selectors = (
         t["spec"]["selector"].get("matchLabels") for t in live.values() if t["kind"] == "Deployment"
     )
     is_selected = any(selector and selector.items() <= labels for selector in selectors)
-    return is_selected or application_of(pod.metadata) == application
+    return is_selected or application.is_named_by(pod.metadata)
 
 
 def _encode(journal: RestoreJournal) -> bytes:

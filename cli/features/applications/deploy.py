@@ -2,60 +2,48 @@
 
 from __future__ import annotations
 
+import math
 import os
 import posixpath
 import re
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import replace
-from functools import partial
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
 from click.core import ParameterSource
 
-from holdfast.api import codec, names
+from holdfast.api import names
+from holdfast.api.applications.v1.applications_pb2 import ReleaseOptions
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.applications import operations
-from holdfast.api.features.applications.application import Application
-from holdfast.api.features.compose import (
-    copies,
-    env_files,
-    hosts,
-    loader,
-    procfiles,
-    sites,
-    variables,
-)
-from holdfast.api.features.compose.context import ConvertOptions
-from holdfast.api.features.compose.drafts import DraftOptions
+from holdfast.api.features.applications import client as applications
+from holdfast.api.features.applications import descriptions, objects, operations
+from holdfast.api.features.compose import env_files, loader, procfiles, variables
+from holdfast.api.features.compose.description import SiteFlags, describe_site
 from holdfast.api.features.compose.errors import located
-from holdfast.api.features.compose.sites import Site
-from holdfast.api.features.gateway import exposure, gateway
-from holdfast.api.features.releases import changes, objects
+from holdfast.api.features.gateway import exposure
 from holdfast.cli import session, waits
-from holdfast.cli.apply import waiting
 from holdfast.cli.commands.apply import MANAGER
-from holdfast.cli.failures import ErrorCollector
-from holdfast.cli.features.compose import builds, lifecycle, startup
+from holdfast.cli.features.applications import dry_runs, following, preparation, release_flags
+from holdfast.cli.features.applications.builder import open_builder
+from holdfast.cli.features.compose import lifecycle, startup
 from holdfast.cli.features.compose.files import LocalFiles
 from holdfast.cli.features.compose.targets import ProjectUse
 from holdfast.cli.features.gateway import exposed_hosts
 from holdfast.cli.features.images import builders, publisher
-from holdfast.cli.features.images.push import ImagePusher
-from holdfast.cli.features.releases import commits, following, image_volumes, release_flags
 from holdfast.cli.output import write_results
 from holdfast.cli.session import ClusterTarget, WarningPrinter
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
-    from holdfast.api.features.releases.changes import LiveTrees
-    from holdfast.api.features.releases.planner import ReleaseDraft
-    from holdfast.api.features.releases.publishing import Drafter, ReleaseClient
-    from holdfast.api.features.releases.records import ObjectChange
+    from holdfast.api.features.applications.client import ApplicationClient, ReleaseRequest
+    from holdfast.api.features.applications.descriptions import Description
+    from holdfast.cli.features.applications.preparation import ApplicationSource, DeployedState
+    from holdfast.cli.output.printer import OutputFormat
 
 DOCKERFILES = ("Dockerfile", "Containerfile")
-UNLIMITED_START_S = 86400.0
+UNLIMITED_START_S = 86400
 """The time for the start of a pod that `--timeout 0` allows."""
 _SITE_FLAGS = (
     "host",
@@ -68,6 +56,45 @@ _SITE_FLAGS = (
     "issuer",
     "backup",
 )
+
+_Locator = Callable[
+    ["Client", ReleaseOptions], Awaitable[tuple["ApplicationClient", "ApplicationSource"]]
+]
+"""Finds the application that the flags name, and adds to the options of its release."""
+
+
+@dataclass(frozen=True, slots=True)
+class DeployOptions:
+    """The flags of `deploy`."""
+
+    files: Sequence[str]
+    host: Sequence[str]
+    redirect: Sequence[str]
+    volume: Sequence[str]
+    name: str | None
+    image: str
+    env_file: Path | None
+    port: int | None
+    health_path: str | None
+    replicas: int | None
+    issuer: str | None
+    backup: bool | None
+    builder: str | None
+    allow_detach: bool
+    allow_host_removal: bool
+    force_conflicts: bool
+    timeout: float
+    output: OutputFormat
+    dry_run: str
+
+    @property
+    def is_dry_run(self) -> bool:
+        """Whether images are only built, and nothing is written."""
+        return self.dry_run != "none"
+
+    def report_push(self, summary: str) -> None:
+        """Print a line that must not get among the objects of `-o`."""
+        click.echo(summary, err=not self.output.table)
 
 
 @click.command("deploy")
@@ -140,160 +167,177 @@ _SITE_FLAGS = (
     help="How long the release command and new pods may take, or 0 for no limit.",
 )
 @write_results.flags
-def command(target: ClusterTarget, folder: Path | None, **opts: Any) -> None:
+def command(target: ClusterTarget, folder: Path | None, **flags: Any) -> None:
     """Build the Dockerfile in FOLDER, or a Compose project, and serve it with HTTPS.
 
     A later deploy keeps your edits, and the settings that you omit. If any part of a release fails,
     all of it is rolled back. With `--dry-run=client -o yaml`, it prints the manifests, and pushes
     and changes nothing.
     """
-    failures = ErrorCollector()
-    source = click.get_current_context().get_parameter_source("timeout")
-    is_default = source is ParameterSource.DEFAULT
-    opts["start_s"] = 0.0 if is_default else opts["timeout"] or UNLIMITED_START_S
-    prepare = _project_preparer if opts["files"] else _site_preparer
-    preparer = prepare(target, folder, opts)
+    options, warn = DeployOptions(**flags), WarningPrinter().warn
+    settings = ReleaseOptions(
+        allowDetach=options.allow_detach,
+        allowHostRemoval=options.allow_host_removal,
+        forceConflicts=options.force_conflicts,
+        forceReplicas=options.replicas is not None,
+    )
+    if click.get_current_context().get_parameter_source("timeout") is not ParameterSource.DEFAULT:
+        settings.startSeconds = min(math.ceil(options.timeout), 2**31 - 1) or UNLIMITED_START_S
+    locate = (_read_project if options.files else _read_site)(target, folder, options, warn)
 
     async def work(client: Client) -> None:
-        releases, drafter = await preparer(client)
-        if opts["dry_run"] == "none":
-            await _release(releases, drafter, opts, failures)
+        application, source = await locate(client, settings)
+        if not options.is_dry_run:
+            session.announce(target, application.namespace, application.title)
+        request = await preparation.prepare(
+            application, source, settings, warn, is_offline=options.dry_run == "client"
+        )
+        if options.is_dry_run:
+            await dry_runs.show(application, request, options.dry_run, options.output)
         else:
-            await _preview(releases, await drafter(()), opts)
+            await _release(application, request, options)
 
     session.run(target, work, MANAGER)
-    failures.exit_if_failed()
 
 
-_Preparer = Callable[["Client"], Awaitable[tuple["ReleaseClient", "Drafter"]]]
-"""Checks and builds an application, and returns what is needed to release it."""
-
-
-def _project_preparer(
-    target: ClusterTarget, folder: Path | None, opts: dict[str, Any]
-) -> _Preparer:
+def _read_project(
+    target: ClusterTarget, folder: Path | None, options: DeployOptions, warn: Callable[[str], None]
+) -> _Locator:
     if folder is not None:
         raise click.UsageError("-f names the Compose file, so it takes no folder")
-    given = [flag for flag in _SITE_FLAGS if opts[flag] or opts[flag] is False]
-    for flag in given:
-        raise click.UsageError(
-            f"--{flag.replace('_', '-')} is for a folder: set it in the Compose file"
-        )
-    env_names = [str(opts["env_file"])] if opts["env_file"] else []
-    options = loader.LoadOptions(
-        str(Path.cwd()), dict(os.environ), opts["files"], opts["name"] or "", "", env_names
+    given = {flag: getattr(options, flag) for flag in _SITE_FLAGS}
+    if flag := next((flag for flag, value in given.items() if value or value is False), ""):
+        spelled = flag.replace("_", "-")
+        raise click.UsageError(f"--{spelled} is for a folder: set it in the Compose file")
+    env_names, files = [str(options.env_file)] if options.env_file else [], LocalFiles()
+    loading = loader.LoadOptions(
+        str(Path.cwd()), dict(os.environ), options.files, options.name or "", "", env_names
     )
-    files, warn = LocalFiles(), WarningPrinter().warn
-    project = loader.load(options, files, warn)
-    if not (selected := project.select(())):
-        raise click.ClickException(
-            f"{project.source}: no service is defined or has an active profile"
-        )
-    flags = startup.UpOptions(
+    project = loader.load(loading, files, warn)
+    selected = startup.select(project, ())
+    building = startup.ProjectBuildOptions(
         build=True,
-        no_build=False,
-        builder=opts["builder"],
-        bind_mounts="auto",
-        wait=True,
-        timeout_s=opts["timeout"] or None,
-        remove_orphans=True,
-        allow_detach=opts["allow_detach"],
-        force_conflicts=opts["force_conflicts"],
+        builder=options.builder,
         is_deploy=True,
-        start_s=opts["start_s"],
-        is_dry_run=opts["dry_run"] != "none",
+        report_push=None if options.is_dry_run else options.report_push,
         private_files=[*files.env_files(), *target.files],
     )
 
-    async def prepare(client: Client) -> tuple[ReleaseClient, Drafter]:
-        cluster = await lifecycle.locate(client, target, project.name, ProjectUse.DEPLOY)
-        if not flags.is_dry_run:
-            session.announce(target, cluster.namespace, f"project {project.name}")
-        drafter = await startup.ProjectStartup(cluster, project, selected, flags, warn).prepare()
-        return cluster.releases, drafter
+    async def locate(
+        client: Client, settings: ReleaseOptions
+    ) -> tuple[ApplicationClient, ApplicationSource]:
+        application = await lifecycle.locate(client, target, project.name, ProjectUse.DEPLOY)
+        source = await startup.open_project(application, project, selected, building, warn)
+        settings.inactiveServices.extend(source.left_out)
+        return application, source
 
-    return prepare
+    return locate
 
 
-def _site_preparer(target: ClusterTarget, folder: Path | None, opts: dict[str, Any]) -> _Preparer:
-    requested = _from_flags(target, folder, opts)
-    dockerfile = None if requested.image else _dockerfile(folder or Path())
+def _read_site(
+    target: ClusterTarget, folder: Path | None, options: DeployOptions, warn: Callable[[str], None]
+) -> _Locator:
+    site = _from_flags(target, folder, options)
+    dockerfile = None if site.image else _dockerfile(folder or Path())
     if dockerfile is not None:
-        requested = replace(requested, processes=_read_procfile(dockerfile.parent))
-    env_text, warn = opts["env_file"] and _read_text(opts["env_file"]), WarningPrinter().warn
+        site = site._replace(processes=_read_procfile(dockerfile.parent), is_built=True)
+    env_text = None if options.env_file is None else _read_text(options.env_file)
+    private = [*filter(None, [options.env_file]), *target.files]
 
-    def describe(site: Site, live: LiveTrees) -> Site:
-        if not (site.host or sites.main_host(site.name, live) or copies.original_of(live)):
+    async def locate(
+        client: Client, _settings: ReleaseOptions
+    ) -> tuple[ApplicationClient, ApplicationSource]:
+        application = await applications.locate(client, site.namespace, site.name, is_site=True)
+        source = _SiteSource(application, site, options, dockerfile, env_text, private, warn)
+        return application, source
+
+    return locate
+
+
+@dataclass(slots=True)
+class _SiteSource:
+    """The `ApplicationSource` of a folder or an image."""
+
+    application: ApplicationClient
+    site: SiteFlags
+    options: DeployOptions
+    dockerfile: Path | None
+    env_text: str | None
+    private: Sequence[Path]
+    warn: Callable[[str], None]
+
+    @property
+    def directory(self) -> str:
+        return str(self.dockerfile.parent) if self.dockerfile else ""
+
+    def describe(self, state: DeployedState) -> tuple[Description, list[str]]:
+        site, previous = self.site, state.previous
+        if previous is None and not site.host:
             raise click.UsageError("the first deploy needs --host, such as --host shop.example.com")
-        if env_text is None:
-            return site
-        with located(str(opts["env_file"])):
-            stored = sites.stored_variables(site, live)
-            return replace(site, variables=env_files.parse(env_text, os.environ, stored, warn))
+        if not site.image:
+            running = previous and descriptions.service_of(previous.spec, site.name).image
+            site = site._replace(image=running or "unbuilt")
+        if self.env_text is not None:
+            stored = state.observed.stored_variables(self.application.identity, site.name)
+            with located(str(self.options.env_file)):
+                given = env_files.parse(self.env_text, os.environ, stored, self.warn)
+            site = site._replace(variables=given)
+        return describe_site(site, previous)
 
-    async def prepare(client: Client) -> tuple[ReleaseClient, Drafter]:
-        site, application = requested, Application(target.namespace, requested.name, is_site=True)
-        if opts["dry_run"] == "none":
-            session.announce(target, site.namespace, application.title)
-        if await exposure.needs_built_in_class(client):
-            site = replace(site, ingress_class=gateway.CLASS_NAME)
-        has_pool = bool(site.volumes) and await startup.has_pool(client)
-        converting = ConvertOptions(
-            site.namespace,
-            tools_image=startup.TOOLS_IMAGE,
-            has_pool=has_pool,
-            start_s=opts["start_s"],
-        )
-        commit = await commits.describe(str(dockerfile.parent)) if dockerfile else ""
-        options = DraftOptions("deploy", commit, opts["allow_detach"], opts["force_conflicts"])
-
-        def drafter_of(site: Site) -> Drafter:
-            return operations.deploying(
-                client, partial(describe, site), application, converting, options
+    async def build(self, state: DeployedState) -> None:
+        if self.dockerfile is None:
+            return
+        await preparation.check_pod_security(self.application, state)
+        options, repository = self.options, names.STORED_IMAGES + self.site.name
+        program = builders.find(options.builder, self.site.name, "--image")
+        report = None if options.is_dry_run else options.report_push
+        async with open_builder(program, self.application, report) as builder:
+            platform, flags = next(iter(builder.platforms), ""), [f"--tag={repository}"]
+            request = publisher.BuildRequest(
+                self.directory, self.dockerfile, flags, platform, private=self.private
             )
-
-        if dockerfile is not None:
-            await drafter_of(replace(site, image="unbuilt"))(())  # It reports mistakes at once.
-            private = [*filter(None, [opts["env_file"]]), *target.files]
-            site = await _build(client, site, dockerfile, private, opts)
-        return application.releases(client), drafter_of(site)
-
-    return prepare
+            image = await builder.build(request, repository)
+        if options.is_dry_run:
+            self.warn(f"{image} was not pushed, so only a deploy makes it available")
+        self.site = self.site._replace(image=image, architecture=platform.removeprefix("linux/"))
 
 
-def _from_flags(target: ClusterTarget, folder: Path | None, opts: dict[str, Any]) -> Site:
-    image, served = opts["image"], [*dict.fromkeys(opts["host"])]
-    if image and (folder or opts["builder"]):
+def _from_flags(target: ClusterTarget, folder: Path | None, options: DeployOptions) -> SiteFlags:
+    image, served = options.image, [*dict.fromkeys(options.host)]
+    if image and (folder or options.builder):
         raise click.UsageError("--image builds nothing, so it takes no folder and no --builder")
-    for flag in ("host", "redirect"):
-        for host in opts[flag]:
+    for flag, hosts in (("host", served), ("redirect", options.redirect)):
+        for host in hosts:
             if not exposure.is_host(host):
                 raise click.UsageError(f'--{flag}: "{host}" is not a lowercase DNS name')
-    for host in set(served).intersection(opts["redirect"]):
-        raise click.UsageError(f"{host} cannot be both a --host and a --redirect")
-    if opts["health_path"] and not opts["health_path"].startswith("/"):
+    if both := sorted({*served} & {*options.redirect}):
+        raise click.UsageError(f"{both[0]} cannot be both a --host and a --redirect")
+    if options.health_path and not options.health_path.startswith("/"):
         raise click.UsageError('--health-path must start with "/"')
-    paths = {text: text.removesuffix(":shared") for text in opts["volume"]}
+    paths = {text: text.removesuffix(":shared") for text in options.volume}
     for path in paths.values():
         if not path.startswith("/") or ":" in path or not posixpath.normpath(path).strip("/"):
             raise click.UsageError(
                 f'--volume: "{path}" is not a path in the container, such as /app/media'
             )
     source = Path(names.image_repository(image)) if image else (folder or Path()).resolve()
-    name = opts["name"] or "-".join(re.findall("[a-z0-9]+", source.name.lower()))
+    name = options.name or "-".join(re.findall("[a-z0-9]+", source.name.lower()))
     if names.label(name) or not name[0].isalpha():
         raise click.UsageError(f'"{name}" cannot name a Service: give --name, such as --name web')
-    return Site(
+    return SiteFlags(
         name=name,
-        namespace=target.namespace,
-        variables=None,
+        image=image,
         host=next(iter(served), None),
         more_hosts=served[1:],
-        redirects=opts["redirect"],
-        backup=opts["backup"],
+        redirects=options.redirect,
+        issuer=options.issuer,
+        port=options.port,
+        health_path=options.health_path,
+        replicas=options.replicas,
         volumes=[*dict.fromkeys(map(posixpath.normpath, paths.values()))],
         shared_volumes=[posixpath.normpath(path) for text, path in paths.items() if path != text],
-        **{key: opts[key] for key in ("image", "issuer", "port", "health_path", "replicas")},
+        backup=options.backup,
+        namespace=target.namespace,
     )
 
 
@@ -321,82 +365,33 @@ def _read_procfile(folder: Path) -> dict[str, list[str]]:
         return procfiles.parse(text)
 
 
-async def _build(
-    client: Client, site: Site, dockerfile: Path, private: Sequence[Path], opts: dict[str, Any]
-) -> Site:
-    builder = builders.find(opts["builder"], site.name, "--image")
-    pusher, repository = ImagePusher(client, site.namespace), names.STORED_IMAGES + site.name
-    platform = next(iter(await pusher.platforms()), "")
-    folder, flags = str(dockerfile.parent), [f"--tag={repository}"]
-    request = publisher.BuildRequest(folder, dockerfile, flags, platform, private=private)
-    async with publisher.build(builder, request, repository, pusher=pusher) as built:
-        if opts["dry_run"] == "none":
-            click.echo(await built.push(pusher), err=not opts["output"].table)
-        else:
-            session.warn(f"{built.image} was not pushed, so only a deploy makes it available")
-        build = builds.result_of(built, "", "")
-    return replace(
-        site, image=build.image, build=build, architecture=platform.removeprefix("linux/")
-    )
-
-
-async def _preview(releases: ReleaseClient, draft: ReleaseDraft, opts: dict[str, Any]) -> None:
-    for warning in draft.warnings:
-        session.warn(warning)
-    if opts["dry_run"] == "server":
-        await releases.write(draft.changes, dry_run=True)
-    if opts["output"].table:
-        following.print_changes(draft.changes, opts["dry_run"])
-    else:
-        _print_objects(releases, draft.changes, opts)
-
-
-def _print_objects(
-    releases: ReleaseClient, written: Sequence[ObjectChange], opts: dict[str, Any]
-) -> None:
-    """Print manifests that can be edited and applied, or else the objects as they are written."""
-    trees = [
-        changes.manifest_of(change, releases.namespace)
-        if opts["dry_run"] == "client"
-        else change.after
-        | {"metadata": change.after["metadata"] | {"namespace": releases.namespace}}
-        for change in written
-        if change.after is not None
-    ]
-    write_results.show([*map(codec.decode_object, trees)], opts["output"])
-
-
 async def _release(
-    releases: ReleaseClient, drafter: Drafter, opts: dict[str, Any], failures: ErrorCollector
+    application: ApplicationClient, request: ReleaseRequest, options: DeployOptions
 ) -> None:
-    client, timeout_s = releases.client, opts["timeout"] or None
-    draft, _ = await following.publish(
-        releases, drafter, timeout_s, failures, prints_lines=opts["output"].table
-    )
-    _print_objects(releases, draft.changes, opts)
-    workloads = [each for each in draft.changes if each.kind in ("Deployment", "Job")]
-    awaited = following.awaited_objects(releases, workloads)
-    if failures.count or not await waiting.wait_until_ready(client, awaited, timeout_s, failures):
-        return
-    await image_volumes.warn_of_unmounted(releases, draft)
-    ingresses = [each for each in draft.changes if each.kind == "Ingress" and each.after]
-    # This comes before the wait, because a certificate needs the DNS record.
-    for ingress in ingresses:
-        click.echo(
-            await exposed_hosts.directions(client, releases.namespace, ingress.name), err=True
-        )
-    awaited = following.awaited_objects(releases, ingresses)
-    if (
-        await waiting.wait_until_ready(client, awaited, timeout_s, failures)
-        and opts["output"].table
-    ):
-        _print_urls(draft.changes, opts["host"])
-
-
-def _print_urls(written: Sequence[ObjectChange], given_hosts: Sequence[str]) -> None:
-    result = {change.key: change.after for change in written if change.after is not None}
-    for (kind, name), tree in result.items():
-        if kind != "Ingress" or hosts.REDIRECT_ANNOTATION in objects.annotations_of(tree):
-            continue
-        if host := next(iter(given_hosts), sites.main_host(name, result)):
-            click.echo(f"{hosts.url_of(tree, host)}/")
+    """Exit with 1 unless the release succeeds, and all of the application serves."""
+    timeout_s, is_table = options.timeout or None, options.output.table
+    outcome = await following.carry_out(application, request, timeout_s, prints_lines=is_table)
+    if outcome is None:
+        raise click.exceptions.Exit(1)
+    live = await application.objects()
+    keys = [key for key in outcome.objects if key in live]
+    keys.sort(key=lambda key: following.print_order(application, key[0]))
+    if not is_table:
+        trees = (objects.tree_of(live[key]) for key in keys)
+        dry_runs.print_objects(trees, application.namespace, options.output)
+    # A release answers only for the pods that it starts, and not for a certificate.
+    workloads = [key for key in keys if key[0] in ("Deployment", "Job")]
+    if not await following.become_ready(application, workloads, timeout_s):
+        outcome.report("another part of the application is not ready")
+    ingresses = [key for key in keys if key[0] == "Ingress"]
+    for _, name in ingresses:  # This comes before the wait: a certificate needs the DNS record.
+        directions = await exposed_hosts.directions(application.client, application.namespace, name)
+        click.echo(directions, err=True)
+    if not await following.become_ready(application, ingresses, timeout_s):
+        outcome.report("the gateway does not serve all of its hosts yet")
+    outcome.report()
+    for key in ingresses if is_table else ():
+        served = [host for host, url in operations.hosts_in({key: live[key]}).items() if not url]
+        if served:
+            host = next((each for each in options.host if each in served), served[0])
+            click.echo(operations.url_of(live[key], host))

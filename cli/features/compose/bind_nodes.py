@@ -9,25 +9,30 @@ import asyncio
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 from holdfast.api import codec
+from holdfast.api.core.v1.core_pb2 import Pod
 from holdfast.api.errors import Reason, tolerating
-from holdfast.api.features.compose import names, placement
-from holdfast.api.features.compose.context import ComposeConversion, Tree
+from holdfast.api.features.applications import names, placement
+from holdfast.api.features.applications.placement import ServiceGroup
 from holdfast.api.features.compose.errors import invalid
-from holdfast.api.features.compose.placement import ServiceGroup
 from holdfast.cli.features.compose import status
-from holdfast.cli.features.compose.lifecycle import POLL_S, ProjectClient
+from holdfast.cli.features.compose.lifecycle import POLL_S, pods_of
+
+if TYPE_CHECKING:
+    from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
+    from holdfast.api.features.applications.client import ApplicationClient
 
 SCHEDULING_S_MAX = 60.0
 
 
 @dataclass(frozen=True, slots=True)
 class BindNodes:
-    """Chooses the nodes of the services of a conversion."""
+    """Chooses the nodes of the services of a description."""
 
-    cluster: ProjectClient
-    converted: ComposeConversion
+    cluster: ApplicationClient
+    spec: ApplicationSpec
     requested: Sequence[str]
     """The values of `--bind-node`."""
     local: Sequence[str]
@@ -35,10 +40,9 @@ class BindNodes:
     is_one_machine: bool
     """Whether every node has the files, so that no choice is needed."""
 
-    async def choose(self) -> dict[str, Sequence[str]]:
+    async def choose(self, groups: Sequence[ServiceGroup]) -> dict[str, Sequence[str]]:
         """Record and return the nodes of each service that needs some. Raises ApiError."""
-        groups, selected = placement.find_groups(self.converted), self.converted.services
-        groups = [group for group in groups if group.paths and group.services & set(selected)]
+        groups = [group for group in groups if group.paths]
         if not groups:
             return {}
         recorded, running = await self._read_record(), await self._running()
@@ -74,9 +78,9 @@ class BindNodes:
 
     async def _running(self) -> dict[str, list[str]]:
         """Return the nodes on which each service has used a claim or a path."""
-        services = {names.label_value(name): name for name in self.converted.project.services}
+        services = {names.label_value(each.name): each.name for each in self.spec.services}
         nodes: dict[str, set[str]] = {}
-        for pod in filter(status.has_started, await self.cluster.pods()):
+        for pod in filter(status.has_started, await pods_of(self.cluster)):
             has_data = any(
                 volume.volumeSource.HasField(source)
                 for volume in pod.spec.volumes
@@ -99,8 +103,7 @@ class BindNodes:
         bound = sorted(group.claims & {c.metadata.name for c in claims if c.spec.volumeName})
         if self.local and not bound:
             return self.local
-        _, message = codec.decode_object(_probe_pod(self.converted, group, bound))
-        pod = await client.create("pods", message, namespace)
+        pod = await client.create("pods", _probe_pod(self.spec, group, bound), namespace)
         try:
             async with asyncio.timeout(SCHEDULING_S_MAX):
                 while not pod.spec.nodeName:
@@ -115,38 +118,21 @@ class BindNodes:
         return self._machine_of(pod.spec.nodeName)
 
 
-def _probe_pod(converted: ComposeConversion, group: ServiceGroup, claims: Sequence[str]) -> Tree:
+def _probe_pod(spec: ApplicationSpec, group: ServiceGroup, claims: Sequence[str]) -> Pod:
     """Return a pod that does nothing, but needs the claims and the resources of a group."""
-    services = set(map(names.label_value, group.services))
-    specs = [
-        tree["spec"]["template"]["spec"]
-        for (kind, _), tree in converted.objects.items()
-        if kind in ("Job", "Deployment")
-        and tree["metadata"]["labels"][names.SERVICE_LABEL] in services
-    ]
-    containers = [
-        {
-            "name": container["name"],
-            "image": converted.options.tools_image,
-            "command": ["/bin/busybox", "true"],
-            "resources": container.get("resources", {}),
-        }
-        for spec in specs
-        for container in spec["containers"]
-    ]
-    return {
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "metadata": {"generateName": names.object_name(min(group.binders), "node") + "-"},
-        "spec": {
-            "restartPolicy": "Never",
-            "automountServiceAccountToken": False,
-            "nodeSelector": {
-                k: v for spec in specs for k, v in spec.get("nodeSelector", {}).items()
-            },
-            "containers": containers,
-            "volumes": [
-                {"name": name, "persistentVolumeClaim": {"claimName": name}} for name in claims
-            ],
-        },
-    }
+    pod = Pod()
+    pod.metadata.generateName = names.object_name(min(group.binders), "node") + "-"
+    pod.spec.restartPolicy, pod.spec.automountServiceAccountToken = "Never", False
+    for service in (each for each in spec.services if each.name in group.services):
+        pod.spec.containers.add(
+            name=names.object_name(service.name),
+            image=names.TOOLS_IMAGE,
+            command=["/bin/busybox", "true"],
+            resources=service.resources,
+        )
+        pod.spec.nodeSelector.update(service.pod.nodeSelector)
+        if service.build.architecture:
+            pod.spec.nodeSelector["kubernetes.io/arch"] = service.build.architecture
+    for name in claims:
+        pod.spec.volumes.add(name=name).volumeSource.persistentVolumeClaim.claimName = name
+    return pod

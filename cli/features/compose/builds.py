@@ -1,8 +1,7 @@
 """Decide which services of a project keep their built images, and how to build the others.
 
-A built image is named after its ID, so a workload changes exactly when its image does, and an
-import never replaces an image that other pods use. Values of build arguments and secrets reach the
-builder in its environment, because any user can read a process's arguments.
+Values of build arguments and secrets reach the builder in its environment, because any user can
+read a process's arguments.
 """
 
 from __future__ import annotations
@@ -10,15 +9,18 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from holdfast.api.features.compose import containers, names, serving, shared_pods
-from holdfast.api.features.compose.context import ServiceBuild
+from holdfast.api.features.applications import names
+from holdfast.api.features.compose import processes
+from holdfast.api.features.compose.description import BuiltImage
 from holdfast.api.features.compose.errors import invalid
 from holdfast.api.features.compose.projects import ComposeProject
-from holdfast.cli.features.compose.inventory import ProjectObject
 from holdfast.cli.features.images import builders
-from holdfast.cli.features.images.publisher import BuildRequest, FinishedBuild
+from holdfast.cli.features.images.publisher import BuildRequest
+
+if TYPE_CHECKING:
+    from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
 
 BUILDERS = builders.BUILDERS
 _BUILDER_VARIABLE = re.compile(
@@ -28,38 +30,28 @@ _BUILDER_VARIABLE = re.compile(
 """The variables that configure the builder itself, which a build argument must not overwrite."""
 
 
-def deployed(project: ComposeProject, live: Sequence[ProjectObject]) -> dict[str, ServiceBuild]:
+def deployed(project: ComposeProject, running: ApplicationSpec) -> dict[str, BuiltImage]:
     """Return the built image that each service with a `build` runs, if it does."""
-    found = {}
-    for item in (item for item in live if item.is_workload):
-        template = item.template
-        entries = item.message.metadata.annotations.get(names.BUILT_AS_ANNOTATION, "").split(",")
-        built_as = dict(entry.partition("=")[::2] for entry in entries)
-        architecture = template.spec.nodeSelector.get(containers.ARCHITECTURE_LABEL, "")
-        for service, container in shared_pods.containers_of(template).items():
-            if container.image.startswith((names.BUILT_IMAGE_PREFIX, names.PUSHED_IMAGE_PREFIX)):
-                found[service] = ServiceBuild(
-                    container.image, built_as.get(service, ""), architecture
-                )
     return {
-        name: found[names.label_value(name)]
-        for name, service in project.services.items()
-        if "build" in service and names.label_value(name) in found
+        service.name: BuiltImage(service.image, service.build.name, service.build.architecture)
+        for service in running.services
+        if "build" in project.services.get(service.name, ())
+        if service.image.startswith((names.BUILT_IMAGE_PREFIX, names.PUSHED_IMAGE_PREFIX))
     }
 
 
-def is_current(project: ComposeProject, name: str, build: ServiceBuild, *, no_build: bool) -> bool:
+def is_current(project: ComposeProject, name: str, build: BuiltImage, *, no_build: bool) -> bool:
     """Return whether a deployed build still stands for a service's `image` and `platform`."""
     service = project.services[name]
     if no_build and "image" in service:
-        return build.built_as == str(service["image"]) and service.get("pull_policy") != "always"
+        return build.name == str(service["image"]) and service.get("pull_policy") != "always"
     return no_build or (
-        build.built_as in ("", containers.image_name(project, name))
-        and containers.architecture_of(service) in ("", build.architecture)
+        build.name in ("", processes.image_name(project, name))
+        and processes.architecture_of(service) in ("", build.architecture)
     )
 
 
-def choose_platform(platforms: Sequence[str], previous: ServiceBuild | None) -> str:
+def choose_platform(platforms: Sequence[str], previous: BuiltImage | None) -> str:
     """Return the nodes' first platform, or that of the last build, where its volumes may be."""
     before = f"linux/{previous.architecture}" if previous else ""
     return before if before in platforms else next(iter(platforms), "")
@@ -82,7 +74,7 @@ def request_of(
     is_inline = "dockerfile_inline" in build
     dockerfile = build["dockerfile_inline"] if is_inline else Path(folder, build["dockerfile"])
     values = {
-        "tag": [containers.image_name(project, name), *build.get("tags", ())],
+        "tag": [processes.image_name(project, name), *build.get("tags", ())],
         "label": [f"{key}={value}" for key, value in build.get("labels", {}).items()],
         "build-context": [f"{k}={v}" for k, v in build.get("additional_contexts", {}).items()],
         "add-host": [entry.replace("=", ":", 1) for entry in build.get("extra_hosts", ())],
@@ -118,13 +110,6 @@ def request_of(
     declared_files = (each.get("file") for each in project.model.get("secrets", {}).values())
     private = [*private, *map(Path, filter(None, declared_files))]
     return BuildRequest(build["context"], dockerfile, arguments, platform, environment, private)
-
-
-def result_of(built: FinishedBuild, built_as: str, architecture: str) -> ServiceBuild:
-    """Return what the generator needs to know about an image that has just been built."""
-    config = built.archive.images[0].config
-    port, volumes = serving.exposed_port(config), serving.declared_volumes(config)
-    return ServiceBuild(built.image, built_as, architecture, port, volumes)
 
 
 def check_context(project: ComposeProject, name: str) -> None:

@@ -9,7 +9,7 @@ import os
 import shlex
 import signal
 import time
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Container, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -18,33 +18,29 @@ import click
 
 from holdfast.api import codec
 from holdfast.api.concurrency import in_background, shield
-from holdfast.api.features.compose import (
-    conversion,
-    loader,
-    names,
-    placement,
-    projects,
-    shared_pods,
-)
-from holdfast.api.features.compose.context import ComposeConversion, ConvertOptions
+from holdfast.api.features.applications import inventory, names, removal, shared_pods
+from holdfast.api.features.applications.descriptions import ServiceMode
+from holdfast.api.features.compose import loader, manifests, projects, short_forms
+from holdfast.api.features.compose.description import DescribeOptions, is_job
+from holdfast.api.features.compose.errors import located
 from holdfast.api.features.compose.projects import ComposeProject
-from holdfast.api.features.releases.objects import tree_of
 from holdfast.api.names import subdomain
 from holdfast.cli import confirmation, pods, session
 from holdfast.cli.commands import apply
 from holdfast.cli.commands.exec import run_in_pod
-from holdfast.cli.failures import ErrorCollector
-from holdfast.cli.features.compose import builds, one_off_pods, status, teardown
+from holdfast.cli.features.applications import one_off_pods, release_flags
+from holdfast.cli.features.applications.one_off_pods import OneOffOptions
+from holdfast.cli.features.compose import builds, lifecycle, status, teardown
 from holdfast.cli.features.compose.files import LocalFiles
-from holdfast.cli.features.compose.inventory import ProjectObject
-from holdfast.cli.features.compose.lifecycle import ProjectClient, locate
 from holdfast.cli.features.compose.targets import ProjectUse
-from holdfast.cli.features.releases import release_flags
+from holdfast.cli.progress import StatusLine
 from holdfast.cli.session import ClusterTarget, WarningPrinter
 from holdfast.cli.waits import duration_option, parse_timeout
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
+    from holdfast.api.features.applications.client import ApplicationClient
+    from holdfast.api.features.applications.inventory import ApplicationObject
 
 _SIGNALS = (signal.SIGINT, signal.SIGTERM)
 _services = click.argument("services", metavar="[SERVICE...]", nargs=-1)
@@ -136,16 +132,16 @@ def _namespace(target: ClusterTarget, project_name: str) -> str:
 def _run(
     target: ClusterTarget,
     name: str,
-    work: Callable[[ProjectClient], Awaitable[None]],
+    work: Callable[[ApplicationClient], Awaitable[None]],
     use: ProjectUse = ProjectUse.VISIT,
 ) -> None:
-    async def located(client: Client) -> None:
-        cluster = await locate(client, target, name, use)
+    async def connected(client: Client) -> None:
+        cluster = await lifecycle.locate(client, target, name, use)
         if use is ProjectUse.CHANGE:
-            session.announce(target, cluster.namespace, f"project {name}")
+            session.announce(target, cluster.namespace, cluster.title)
         await work(cluster)
 
-    session.run(target, located, apply.MANAGER)
+    session.run(target, connected, apply.MANAGER)
 
 
 @command.command("config")
@@ -190,17 +186,13 @@ def convert(
 ) -> None:
     """Print the project as Kubernetes objects. This needs no cluster, and builds nothing."""
     project, warn = _load(), WarningPrinter().warn
-    options = ConvertOptions(_namespace(target, project.name), shares_files=bind_mounts == "host")
-    if bind_nodes:
-        groups = placement.find_groups(ComposeConversion(project, options, LocalFiles()))
-        nodes = {name: bind_nodes for group in groups if group.paths for name in group.services}
-        options = replace(options, nodes=nodes)
-    converted = conversion.convert(project, project.select(services), options, LocalFiles())
-    for warning in (*converted.warnings, *conversion.portability_warnings(converted)):
+    options = DescribeOptions(project.select(services), shares_files=bind_mounts == "host")
+    namespace = _namespace(target, project.name)
+    trees, warnings = manifests.convert(project, LocalFiles(), options, namespace, bind_nodes)
+    for warning in warnings:
         warn(warning)
-    trees = [*converted.objects.values()]
     if not target.namespace_flag:
-        metadata = {"name": options.namespace}
+        metadata = {"name": namespace}
         trees.insert(0, {"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})
     click.echo("---\n".join(map(codec.dump_yaml, trees)), nl=False)
 
@@ -237,46 +229,47 @@ def convert(
 @release_flags.description
 @session.flags
 def up(
-    target: ClusterTarget, services: tuple[str, ...], *, detach: bool, no_deps: bool, **flags: Any
+    target: ClusterTarget,
+    services: tuple[str, ...],
+    builder: str | None,
+    bind_mounts: str,
+    bind_nodes: Sequence[str],
+    *,
+    build: bool,
+    no_build: bool,
+    **flags: Any,
 ) -> None:
     """Create or update the services, and follow their logs until Ctrl-C stops them."""
-    from holdfast.cli.features.compose.startup import ProjectStartup, UpOptions
+    from holdfast.cli.features.compose import startup
 
-    flags["timeout_s"] = flags["timeout_s"] or None
-    options = UpOptions(**flags)
-    if options.build and options.no_build:
+    if build and no_build:
         raise click.UsageError("--build and --no-build cannot be used together")
-    files, failures = LocalFiles(), ErrorCollector()
+    options, files, warn = startup.UpOptions(**flags), LocalFiles(), WarningPrinter().warn
     project = _load(files)
-    options = replace(options, private_files=[*files.env_files(), *target.files])
-    selected = project.select(services, with_dependencies=not no_deps)
-    if not selected:
-        raise click.ClickException(
-            f"{project.source}: no service is defined or has an active profile"
-        )
+    selected = startup.select(project, services, with_dependencies=not options.no_deps)
+    private = [*files.env_files(), *target.files]
+    building = startup.ProjectBuildOptions(
+        build, no_build, builder, bind_mounts, bind_nodes, private_files=private
+    )
 
-    async def work(cluster: ProjectClient) -> None:
+    async def work(cluster: ApplicationClient) -> None:
         await _check_no_override(cluster, project)
-        startup = ProjectStartup(cluster, project, selected, options, WarningPrinter().warn)
-        await startup.apply(failures)
-        if failures.count or options.wait:
-            return
-        if detach:
-            await startup.wait_until_started()
-        else:
-            await _attach(cluster, project, services or selected)
+        source = await startup.open_project(cluster, project, selected, building, warn)
+        spec = await startup.bring_up(source, options, warn)
+        if not (options.wait or options.detach):
+            ending = {each.name for each in spec.services if each.mode != ServiceMode.SERVER}
+            await _attach(cluster, project, services or selected, ending)
 
     _run(target, project.name, work, ProjectUse.CHANGE)
-    failures.exit_if_failed()
 
 
-async def _check_no_override(cluster: ProjectClient, project: ComposeProject) -> None:
+async def _check_no_override(cluster: ApplicationClient, project: ComposeProject) -> None:
     """Refuse to give a deployed project an override file that the user has not named."""
     options = replace(_load_options(), environment=project.environment)
     if options.files or project.environment.get("COMPOSE_FILE"):
         return
     main, *overrides = loader.find_files(options, LocalFiles())
-    if overrides and await cluster.is_deployed():
+    if overrides and await lifecycle.is_deployed(cluster):
         named = shlex.join(("-f", os.path.relpath(main)))
         raise click.ClickException(
             f"{project.name} was deployed, and {os.path.relpath(overrides[0])} may be meant for"
@@ -284,27 +277,37 @@ async def _check_no_override(cluster: ProjectClient, project: ComposeProject) ->
         )
 
 
-async def _attach(cluster: ProjectClient, project: ComposeProject, services: Sequence[str]) -> None:
-    """Follow the logs of services until all have finished, or until a signal stops them."""
+async def _attach(
+    cluster: ApplicationClient,
+    project: ComposeProject,
+    services: Sequence[str],
+    ending: Container[str],
+) -> None:
+    """Follow the logs of services until all have finished, or until a signal stops them.
+
+    The services in `ending` are those that may finish.
+    """
     from holdfast.cli.features.compose.logs import ComposeLogOptions, LogPrinter
 
     shown = [name for name in services if project.services[name].get("attach", True)]
     printer = LogPrinter(cluster, shown, ComposeLogOptions())
-    may_end = all(
-        conversion.is_job(project, name)
-        or (name in shown and conversion.may_complete(project.services[name]))
-        for name in services
-    )
+    may_end = all(name in ending and (name in shown or is_job(project, name)) for name in services)
     labels = {names.label_value(project.pod_of(name)) for name in services}
+
+    async def stop_in_order() -> None:
+        async with StatusLine("stopping") as progress:
+            unstopped = await removal.stop(cluster, labels, progress)
+        if unstopped:
+            session.warn(removal.describe_unstopped(unstopped))
+
     async with in_background(
         printer.follow(WarningPrinter().warn, until_finished=may_end)
     ) as following:
         if not await _is_interrupted(shield(following)):
             return
         click.echo("Gracefully stopping... (press Ctrl+C again to stop all at once)", err=True)
-        workloads = [item for item in await cluster.objects() if item.service in labels]
-        if await _is_interrupted(cluster.stop(workloads)):
-            await cluster.stop(workloads, in_order=False)
+        if await _is_interrupted(stop_in_order()):
+            await removal.stop(cluster, labels, in_order=False)
         raise click.Abort
 
 
@@ -336,7 +339,7 @@ def down(target: ClusterTarget, services: tuple[str, ...], **flags: bool) -> Non
     """
     name, project = _identify(services)
 
-    async def work(cluster: ProjectClient) -> None:
+    async def work(cluster: ApplicationClient) -> None:
         await teardown.take_down(cluster, project, services, teardown.DownOptions(**flags))
 
     _run(target, name, work, ProjectUse.CHANGE)
@@ -360,11 +363,11 @@ def ps(
     """List the project's containers."""
     labels = set(map(names.label_value, services))
 
-    async def work(cluster: ProjectClient) -> None:
+    async def work(cluster: ApplicationClient) -> None:
         published = await cluster.labelled("services")
         rows = [
             status.row(pod, published, time.time())
-            for pod in await cluster.pods()
+            for pod in await lifecycle.pods_of(cluster)
             if (everything or not status.has_finished(pod))
             and (not labels or status.service_of(pod) in labels)
         ]
@@ -400,7 +403,7 @@ def logs(target: ClusterTarget, services: tuple[str, ...], tail: str, **flags: A
         color=not flags["no_color"],
     )
 
-    async def work(cluster: ProjectClient) -> None:
+    async def work(cluster: ApplicationClient) -> None:
         printer = LogPrinter(cluster, services or None, options)
         if flags["follow"]:
             await printer.follow(WarningPrinter().warn, until_finished=False)
@@ -417,15 +420,21 @@ def logs(target: ClusterTarget, services: tuple[str, ...], tail: str, **flags: A
 @click.option("--entrypoint", help="Program to run instead of the image's entry point.")
 @one_off_pods.flags
 @session.flags
-def run(target: ClusterTarget, service: str, arguments: tuple[str, ...], **opts: Any) -> None:
+def run(
+    target: ClusterTarget,
+    service: str,
+    arguments: tuple[str, ...],
+    entrypoint: str | None,
+    **flags: Any,
+) -> None:
     """Run a command in a new pod, with the image, variables and volumes of a deployed SERVICE."""
+    with located("--entrypoint"):
+        options = OneOffOptions(entrypoint=short_forms.command(entrypoint or ""), **flags)
 
-    async def work(cluster: ProjectClient) -> None:
-        one_off_pods.announce(target, cluster.namespace, f"project {cluster.name}")
+    async def work(cluster: ApplicationClient) -> None:
+        one_off_pods.announce(target, cluster.namespace, cluster.title)
         workload, container = await _find_service(cluster, service)
-        code = await one_off_pods.run(
-            cluster.client, cluster.namespace, tree_of(workload.message), arguments, opts, container
-        )
+        code = await one_off_pods.run(cluster, workload.message, container, arguments, options)
         click.get_current_context().exit(code)
 
     _run(target, _identify([service])[0], work)
@@ -443,21 +452,20 @@ def execute(
 ) -> None:
     """Execute a command in a running container of SERVICE."""
 
-    async def work(cluster: ProjectClient) -> None:
-        one_off_pods.announce(target, cluster.namespace, f"project {cluster.name}")
+    async def work(cluster: ApplicationClient) -> None:
+        one_off_pods.announce(target, cluster.namespace, cluster.title)
         workload, container = await _find_service(cluster, service)
-        reference = f"{workload.kind.lower()}/{workload.name}"
-        pod = await pods.resolve_pod(cluster.client, reference, cluster.namespace)
+        pod = await pods.resolve_pod(cluster.client, workload.reference, cluster.namespace)
         opts = {"container": container, **one_off_pods.attachment(no_tty=no_tty)}
         click.get_current_context().exit(await run_in_pod(cluster.client, pod, arguments, opts))
 
     _run(target, _identify([service])[0], work)
 
 
-async def _find_service(cluster: ProjectClient, service: str) -> tuple[ProjectObject, str]:
+async def _find_service(cluster: ApplicationClient, service: str) -> tuple[ApplicationObject, str]:
     """Return the workload that runs a service, and the name of its container."""
-    for item in await cluster.objects():
-        containers = shared_pods.containers_of(item.template) if item.is_workload else {}
+    for item in inventory.listed(await cluster.objects(names.WORKLOADS)):
+        containers = shared_pods.containers_of(item.template)
         if (container := containers.get(names.label_value(service))) is not None:
             return item, container.name
     raise click.ClickException(

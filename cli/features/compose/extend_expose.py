@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api.features.compose import names
+from holdfast.api.features.applications import names
 from holdfast.cli.features.gateway import extend_expose
 
 if TYPE_CHECKING:
@@ -20,7 +20,7 @@ def _prepare(exposed: UnknownObject, opts: dict[str, Any]) -> dict[str, str]:
     metadata = exposed.metadata
     if names.SERVICE_LABEL not in metadata.labels or exposed.DESCRIPTOR.name != "Deployment":
         return {}
-    opts["name"] = opts["name"] or names.object_name(metadata.name, "site")  # Its own is headless.
+    opts["name"] = opts["name"] or names.object_name(metadata.name, "site")  # Its own has no ports.
     opts["port"] = opts["port"] or metadata.annotations.get(names.PORTS_ANNOTATION, "")
     labels = exposed.spec.template.metadata.labels
     networks = sorted(key for key in labels if key.startswith(names.NETWORK_LABEL_PREFIX))

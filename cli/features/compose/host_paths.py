@@ -4,35 +4,50 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from pathlib import PurePosixPath
+from typing import TYPE_CHECKING
 
 from holdfast.api.errors import Reason, tolerating
-from holdfast.api.features.compose import names
-from holdfast.api.features.compose.context import ComposeConversion, Tree
+from holdfast.api.features.applications import descriptions, handovers, names, objects, records
 from holdfast.api.features.compose.errors import invalid
-from holdfast.api.features.releases import handovers, objects, records
-from holdfast.cli.features.compose.lifecycle import ProjectClient
+
+if TYPE_CHECKING:
+    from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
+    from holdfast.api.features.applications.client import ApplicationClient
+    from holdfast.api.features.applications.merge import Tree
+    from holdfast.api.features.applications.observation import ObservedApplication
+
+
+def mounted(observed: ObservedApplication) -> set[str]:
+    """Return the paths of nodes that an application's workloads mount."""
+    specs = (objects.template_of(tree).get("spec", {}) for tree in observed.live.values())
+    volumes = (volume for spec in specs for volume in spec.get("volumes", ()))
+    return {volume["hostPath"]["path"] for volume in volumes if "hostPath" in volume}
 
 
 async def check_single_writer(
-    cluster: ProjectClient, converted: ComposeConversion, live: Iterable[Tree]
+    application: ApplicationClient,
+    spec: ApplicationSpec,
+    directory: str,
+    observed: ObservedApplication,
 ) -> None:
     """Raise ApiError if the project would begin to write where it does from another namespace.
 
-    Only paths in the project's folder count. A user who may not list workloads in all namespaces
-    is not checked.
+    Only paths in the project's `directory` count. A user who may not list workloads in all
+    namespaces is not checked.
     """
-    added = _written_paths(converted.objects.values()) - _written_paths(live)
-    wanted = sorted(path for path in added if path.is_relative_to(converted.project.directory))
+    writers = descriptions.volume_writers(spec)
+    written = (v.hostPath.path for v in spec.volumes if v.HasField("hostPath") and writers[v.name])
+    added = set(map(PurePosixPath, written)) - _written_paths(observed.live.values())
+    wanted = sorted(path for path in added if path.is_relative_to(directory))
     if not wanted:
         return
     others = []
-    for resource in map(records.resource_of, records.WORKLOADS):
+    for resource in map(records.resource_of, names.WORKLOADS):
         with tolerating(Reason.FORBIDDEN):
-            selector = names.project_selector(cluster.name)
-            others += (await cluster.client.list(resource, labels=selector)).objects
+            others += (await application.client.list(resource, labels=application.selector)).objects
     for other in others:
         namespace, taken = other.metadata.namespace, _written_paths([objects.tree_of(other)])
-        if namespace != cluster.namespace and (
+        if namespace != application.namespace and (
             path := next(filter(taken.__contains__, wanted), None)
         ):
             raise invalid(

@@ -18,16 +18,17 @@ import click
 
 from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.compose import names
+from holdfast.api.features.applications import names
 from holdfast.api.rpc.v1 import sessions_pb2
 from holdfast.cli import streams, terminal
 from holdfast.cli.features.compose import status
-from holdfast.cli.features.compose.lifecycle import POLL_S, ProjectClient
+from holdfast.cli.features.compose.lifecycle import POLL_S, pods_of
 
 if TYPE_CHECKING:
     from asyncio import Task
 
     from holdfast.api.core.v1.core_pb2 import Pod
+    from holdfast.api.features.applications.client import ApplicationClient
 
 STREAMS_MAX = 100
 LINE_BYTES_MAX = 1 << 20
@@ -50,7 +51,7 @@ class LogPrinter:
     """Prints the logs of some services, or of all if `services` is None."""
 
     def __init__(
-        self, project: ProjectClient, services: Sequence[str] | None, options: ComposeLogOptions
+        self, project: ApplicationClient, services: Sequence[str] | None, options: ComposeLogOptions
     ) -> None:
         self._project = project
         self._services = None if services is None else set(map(names.label_value, services))
@@ -97,7 +98,7 @@ class LogPrinter:
         )
 
     async def _pods(self) -> list[Pod]:
-        pods = await self._project.pods()
+        pods = await pods_of(self._project)
         if self._services is not None:
             pods = [pod for pod in pods if status.service_of(pod) in self._services]
         known, self._titles = self._titles, {}

@@ -1,4 +1,4 @@
-"""Describe a project's pods as Compose describes containers.
+"""Describe a project's pods as Compose describes containers, and tell whether they have started.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -6,18 +6,22 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api.features.compose import names
+from holdfast.api.features.applications import names
+from holdfast.api.features.compose.errors import invalid
 from holdfast.api.features.compose.short_forms import ALL_ADDRESSES
 
 if TYPE_CHECKING:
+    from holdfast.api.apps.v1.apps_pb2 import ReplicaSet
     from holdfast.api.core.v1.core_pb2 import Pod, Service
+    from holdfast.api.features.applications.inventory import ApplicationObject
     from holdfast.api.messages import ApiObject
 
 COLUMNS = ("Name", "Image", "Command", "Service", "Created", "Status", "Ports")
 _COMMAND_SHOWN_MAX = 20
+_REVISION = "deployment.kubernetes.io/revision"
 _CANNOT_START = {
     "CreateContainerError",
     "ErrImageNeverPull",
@@ -55,6 +59,44 @@ def start_failure(pod: Pod) -> str:
         if status.state.waiting.reason in _CANNOT_START:
             return status.state.waiting.message or status.state.waiting.reason
     return ""
+
+
+def has_workload_started(
+    workload: ApplicationObject, replica_sets: Sequence[ReplicaSet], pods: Sequence[Pod]
+) -> bool:
+    """Return whether the current revision of a workload has started a container, or needs none.
+
+    Raises ApiError if a pod of that revision cannot start, or if a Job has failed.
+    """
+    message, key = workload.message, f"services.{workload.service}"
+    if workload.kind == "Job":
+        for condition in message.status.conditions:
+            if condition.type == "Failed" and condition.status == "True":
+                raise invalid(key, f"it failed; see `holdfast compose logs {workload.service}`")
+        owners, wanted = {message.metadata.uid}, message.spec.parallelism
+    else:
+        wanted = message.spec.replicas
+        is_observed = message.status.observedGeneration >= message.metadata.generation
+        revision = message.metadata.annotations.get(_REVISION) if is_observed else None
+        owners = {
+            replica_set.metadata.uid
+            for replica_set in replica_sets
+            if _is_owned(replica_set, {message.metadata.uid})
+            and revision == replica_set.metadata.annotations.get(_REVISION, "")
+        }
+    own_pods = [
+        pod
+        for pod in pods
+        if _is_owned(pod, owners) and not pod.metadata.HasField("deletionTimestamp")
+    ]
+    if failure := next(filter(None, map(start_failure, own_pods)), ""):
+        raise invalid(key, f"it cannot start: {failure}")
+    waiting = {pod.metadata.name for pod in own_pods if not has_started(pod)}
+    return not wanted or any(pod.metadata.name not in waiting for pod in own_pods)
+
+
+def _is_owned(message: ApiObject, owner_uids: Collection[str]) -> bool:
+    return any(owner.uid in owner_uids for owner in message.metadata.ownerReferences)
 
 
 def row(pod: Pod, services: Iterable[Service], now: float) -> dict[str, Any]:

@@ -9,14 +9,10 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Collection
 from enum import StrEnum
 from typing import NamedTuple
 
 from holdfast.api.errors import ApiError, Reason
-
-DEPLOY_SUMMARY, UP_SUMMARY = "deploy", "compose up"
-"""The summaries of the releases that the two commands make."""
 
 
 class ProjectPresence(StrEnum):
@@ -43,17 +39,6 @@ class ProjectPlace(NamedTuple):
 
     namespace: str
     presence: ProjectPresence
-
-
-def is_deployed(summaries: Collection[str], *, rolls_back: bool) -> bool:
-    """Return whether `deploy` has made a project, given the summaries of its releases.
-
-    `rolls_back` says whether it has Deployments with the settings of `deploy`, which `up` also
-    gives to a project with a release command. If the kept releases do not tell, it is deployed.
-    """
-    if DEPLOY_SUMMARY in summaries or UP_SUMMARY in summaries:
-        return DEPLOY_SUMMARY in summaries
-    return rolls_back or bool(summaries)
 
 
 def choose(use: ProjectUse, project: str, context: ProjectPlace, named: ProjectPlace) -> str:

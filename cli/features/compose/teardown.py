@@ -3,17 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 import click
 
-from holdfast.api.features.compose import names, shared_pods
+from holdfast.api.features.applications import inventory, names, removal
+from holdfast.api.features.applications.inventory import ApplicationObject
+from holdfast.api.features.applications.names import CLAIM, ObjectName
+from holdfast.api.features.applications.removal import RemovalScope
+from holdfast.api.features.compose.description import with_pod_mates
 from holdfast.api.features.compose.projects import ComposeProject
 from holdfast.api.objects.storage import deleted
 from holdfast.cli import confirmation, session
-from holdfast.cli.features.compose import inventory
-from holdfast.cli.features.compose.inventory import CLAIM, ProjectObject
-from holdfast.cli.features.compose.lifecycle import ProjectClient
+from holdfast.cli.features.compose import lifecycle
+from holdfast.cli.progress import StatusLine
+
+if TYPE_CHECKING:
+    from holdfast.api.features.applications.client import ApplicationClient
 
 
 class DownOptions(NamedTuple):
@@ -25,69 +31,83 @@ class DownOptions(NamedTuple):
 
 
 async def take_down(
-    cluster: ProjectClient,
+    application: ApplicationClient,
     project: ComposeProject | None,
     services: Sequence[str],
     options: DownOptions,
 ) -> None:
     """Remove the named services, or else all. `project` is None if no file was read."""
-    live = await cluster.objects()
-    chosen, kept = _select(live, project, services, options)
-    if options.volumes:
-        kept |= await cluster.lent_claims()
-    doomed = inventory.removable(
-        live, chosen, kept=kept, volumes=options.volumes, whole_project=not services
-    )
-    data = [f"{item.kind.lower()}/{item.name}" for item in doomed if item.holds_data]
-    if data and await cluster.is_deployed():
-        question = f"{cluster.name} was deployed. Delete the data in {', '.join(data)}?"
+    name, namespace = application.name, application.namespace
+    await application.check_changeable()
+    live = inventory.listed(await application.objects())
+    scope = _scope_of(live, project, services, options)
+    data = [
+        each.reference
+        for each in (await removal.plan(application, scope)).doomed
+        if each.holds_data
+    ]
+    if data and await lifecycle.is_deployed(application):
+        question = f"{name} was deployed. Delete the data in {', '.join(data)}?"
         action = "delete the data of a deployed project"
         confirmation.confirm(question, yes=options.yes, action=action)
-    staying = [item for item in live if item not in doomed]
-    remaining = sorted({item.service for item in staying if item.is_workload})
-    if not remaining:
-        await cluster.end_releases()
-    has_stopped = await cluster.remove(doomed)
-    if not remaining:
-        await cluster.remove_leftovers()
-    keeps_data = not options.volumes or any(item.holds_data for item in staying)
-    if has_stopped and not (remaining or keeps_data):
-        await cluster.forget()
-    if any(item.kind == CLAIM for item in doomed):
-        click.echo(deleted.way_back(cluster.namespace), err=True)
-    claims = [item.name for item in staying if item.kind == CLAIM]
-    if claims and options.volumes and not services:
-        hint = f"delete one with `holdfast delete pvc NAME -n {cluster.namespace}`"
-        session.warn(f"the variables and these volumes were kept: {', '.join(claims)}; {hint}")
-    if remaining and not services:
+    async with StatusLine(f"removing {name}") as progress:
+        result = await removal.remove(application, scope, progress)
+    if any(item.kind == CLAIM for item in result.doomed):
+        click.echo(deleted.way_back(namespace), err=True)
+    if result.kept_claims and options.volumes and not services:
+        listed = ", ".join(result.kept_claims)
+        hint = f"delete one with `holdfast delete pvc NAME -n {namespace}`"
+        session.warn(f"the variables and these volumes were kept: {listed}; {hint}")
+    if result.kept_services and not services:
         hint = "use --profile or --remove-orphans"
-        session.warn(f"these services were kept: {', '.join(remaining)}; {hint}")
+        session.warn(f"these services were kept: {', '.join(result.kept_services)}; {hint}")
     if not live:
-        click.echo(
-            f"No resources of {cluster.name} found in {cluster.namespace} namespace.", err=True
-        )
-    if not has_stopped:
-        hint = f"see `holdfast get pods -o wide -n {cluster.namespace}`"
-        raise click.ClickException(f"pods of {cluster.name} may still be running: {hint}")
+        click.echo(f"No resources of {name} found in {namespace} namespace.", err=True)
+    if result.unstopped:
+        session.warn(removal.describe_unstopped(result.unstopped))
+        hint = f"see `holdfast get pods -o wide -n {namespace}`"
+        raise click.ClickException(f"pods of {name} may still be running: {hint}")
 
 
-def _select(
-    live: Sequence[ProjectObject],
+def _scope_of(
+    live: Sequence[ApplicationObject],
     project: ComposeProject | None,
     services: Sequence[str],
     options: DownOptions,
-) -> tuple[set[str], set[tuple[str, str]]]:
-    """Return the labels of the services to remove, and the objects that the files protect."""
-    present = {item.service for item in live if item.service}
+) -> RemovalScope:
+    scope = RemovalScope(with_data=options.volumes, is_partial=bool(services))
     if project is None:
-        return set(map(names.label_value, services)) or present, set()
+        return scope._replace(services=set(map(names.label_value, services)) or None)
     selected = project.select(services, with_dependencies=False)
-    if others := shared_pods.complete(project, selected)[len(selected) :]:
+    if others := with_pod_mates(project, selected)[len(selected) :]:
         raise click.UsageError(f"the services share a pod with {', '.join(others)}: name all")
     chosen = set(map(names.label_value, selected))
-    orphans = present - set(map(names.label_value, project.services))
+    orphans = {item.service for item in live} - {"", *map(names.label_value, project.services)}
     if options.remove_orphans:
         chosen |= orphans
     elif not services:  # Of a service that has been removed, only the variables are left.
         chosen |= orphans - {item.service for item in live if not item.is_variables}
-    return chosen, inventory.spared(live, project, selected)
+    return scope._replace(services=chosen, spared=_spared(live, project, selected))
+
+
+def _spared(
+    live: Sequence[ApplicationObject], project: ComposeProject, selected: Sequence[str]
+) -> set[ObjectName]:
+    """Return the kinds and names that `down -v` must keep, even with the project's label.
+
+    As in Docker, these are what the files declare as external, the volumes that no `selected`
+    service mounts, and the data of bind mounts.
+    """
+    external = {
+        (kind, names.object_name(declared["name"]))
+        for section, kind in (("volumes", CLAIM), ("secrets", "Secret"), ("configs", "ConfigMap"))
+        for declared in project.model.get(section, {}).values()
+        if declared.get("external")
+    }
+    volumes = project.subset(selected).get("volumes", {}).values()
+    mounted = {names.object_name(volume["name"]) for volume in volumes}
+    return external | {
+        (CLAIM, item.name)
+        for item in live
+        if item.kind == CLAIM and not item.service and item.name not in mounted
+    }

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import itertools
 import json
+import signal
 
 import pytest
 import yaml
@@ -123,6 +124,89 @@ def test_releases_an_undo_and_the_removal_of_a_project(team):
     team.run("app", "remove", "--delete-data", "--yes")
     left = team.run("get", "all,pvc,secrets,configmaps,networkpolicies", "-oname")
     assert set(left.split()) <= {"configmap/kube-root-ca.crt", "persistentvolumeclaim/shop-data"}
+
+
+def blocked(team):
+    """Return a `deploy` whose release command runs until its Job is deleted."""
+    team.write(services(release="sleep 9999"), volumes={"data": None})
+    command = team.cluster.process("--as=dev", "deploy", "-f", "compose.yaml")
+    assert any("running the release command" in line for line in command.stderr)
+    return command
+
+
+def queued(team, image):
+    """Return a `deploy` that has said that it waits."""
+    team.write(services(image), volumes={"data": None})
+    command = team.cluster.process("deploy", "-f", "compose.yaml")
+    assert "waiting for release 1 by dev\n" in command.stderr
+    return command
+
+
+def test_waiting_deploys_are_released_in_order_unless_they_are_interrupted(team):
+    with blocked(team) as first, queued(team, "app:2") as second:
+        with queued(team, "app:3") as third, queued(team, "app:4") as fourth:
+            assert team.releases() == ["Releasing", "Queued", "Queued", "Queued"]
+            fourth.send_signal(signal.SIGINT)
+            assert "nothing was changed" in fourth.communicate()[1]
+            advice = team.attempt("app", "releases").err.partition("To end both: holdfast ")[2]
+            team.run(*advice.split())
+            assert "release 3 has succeeded" in third.communicate()[1]
+        assert "has succeeded" not in first.communicate()[1] and first.returncode == 1
+        second.communicate()
+    assert team.container("deployment/worker")["image"] == "app:3"
+    assert len(team.releases()) == 3
+
+
+def test_down_ends_the_releases_that_would_bring_the_project_back(team):
+    with blocked(team) as first, queued(team, "app:2") as second:
+        team.run("compose", "down")
+        for command in (first, second):
+            assert "was deleted before it finished" in command.communicate()[1]
+    assert not team.run("get", "deployments,jobs,cronjobs", "-oname")
+
+
+def test_an_undo_asks_about_a_rotated_password_and_is_never_taken_back_by_a_repetition(team):
+    for version in "12":
+        variables = {"PASSWORD": f"secret-{version}"}
+        web = {"image": f"app:{version}", "environment": variables, "scale": 0, "deploy": WINDOW}
+        team.write({"web": web})
+        assert team.deploy().code == 0
+    error = team.refused("app", "undo")
+    assert "PASSWORD" in error and "--variables keep" in error and "secret-" not in error
+    team.run("app", "undo", "--variables", "keep")
+    assert team.run("app", "variables", "--show-values") == "PASSWORD=secret-2\n"
+    assert "release 3 has already returned to release 1" in team.refused("app", "undo")
+    assert team.container("deployment/web")["image"] == "app:1"
+    team.run("app", "undo", "1", "--variables", "restore")
+    assert team.run("app", "variables", "--show-values") == "PASSWORD=secret-1\n"
+    assert "nothing needs to change" in team.attempt("app", "undo", "1").err
+
+
+def test_the_role_view_lists_applications_and_releases_but_no_variable(team):
+    team.write({"web": {"image": "app", "environment": {"KEY": "hidden"}, "scale": 0}})
+    assert team.deploy().code == 0
+    team.cluster.run("create", "rolebinding", "intern", "--clusterrole=view", "--user=intern")
+    assert team.cluster.run("--as=intern", "app", "list").splitlines()[1].startswith("shop ")
+    assert " dev " in team.cluster.run("--as=intern", "app", "releases")
+    assert team.cluster.run("--as=intern", "compose", "ps").startswith("NAME")
+    assert "secrets" in team.cluster.refused("--as=intern", "app", "variables", "--show-values")
+
+
+def test_a_site_mounts_its_kept_volume_again(team):
+    site = "deploy", "--name=web", "--image=web:1", "--timeout=1ms"
+    team.attempt(*site, f"--host={team.cluster.namespace}.test", "--volume=/media")
+    team.run("delete", "deployment/web")
+    assert "web-media" in team.attempt("app", "remove").err
+    assert "persistentvolumeclaim/web-media unchanged" in team.attempt(*site).out
+    assert team.container("deployment/web")["volumeMounts"][0]["mountPath"] == "/media"
+
+
+def test_a_task_runs_once_at_a_time(team):
+    task = {"image": "app", "command": "sleep 9999", "x-holdfast": {"schedule": "@yearly"}}
+    team.write({"task": task})
+    assert team.deploy().code == 0
+    assert " created" in team.attempt("app", "run-task", "task", "--timeout=1ms").out
+    assert "task is already running, in job/task-manual-" in team.refused("app", "run-task", "task")
 
 
 def test_a_project_is_taken_over_without_a_restart(team):

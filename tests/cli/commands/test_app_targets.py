@@ -7,7 +7,7 @@ import json
 
 import pytest
 
-from holdfast.cli.features.compose import lifecycle
+from holdfast.api.features.applications import removal
 
 pytestmark = pytest.mark.timeout(240)
 
@@ -123,7 +123,7 @@ def test_without_a_terminal_deployed_data_needs_yes(production, command):
 
 
 def test_down_fails_if_pods_do_not_stop(production, files, monkeypatch):
-    monkeypatch.setattr(lifecycle, "STOP_MARGIN_S", 1.0)
+    monkeypatch.setattr(removal, "STOP_MARGIN_S", 1.0)
     (files / "compose.yaml").write_text("services: {web: {image: web, stop_grace_period: 1s}}")
     compose = "compose", "-p", production.namespace
     production.run(*compose, "up", "-d")
@@ -145,7 +145,6 @@ def test_variables_stay_until_the_data_is_deleted(production, files):
     production.run("compose", "up", "-d")
     assert variables() == "KEY=secret\n"
     assert "set KEY" in production.run("app", "releases")
-    assert "cannot go further back" in production.refused("app", "undo", "1")
 
     write(files, production.namespace, [], ["other"])
     production.run(*DEPLOY)

@@ -49,17 +49,3 @@ def test_the_target(row):
 def test_the_table_is_complete():
     cases = itertools.product(("default", "staging"), ProjectPresence, ProjectPresence)
     assert [tuple(row.split()[:3]) for row in ROWS] == [*cases]
-
-
-@pytest.mark.parametrize(
-    ("summaries", "rolls_back", "expected"),
-    [
-        ([], False, False),
-        ([], True, True),
-        (["deploy", "compose up"], False, True),
-        (["compose up", "set A"], True, False),
-        (["set A"], False, True),
-    ],
-)
-def test_what_counts_as_deployed(summaries, rolls_back, expected):
-    assert targets.is_deployed(summaries, rolls_back=rolls_back) == expected

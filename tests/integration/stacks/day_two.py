@@ -225,8 +225,8 @@ def _submitted(site: DayTwo) -> Iterator[TeamCommand]:
     """Start a deploy, and enter the block once the cluster has its release."""
 
     def releases() -> set[str]:
-        secrets = site.team.get("secrets", "--field-selector=type=holdfast.dev/release")
-        return {secret["metadata"]["name"] for secret in secrets["items"]}
+        listed = site.team.get("applicationreleases")["items"]
+        return {each["metadata"]["name"] for each in listed if each.get("status", {}).get("number")}
 
     before = releases()
     with site.team.started(*DEPLOY) as command:

@@ -6,16 +6,14 @@ import pytest
 import yaml
 
 from holdfast.api import codec
+from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.errors import ApiError
-from holdfast.api.features.applications.application import Application
+from holdfast.api.features.applications import objects, records
 from holdfast.api.features.backups.restore import plan
 from holdfast.api.features.backups.restore.objects import BackupContents, RestoreScope
-from holdfast.api.features.compose import copies
 from holdfast.api.features.networkpolicy import connectivity
 from holdfast.api.features.networkpolicy.connectivity import ConnectionEnd, PolicyConnection
-from holdfast.api.features.releases import objects, records
-from holdfast.api.features.releases.records import ObjectChange
 from holdfast.api.objects import network_policy
 from holdfast.cli.features.applications import copy_plans
 
@@ -99,20 +97,13 @@ def test_nothing_is_copied_by_a_user_who_may_not_close_it():
         plan.decide(prepare(COPY, deployment("worker")), COPY, {}, forbidden)
 
 
-@pytest.mark.parametrize("is_site", [True, False])
-def test_the_copy_of_an_application_closes_only_its_own_pods(is_site):
-    scope = copy_plans.scope_of(Application("shop", "wiki", is_site), "copy", allows_egress=False)
+@pytest.mark.parametrize("layout", ["Site", "Project"])
+def test_the_copy_of_an_application_closes_only_its_own_pods(layout):
+    spec = ApplicationSpec(name="wiki", layout=layout)
+    scope = copy_plans.scope_of(spec, "shop", "copy", allows_egress=False)
     worker = deployment("worker", app="wiki-worker")
     live = {("Deployment", "worker"): worker}
     prepared = copy_plans.of_application(prepare(scope, worker), live, scope)
     labels = objects.template_of(prepared.items[-1].tree)["metadata"]["labels"]
     assert reached(prepared, labels) == {"dns", "own"}
     assert reached(prepared, {"app": "another"}) == {*DESTINATIONS}
-
-
-def test_a_process_that_a_later_deploy_adds_to_a_site_is_closed_too():
-    labels = copies.pod_labels("wiki", is_site=True)
-    web = objects.annotated(deployment("wiki", **labels), {copies.COPIED_FROM: "shop"})
-    added = ObjectChange("Deployment", "wiki-clock", None, deployment("wiki-clock"), None)
-    (confined,), _ = copies.confine([added], {("Deployment", "wiki"): web})
-    assert objects.template_of(confined.after)["metadata"]["labels"] == labels

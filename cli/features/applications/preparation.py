@@ -1,0 +1,107 @@
+"""Turn a folder, an image or a Compose project into the request for a release.
+
+The description is planned here first, so that a mistake is refused before anything is built. The
+leader plans it again when its turn comes, and only that plan counts.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, NamedTuple, Protocol
+
+from holdfast.api.core.v1.core_pb2 import Pod
+from holdfast.api.errors import ApiError
+from holdfast.api.features.applications import guards, objects, operations, records
+from holdfast.api.features.applications.compiler.facts import template_of
+from holdfast.cli.features.applications import commits
+
+if TYPE_CHECKING:
+    from holdfast.api.applications.v1.applications_pb2 import ReleaseOptions
+    from holdfast.api.features.applications.client import ApplicationClient, ReleaseRequest
+    from holdfast.api.features.applications.descriptions import Description
+    from holdfast.api.features.applications.observation import ObservedApplication
+    from holdfast.api.features.applications.planner import ReleasePlan
+
+_POD_SECURITY = "violates PodSecurity"
+
+
+class DeployedState(NamedTuple):
+    """What the cluster has of an application that is about to get a new description."""
+
+    previous: Description | None
+    observed: ObservedApplication
+    unbuilt: ReleasePlan | None = None
+    """The plan of the description with its earlier images, once it has been checked."""
+
+
+class ApplicationSource(Protocol):
+    """The files and flags that describe an application. Methods raise ApiError."""
+
+    @property
+    def directory(self) -> str:
+        """The folder whose Git commit the release names, or ""."""
+
+    def describe(self, state: DeployedState) -> tuple[Description, list[str]]:
+        """Return the description and the warnings. Before `build`, it has the earlier images."""
+
+    async def build(self, state: DeployedState) -> None:
+        """Build and push the images, and decide whatever else needs the cluster's help."""
+
+
+async def prepare(
+    application: ApplicationClient,
+    source: ApplicationSource,
+    options: ReleaseOptions,
+    warn: Callable[[str], None],
+    *,
+    is_offline: bool = False,
+) -> ReleaseRequest:
+    """Check and build an application, and return the request to release it. Raises ApiError.
+
+    With `is_offline`, as in `--dry-run=client`, it only reads from the cluster.
+    """
+    if not is_offline:
+        await application.check_changeable()
+    previous = await operations.latest_description(application)
+    state = DeployedState(previous, await application.observe())
+    unbuilt = operations.describing(source.describe(state)[0], options)
+    try:
+        state = state._replace(unbuilt=await preview(application, unbuilt, state.observed))
+    except ApiError:
+        # What the releases before this one leave behind may well make it right.
+        if not any(map(records.is_busy, await application.releases())):
+            raise
+    await source.build(state)
+    commit = await commits.describe(source.directory) if source.directory else ""
+    # A build takes long enough for a colleague to release something.
+    state = state._replace(previous=await operations.latest_description(application))
+    description, warnings = source.describe(state)
+    for warning in warnings:
+        warn(warning)
+    return operations.describing(description, options, commit)
+
+
+async def check_pod_security(application: ApplicationClient, state: DeployedState) -> None:
+    """Raise ApiError if the namespace forbids a pod. The leader would, but only after the build."""
+    quiet = application.client.managed_by(application.client.manager)
+    quiet.warned, problems = None, []
+    described = state.unbuilt.record.objects if state.unbuilt else {}
+    for tree, service in (each for each in described.values() if objects.has_pods(each.tree)):
+        pod = Pod(spec=template_of(objects.message_of(tree)).spec)
+        pod.metadata.generateName = "check-"
+        try:
+            await quiet.create("pods", pod, application.namespace, dry_run=True)
+        except ApiError as error:
+            _, found, violation = error.message.partition(_POD_SECURITY)
+            if found:
+                problems.append(f"services.{service}: it {found}{violation}")
+    if problems:
+        raise guards.refusal(problems)
+
+
+async def preview(
+    application: ApplicationClient, request: ReleaseRequest, observed: ObservedApplication
+) -> ReleasePlan:
+    """Return the plan that a request would get now. Raises ApiError."""
+    basis = await application.basis(request.spec, await application.history())
+    return await application.preview(request, basis, observed)

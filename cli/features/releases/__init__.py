@@ -1,1 +1,0 @@
-"""What the commands that make a release share: their flags, and following it to its end."""
