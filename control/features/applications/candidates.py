@@ -48,7 +48,7 @@ class CandidateObject(NamedTuple):
     def pod(self) -> Pod:
         """Return a new pod of a workload."""
         assert self.after is not None
-        template = template_of(self.after)  # type: ignore[arg-type]
+        template = template_of(self.after)
         pod = Pod(metadata=template.metadata, spec=template.spec)
         pod.metadata.namespace = self.after.metadata.namespace
         pod.metadata.generateName = f"{self.change.name}-"

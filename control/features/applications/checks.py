@@ -107,7 +107,7 @@ class AdmissionCheck:
         key = change.resource, self._candidate.namespace, change.name
         live = view.get(*key)
         if each.after is None or change.after is None:
-            return live and Intent(IntentVerb.DELETE, *key)
+            return None if live is None else Intent.deletion_of(live)
         if live is None:
             return Intent(IntentVerb.CREATE, *key, each.after)
         if change.before is None or objects.must_replace(change.before, change.after):

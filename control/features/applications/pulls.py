@@ -33,6 +33,7 @@ from holdfast.control.features.applications import candidates
 from holdfast.control.features.images import policy
 
 if TYPE_CHECKING:
+    from holdfast.api.features.applications.merge import Tree
     from holdfast.control.controllers.reconcile import ClusterView
     from holdfast.control.features.applications.candidates import CandidateObject, ReleaseCandidate
 
@@ -231,7 +232,7 @@ def _images_of(
             yield _Image(candidate.subject_of(workload), workload, pod, name, pull_policy)
 
 
-def _named_images(workload: objects.Tree | None) -> list[str]:
+def _named_images(workload: Tree | None) -> list[str]:
     volumes = objects.template_of(workload).get("spec", {}).get("volumes", ())
     return [
         *(each.get("image", "") for each in objects.containers_of(workload)),
