@@ -17,6 +17,8 @@ import pytest
 
 from holdfast.cli.cluster import network, settings
 from holdfast.runtime.images import archive
+from tests.integration.node.registry import HASHED, PASSWORD, USER
+from tests.machines.light.layered_images import write_image
 from tests.machines.light.programs import Program
 from tests.support.busybox import static_busybox
 from tests.support.cluster import HOLDFAST, Cluster, cluster
@@ -29,6 +31,7 @@ pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
 # reach the test's own network namespace.
 PLAIN, PRIVATE, MIRRORED = (f"{network.GATEWAY}:{port}" for port in (5000, 5001, 5002))
 LOOPBACK = "127.0.0.1:5003"  # A plain HTTP registry inside node-1's network namespace.
+GUARDED = f"{network.GATEWAY}:5004"  # A plain HTTP registry that asks for a password.
 PROXY = f"{network.GATEWAY}:3128"  # Nothing listens there, so whatever uses the proxy fails.
 CUSTOM_RESOURCE = """
 apiVersion: apiextensions.k8s.io/v1
@@ -151,7 +154,11 @@ def _registry(
         http["tls"] = {"certificate": str(directory / "ca.pem"), "key": str(directory / "key.pem")}
     storage = {"filesystem": {"rootdirectory": str(directory / "images")}}
     config = directory / f"{address}.yml"
-    config.write_text(json.dumps({"version": "0.1", "storage": storage, "http": http}))
+    document = {"version": "0.1", "storage": storage, "http": http}
+    if address == GUARDED:
+        (directory / "users").write_text(f"{USER}:{HASHED}\n")
+        document["auth"] = {"htpasswd": {"realm": "test", "path": str(directory / "users")}}
+    config.write_text(json.dumps(document))
     argv = [*enter, "docker-registry", "serve", str(config)]
     program = Program(local_cluster.home, argv, config.with_suffix(".log"))
     program.start()
@@ -207,3 +214,76 @@ def test_mirrors_plain_http_and_a_private_ca(local_cluster: Cluster, tmp_path: P
         _create(local_cluster, "mirrored", f"{MIRRORED}/pulled:1", "node-2")
         assert _image_id(local_cluster, "mirrored") == f"{MIRRORED}/pulled@{digest.read_text()}"
         local_cluster.holdfast(*pull, *(f"{host}/pulled:1" for host in (PLAIN, PRIVATE, LOOPBACK)))
+
+
+@pytest.mark.parametrize("host", [GUARDED, "holdfast.internal"])
+def test_a_release_pulls_and_inspects_its_image_first(
+    local_cluster: Cluster, tmp_path: Path, host: str
+) -> None:
+    lab, image = local_cluster, f"{host}/web:main"
+    scope = ("-n", "private" if host == GUARDED else "stored")
+    deploy = (*scope, "deploy", "-f", str(tmp_path / "compose.yaml"))
+    busybox = static_busybox().read_bytes()
+
+    def push(version: str) -> None:
+        files = {"busybox": busybox, "etc/passwd": f"app:x:{version}:7::/:\n".encode()}
+        check = {"Test": ["CMD", "/busybox", "true"]}
+        command = ("/busybox", "sleep", "999")
+        source = write_image(
+            tmp_path / version, "web:main", files, command=command, Healthcheck=check
+        )
+        if host == GUARDED:
+            options = (
+                "--insecure-policy",
+                "--dest-tls-verify=false",
+                f"--dest-creds={USER}:{PASSWORD}",
+            )
+            lab.run("skopeo", "copy", *options, f"docker-archive:{source}", f"docker://{image}")
+        else:
+            lab.holdfast(*scope, "image", "push", source)
+
+    def describe(**changes: str) -> None:
+        web = {"image": image, "user": "app", "pull_policy": "always", "stop_grace_period": "0s"}
+        quick = {"restart": "always", "deploy": {"update_config": {"monitor": "1s"}}}
+        project = {"name": "shop", "services": {"web": web | quick | changes}}
+        (tmp_path / "compose.yaml").write_text(json.dumps(project))
+
+    def user() -> str:
+        return lab.holdfast(*scope, "exec", "deployment/web", "--", "/busybox", "id", "-u").strip()
+
+    lab.holdfast("create", "namespace", scope[1])
+    with _registry(lab, tmp_path, GUARDED):
+        push("1001")
+        describe()
+        if host == GUARDED:
+            (tmp_path / "registries.yaml").write_text(json.dumps({GUARDED: {"plain_http": True}}))
+            lab.holdfast("up", "--detach", "--registries", str(tmp_path / "registries.yaml"))
+            assert "services.web.image" in lab.refused(*deploy)
+            login = json.dumps({"auths": {GUARDED: {"username": USER, "password": PASSWORD}}})
+            secret = {
+                "type": "kubernetes.io/dockerconfigjson",
+                "stringData": {".dockerconfigjson": login},
+            }
+            account = {"imagePullSecrets": [{"name": "default"}]}
+            metadata = {"name": "default", "namespace": scope[1]}
+            for kind, fields in (("Secret", secret), ("ServiceAccount", account)):
+                lab.apply({"apiVersion": "v1", "kind": kind, "metadata": metadata, **fields})
+        lab.holdfast(*deploy)
+        assert user() == "1001"
+        describe(image=f"{host}/web:typo")
+        assert "services.web.image" in lab.refused(*deploy)
+        describe(user="nobody")
+        assert 'has no "nobody"' in lab.refused(*deploy)
+        push("1002")
+        describe()
+        lab.holdfast(*deploy)
+        assert user() == "1002"
+        lab.holdfast(*scope, "app", "undo")
+        assert user() == "1001"
+    releases = json.loads(lab.holdfast(*scope, "get", "applicationreleases", "-o", "json"))["items"]
+    specs = [each["status"]["spec"] for each in releases if "spec" in each["status"]]
+    resolved = [spec["services"][0]["resolvedImage"] for spec in specs]
+    assert len(resolved) == 3
+    for each in resolved:
+        assert each["reference"] == f"{image}@{each['digest']}"
+        assert each["healthCheck"] == ["/busybox", "true"]

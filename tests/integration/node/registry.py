@@ -13,7 +13,7 @@ from tests.support.busybox import static_busybox
 PORT = 5000
 HOST = f"127.0.0.1:{PORT}"
 USER, PASSWORD = "puller", "hunter2"
-_HASHED = "$2b$04$A94q3EhgqSipqjm..LtG0eP8kdBMwv1fA0wU1ceyY3weqCui1XdZq"
+HASHED = "$2b$04$A94q3EhgqSipqjm..LtG0eP8kdBMwv1fA0wU1ceyY3weqCui1XdZq"
 """The bcrypt hash of `PASSWORD`, for the registry's htpasswd file."""
 
 
@@ -27,7 +27,7 @@ async def serve(world: ScenarioCluster) -> None:
     """Start the registry. It stops together with the test cluster."""
     directory = world.directory / "registry"
     directory.mkdir()
-    (directory / "users").write_text(f"{USER}:{_HASHED}\n")
+    (directory / "users").write_text(f"{USER}:{HASHED}\n")
     config = {
         "version": "0.1",
         "storage": {"filesystem": {"rootdirectory": str(directory / "images")}},

@@ -19,14 +19,14 @@ def tar_of(files):
     return buffer.getvalue()
 
 
-def write_image(path, name, *layers, command=(), architecture=None):
+def write_image(path, name, *layers, command=(), architecture=None, **settings):
     """Write an image whose layers are each a dict of files, and return its path as text."""
     files = {f"{number}/layer.tar": tar_of(layer) for number, layer in enumerate(layers)}
     diff_ids = [f"sha256:{hashlib.sha256(data).hexdigest()}" for data in files.values()]
     config = {
         "os": "linux",
         "architecture": architecture or host_architecture(),
-        "config": {"Cmd": command},
+        "config": {"Cmd": command, **settings},
         "rootfs": {"type": "layers", "diff_ids": diff_ids},
     }
     manifest = [{"Config": "config.json", "RepoTags": [name], "Layers": list(files)}]
