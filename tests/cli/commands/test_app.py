@@ -92,11 +92,11 @@ def test_releases_an_undo_and_the_removal_of_a_project(team):
     )
     assert "the last state" not in failed.err
     assert team.container("deployment/worker")["image"] == "app:1"
-    assert "release 2 was rolled back" in team.attempt("why", "deployment/worker").out
+    assert "release 2 was rolled back" in team.attempt("why", "application/shop").out
 
     team.write(services("app:2"), volumes={"data": None})
     assert team.deploy().code == 0
-    assert "name one of task, db, worker" in team.refused("app", "set", "A=1", "--service=web")
+    assert "one of db, task, worker" in team.refused("app", "set", "A=1", "--service=web")
     team.run("app", "set", "--env-file=-", stdin='COLOR="dark\nred"\n')
     shown = team.run("app", "variables", "--service=worker", "--show-values")
     assert shown == 'COLOR="dark\\nred"\nPASSWORD=secret\n'

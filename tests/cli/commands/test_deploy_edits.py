@@ -185,7 +185,8 @@ def test_flags_can_be_taken_back(site):
 
 
 def test_a_new_host_replaces_a_single_host_and_joins_several(site):
-    deploy(site, "--host=moved.test")
+    assert "--allow-host-removal" in site.refused(*DEPLOY, "--host=moved.test")
+    deploy(site, "--host=moved.test", "--allow-host-removal")
     assert site.namespace not in json.dumps(specs(site)["ingress"])
     add_host(site)
     before = specs(site)["ingress"]
