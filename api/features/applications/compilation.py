@@ -24,6 +24,8 @@ if TYPE_CHECKING:
     from holdfast.api.features.applications.observation import ObservedApplication
 
 RecordedObjects = Mapping[ObjectName, RecordedObject]
+_Part = tuple[str, bool]
+"""A service, and whether these are the objects that decide its pods, or those that lead to them."""
 
 _POLICY = (rollouts.AUTO_ROLLBACK, rollouts.PROGRESS_DEADLINE, rollouts.ROLLBACK_WINDOW)
 """The annotations in which `deploy` differs from `compose up`. They restart no pod."""
@@ -66,9 +68,9 @@ def describe_objects(
     result = dict(compiled.objects)
     for source in reversed(sources):
         earlier = _compile(_with_resolutions(source.description, description), facts).objects
-        for service in _unchanged_services(earlier, compiled.objects, source.objects):
-            result = {key: each for key, each in result.items() if each.service != service}
-            for key in _with_sources(source.objects, service):
+        for part in _unchanged_parts(earlier, compiled.objects, source.objects):
+            result = {key: each for key, each in result.items() if _part_of(each) != part}
+            for key in _with_sources(source.objects, part):
                 result[key] = _with_policy(source.objects[key], compiled.objects, facts.selected)
         for key, each in compiled.objects.items():
             is_shared = not each.service and key[0] != CLAIM and key in source.objects
@@ -112,24 +114,30 @@ def _with_resolutions(earlier: Description, description: Description) -> Descrip
     return transitions.with_images(earlier, images)
 
 
-def _unchanged_services(
+def _part_of(described: RecordedObject) -> _Part:
+    return described.service, described.tree["kind"] not in ("Service", "Ingress", "NetworkPolicy")
+
+
+def _unchanged_parts(
     earlier: RecordedObjects, compiled: RecordedObjects, recorded: RecordedObjects
-) -> set[str]:
-    """Return the services whose objects, and all that their pods read, are the same in both."""
+) -> set[_Part]:
+    """Return the parts whose objects, and all that their pods read, are the same in both."""
     differing = {key for key in {*earlier, *compiled} if earlier.get(key) != compiled.get(key)}
-    changed = {side[key].service for side in (earlier, compiled) for key in differing & side.keys()}
+    changed = {_part_of(side[key]) for side in (earlier, compiled) for key in differing & {*side}}
     for each in compiled.values():
-        sources = objects.sources_of(each.tree)
+        sources = objects.sources_of(each.tree).keys()
         # The services in one pod change together.
-        if each.service in changed or differing & sources.keys():
-            changed |= {each.service, *(compiled[key].service for key in sources.keys() & compiled)}
-    services = {each.service for each in compiled.values()}
-    return services.intersection(each.service for each in recorded.values()) - changed - {""}
+        if _part_of(each) in changed or differing & sources:
+            changed |= {_part_of(each), *(_part_of(compiled[key]) for key in sources & {*compiled})}
+    # New pods may have other labels and ports.
+    changed |= {(service, False) for service, _ in changed}
+    parts = {*map(_part_of, compiled.values())} & {*map(_part_of, recorded.values())}
+    return {part for part in parts - changed if part[0]}
 
 
-def _with_sources(recorded: RecordedObjects, service: str) -> set[ObjectName]:
-    """Return a service's objects, and the shared ones that it reads."""
-    own = {key for key, each in recorded.items() if each.service == service}
+def _with_sources(recorded: RecordedObjects, part: _Part) -> set[ObjectName]:
+    """Return the objects of a part, and the shared ones that it reads."""
+    own = {key for key, each in recorded.items() if _part_of(each) == part}
     read = {source for key in own for source in objects.sources_of(recorded[key].tree)}
     return own | {key for key in read & recorded.keys() if not recorded[key].service}
 

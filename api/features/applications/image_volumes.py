@@ -42,7 +42,8 @@ def assign(
     allows_detach: bool,
 ) -> ImageVolumes:
     """Return a spec with its volumes of the origin Image. `selected` services get warnings."""
-    spec, unsaved, warnings, errors = copy_of(described), {}, list[str](), list[str]()
+    spec, warnings, errors = copy_of(described), list[str](), list[str]()
+    unsaved: dict[str, list[str]] = {}
     earlier = {service.name: service for service in previous.services}
     renamed = transitions.predecessors(previous, spec)
     for service in filter(descriptions.is_lasting, spec.services):

@@ -153,11 +153,17 @@ def hosts_of(
     spec: ApplicationSpec, current: ApplicationOverrides, *, is_copy: bool = False
 ) -> dict[str, str]:
     """Return the service of each host that is served or redirected, without those of routes."""
-    description, hosts = Description(spec, ApplicationValues(), current), {}
+    description = Description(spec, ApplicationValues(), current)
+    hosts: dict[str, str] = {}
     for service in spec.services:
         http = descriptions.hosts_of(description, service.name, is_copy=is_copy)
         hosts |= dict.fromkeys((*http.hosts, *http.redirects), service.name)
     return hosts
+
+
+def services_in(request: ApplicationOverrides) -> set[str]:
+    """Return the services that some overrides concern."""
+    return {each.service for each in request.variables} | {each.service for each in request.hosts}
 
 
 def applied(
@@ -167,12 +173,11 @@ def applied(
     observed: ObservedApplication,
 ) -> Description:
     """Return a description with the overrides of a request, whose values are `values`."""
-    for named in (*request.variables, *request.hosts):
-        if all(named.service != each.name for each in current.spec.services):
-            raise _service_error(current.spec, f'there is no service "{named.service}"')
+    if unknown := services_in(request) - {each.name for each in current.spec.services}:
+        raise _service_error(current.spec, f'there is no service "{min(unknown)}"')
     _check_variables(current, request, observed)
     result = editable(current)
-    given = {each.name: each.overrides for each in values.services}
+    given = {each.name: dict(each.overrides) for each in values.services}
     for variable in request.variables:
         value = given.get(variable.service, {}).get(variable.name, b"")
         set_variable(result, variable.service, variable.name, None if variable.removed else value)

@@ -157,8 +157,11 @@ class _Planner:
             and not any(changes.is_material(each) for each in wanted.values() if each.kind != "Job")
         )
         wanted |= {each.key: each for each in self._kept_jobs(wanted, is_idle=is_idle)}
-        # The objects of a first release that has failed are there, but have never been good.
-        is_retry = self._is_description and is_first and not self._has_unfinished()
+        # The objects of a release that has failed and stayed are there, but have never been good.
+        current = records.in_effect(self._basis.history)
+        is_retry = self._is_description and (
+            current is None or current.status.phase == ReleasePhase.FAILED
+        )
         is_unchanged = (
             is_idle and not is_retry and not any(map(changes.is_material, wanted.values()))
         )
@@ -452,17 +455,15 @@ class _Planner:
             change = by_key[key]
             sources = sorted(affected & objects.sources_of(change.after).keys())
             change = change._replace(cause=_cause_of(change, sources))
-            if change.after is None:
+            if (after := change.after) is None:
                 completed.append(change)
                 continue
             is_rolled = key[0] != "Job" and (bool(sources) or awaits_all)
             if key[0] in (*WORKLOADS, "Ingress") and (key in affected or is_rolled):
-                change = change._replace(
-                    after=objects.annotated(change.after, {RELEASE: self._name})
-                )
+                change = change._replace(after=objects.annotated(after, {RELEASE: self._name}))
             elif key in read and change.fallback is None:
                 # Pods would keep their copy of a deleted object, so it is emptied instead.
-                emptied = objects.without_bookkeeping(objects.emptied(change.after))
+                emptied = objects.without_bookkeeping(objects.emptied(after))
                 change = change._replace(fallback=emptied)
             completed.append(change)
         return completed

@@ -60,8 +60,9 @@ def reversal_of(
 
     The services in `kept` keep their images and commands.
     """
-    begun, unwritten = record.steps[: last_step + 1], record.steps[last_step + 1 :]
-    trees = changes.taken_back(*map(records.lasting_changes, (begun, unwritten)), observed.live)
+    begun = records.lasting_changes(record.steps[: last_step + 1])
+    unwritten = records.lasting_changes(record.steps[last_step + 1 :])
+    trees = changes.taken_back(begun, unwritten, observed.live)
     if (fallback := record.fallback) is None or not kept:
         return Reversal(fallback, trees)
     description = transitions.with_kept_images(fallback.description, record.description, kept)

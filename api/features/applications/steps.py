@@ -71,7 +71,9 @@ def in_order(
         keys = {
             descriptions.workload_of(spec, each) for each in spec.services if each.name in needed
         }
-        stores = [ObjectChange(*key, *[trees[key]] * 3) for key in ready if key in keys]
+        stores = [
+            ObjectChange(*key, trees[key], trees[key], trees[key]) for key in ready if key in keys
+        ]
         cause = "the release command may change the data"
         steps.append(PlannedStep(StepPurpose.BACKUP, cause, stores, [each.key for each in stores]))
     for service in releasing:

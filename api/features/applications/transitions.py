@@ -64,7 +64,7 @@ def next_description(
         result = _undone(request, previous, basis)
     else:
         description = overrides.applied(previous, request.overrides, values, observed)
-        named = {each.service for each in (*request.overrides.variables, *request.overrides.hosts)}
+        named = overrides.services_in(request.overrides)
         unresolved = [
             service.name
             for service in description.spec.services

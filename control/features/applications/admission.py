@@ -49,8 +49,7 @@ class ApplicationReleaseStrategy(_LeaderStatusStrategy):
         meta, caller = new.metadata, context.caller
         if not name_rules.label_value(new.spec.application):
             meta.labels.update({records.APPLICATION: new.spec.application})
-        is_saved = caller != CONTROLLER and (new.status.phase or new.spec.HasField("author"))
-        if is_saved:
+        if new.status.phase or (caller != CONTROLLER and new.spec.HasField("author")):
             _prepare_saved(new, context)
             return
         new.ClearField("status")
@@ -87,12 +86,15 @@ class ApplicationReleaseStrategy(_LeaderStatusStrategy):
         application = context.view.get(kinds.APPLICATIONS, namespace, name)
         if application is not None and retention.is_being_removed(application.message):
             raise ApiError(Reason.CONFLICT, f'the application "{name}" is being deleted')
-        if new.status.number:
-            _authorize_everything(new.metadata.namespace, context, "create", "update", "delete")
         others = context.view.by_index(
             kinds.RELEASES, kinds.APPLICATION_INDEX, f"{namespace}/{name}"
         )
         waiting = sum(not records.is_finished(entry.message) for entry in others)
+        if new.status.number:
+            _authorize_everything(namespace, context, "create", "update", "delete")
+            if waiting:
+                message = f'the history of the application "{name}" cannot change during a release'
+                raise ApiError(Reason.CONFLICT, message)
         is_exempt = records.is_finished(new) or REPEATS in new.metadata.annotations
         if waiting >= records.UNFINISHED_MAX and not is_exempt:
             raise ApiError(
@@ -119,7 +121,8 @@ class ApplicationStrategy(_LeaderStatusStrategy):
     def before_create(self, new: Application, context: RequestContext) -> None:
         if retention.FINALIZER not in new.metadata.finalizers:
             new.metadata.finalizers.append(retention.FINALIZER)
-        if new.status.lastPhase:  # A release creates it, or a restore, so it needs no release.
+        # The first release, a restore and the migration create it with a status.
+        if new.status.lastPhase or new.status.observedGeneration:
             new.status.ClearField("author")
             new.status.observedGeneration = 1
         else:

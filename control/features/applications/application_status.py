@@ -105,8 +105,8 @@ def spec_update(
     spec = current.status.spec
     for later in history:
         if later.status.number > current.status.number and later.status.keptServices:
-            sides = (_description(each) for each in (spec, later.status.spec))
-            spec = transitions.with_kept_images(*sides, kept=later.status.keptServices).spec
+            earlier, newer = _description(spec), _description(later.status.spec)
+            spec = transitions.with_kept_images(earlier, newer, later.status.keptServices).spec
     if (spec := without_resolutions(spec)) == application.spec:
         return None
     updated = entry.copy_message()
@@ -124,8 +124,8 @@ def status_update(
     """Return the write of a changed status. `rejection` says why the spec has got no release."""
     application, history = entry.message, records.history(parts.releases)
     old, current = application.status, records.in_effect(history)
-    marked = (application, *parts.deployments)
-    origins = (each.metadata.annotations.get(names.COPIED_FROM) for each in marked)
+    marked = (application.metadata, *(each.metadata for each in parts.deployments))
+    origins = (metadata.annotations.get(names.COPIED_FROM) for metadata in marked)
     hosts = {rule.host for each in parts.ingresses for rule in each.spec.rules if rule.host}
     status = ApplicationStatus(
         observedGeneration=old.observedGeneration if rejection else application.metadata.generation,

@@ -13,7 +13,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
@@ -430,7 +430,7 @@ class Execution:
                 f"{name} keeps its new image and command, because it has used its data with them"
                 for name in status.keptServices
             )
-        repeated = [*_lost_overrides(self._release, history)]
+        repeated = _lost_overrides(self._release, history)
         status.warnings.extend(
             f"release {each.status.number} ({each.spec.summary}) is released again"
             for each in repeated
@@ -502,16 +502,19 @@ def _describe_failure(step: PlannedStep, result: StepResult) -> str:
 
 def _lost_overrides(
     failed: ApplicationRelease, history: Sequence[ApplicationRelease]
-) -> Iterator[ApplicationRelease]:
-    """Yield the changes of `holdfast app` that a rollback has taken back with a later release."""
+) -> list[ApplicationRelease]:
+    """Return the changes of `holdfast app` that a rollback has taken back with a later release.
+
+    An undo was meant to take back those before it.
+    """
     lost: list[ApplicationRelease] = []
     for each in reversed(history):
         is_taken_back = each.status.phase == ReleasePhase.SUPERSEDED or each is failed
         if not is_taken_back or each.spec.HasField("undo"):
             break
-        if each is not failed and each.status.number != failed.status.fallback:
-            lost += [each] if each.spec.HasField("overrides") else []
-    return reversed(lost)
+        if each.spec.HasField("overrides") and each is not failed:
+            lost.insert(0, each)
+    return [each for each in lost if 0 < failed.status.fallback < each.status.number]
 
 
 def _repetition_of(release: ApplicationRelease) -> Intent:

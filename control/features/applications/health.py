@@ -116,6 +116,13 @@ def _newest_release(context: DiagnosisContext, entry: CacheEntry) -> Application
     return None
 
 
+def _note_failure(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
+    """The Application has the problem, so that there is one alert. Its Deployments mention it."""
+    release = _newest_release(context, entry)
+    if release and records.was_rolled_back(release) and _has_failed_lately(release, context.now):
+        diagnosis.note("ReleaseFailed", records.describe_failure(release), _advice(release))
+
+
 def _awaited_release(
     context: DiagnosisContext, entry: CacheEntry[Service]
 ) -> ApplicationRelease | None:
@@ -190,6 +197,7 @@ def register(rules: HealthRules) -> None:
     """Add the feature's health rules."""
     rules.add(kinds.APPLICATIONS, _diagnose_application, condition=None)
     rules.add(kinds.RELEASES, _diagnose_release, rank=None, condition=None)
+    rules.extend(("deployments.apps",), _note_failure)
     rules.override(
         ("services",),
         lambda context, entry: _stopping_release(context, entry) is not None,

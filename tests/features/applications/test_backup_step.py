@@ -1,13 +1,12 @@
 """A release command runs only after its backup, and an undo offers the right one."""
 
 import pytest
-from tests.features.releases.applications import Shop, services
 
-from holdfast.api.errors import ApiError
+from holdfast.api.features.applications.records import ReleasePhase
 from holdfast.api.features.backups import backups
-from holdfast.api.features.releases.records import ReleasePhase
 from holdfast.cli.features.applications import data_offers
 from tests.support.backup_objects import REPOSITORY, finish, offer, write
+from tests.support.releases import Shop, services
 
 
 @pytest.fixture
@@ -34,7 +33,7 @@ async def migrate(shop, result="Succeeded"):
 
 def offered(shop, number=0):
     found = data_offers.offer_for(shop.history, number)
-    return found.number, [release.info.number for release in found.releases]
+    return found.number, [release.status.number for release in found.releases]
 
 
 async def test_the_command_waits_for_one_backup_whoever_leads(shop):
@@ -47,8 +46,8 @@ async def test_the_command_waits_for_one_backup_whoever_leads(shop):
     await finish(shop.world)
     await shop.world.wait(2)
     await shop.end_command("Succeeded")
-    state = await shop.finish()
-    assert (state.phase, state.backup) == (ReleasePhase.SUCCEEDED, backup.metadata.name)
+    status = await shop.finish()
+    assert (status.phase, status.backup) == (ReleasePhase.SUCCEEDED, backup.metadata.name)
 
 
 @pytest.mark.parametrize(
@@ -69,11 +68,11 @@ async def test_no_command_runs_without_a_good_backup(shop, fault, message):
         "host path": lambda item: item.status.omitted.add(data="./data", reason="Unsaved"),
     }
     if fault in defects:
-        name = shop.history[-1].state.backup
+        name = shop.history[-1].status.backup
         await shop.world.change(backups.BACKUPS, name, defects[fault], "status")
     await finish(shop.world, "Failed" if fault == "failure" else "Completed")
-    state = await shop.finish()
-    assert state.phase is ReleasePhase.FAILED and message in state.message
+    status = await shop.finish()
+    assert status.phase == ReleasePhase.FAILED and message in status.message
     assert not shop.command_pods() and offered(shop, 1) == (1, [])
 
 
@@ -90,7 +89,7 @@ async def test_the_backups_of_releases_displace_only_each_other(shop):
     await begin(shop)
     await shop.world.wait(2)
     gone = filter(backups.is_deleted, shop.world.all(backups.BACKUPS, ""))
-    assert [item.metadata.name for item in gone] == ["old-1"] and shop.history[-1].state.backup
+    assert [item.metadata.name for item in gone] == ["old-1"] and shop.history[-1].status.backup
 
 
 async def test_an_undo_offers_the_data_on_which_the_earlier_code_last_ran(shop):
@@ -105,8 +104,3 @@ async def test_an_undo_offers_the_data_on_which_the_earlier_code_last_ran(shop):
     await shop.deploy(services("app:5", color="blue"))
     assert offered(shop) == (5, [])
     assert "app undo 4 --restore-data" in data_offers.missing_backup(shop.history, "").message
-
-
-async def test_a_backup_needs_a_release_command(shop):
-    with pytest.raises(ApiError, match="backup: it needs a release command"):
-        shop.draft(services(backup=True))

@@ -1,42 +1,35 @@
 """A volume never has a second writer because its service was renamed, or because it moved."""
 
 import pytest
-from tests.features.releases.applications import LABEL, Shop, services
 
-from holdfast.api.errors import ApiError
-from holdfast.api.features.compose import drafts, names
-from holdfast.api.features.releases import changes, planner
-from holdfast.api.features.releases.records import ReleasePhase, undo_range
-from holdfast.control.controllers.garbagecollector import GarbageCollector
-from holdfast.control.planning.diagnosis.context import DiagnosisContext
+from holdfast.api.features.applications import names
+from holdfast.api.features.applications.records import ReleasePhase
+from tests.support.releases import Shop, services
+from tests.support.world import World
 
 SUCCEEDED, FAILED = ReleasePhase.SUCCEEDED, ReleasePhase.FAILED
 
 
-class SlowShop(Shop):
-    """Between `hold_pods` and `release_pods`, its node neither starts nor stops a pod."""
+class SlowWorld(World):
+    """While `holds_pods` is set, its node neither starts nor stops a pod."""
 
-    def controllers(self):
-        return [*super().controllers(), GarbageCollector()]
+    holds_pods = False
 
     @property
     def writers(self):
         return [
             pod.metadata.labels[names.SERVICE_LABEL]
-            for pod in self.world.all("pods")
+            for pod in self.all("pods")
             if any(each.volumeSource.persistentVolumeClaim.claimName for each in pod.spec.volumes)
         ]
 
-    async def hold_pods(self):
-        def taint(node):
-            node.spec.taints.add(key="busy", effect="NoSchedule")
-
-        await self.world.change("nodes", "n1", taint)
+    async def agents(self):
+        assert len(self.writers) <= 1
+        return not self.holds_pods and await super().agents()
 
     async def release_pods(self):
-        await self.world.change("nodes", "n1", lambda node: node.spec.ClearField("taints"))
-        await self.world.wait(2)
-        await self.world.wait(2)
+        self.holds_pods = False
+        await self.wait(2)
 
 
 def renamed(**options):
@@ -47,82 +40,97 @@ def renamed(**options):
 
 
 @pytest.fixture
-async def shop():
-    shop = await SlowShop.create()
-    await shop.deploy(services())
-    assert (await shop.finish()).phase is SUCCEEDED
-    await shop.hold_pods()
+async def new_shop():
+    shop = Shop(await SlowWorld().boot())
+    await shop.world.node("n1")
+    shop.change_leader()
     return shop
+
+
+@pytest.fixture
+async def shop(new_shop):
+    await new_shop.deploy(services())
+    assert (await new_shop.finish()).phase == SUCCEEDED
+    new_shop.world.holds_pods = True
+    return new_shop
 
 
 @pytest.mark.parametrize("settings", [{}, {"release": "migrate"}])
 async def test_a_renamed_service_starts_after_the_old_one_has_stopped(shop, settings):
-    await shop.deploy(renamed(**settings))
+    name = await shop.deploy(renamed(**settings))
     shop.change_leader()
     await shop.world.wait(30)
-    assert shop.writers == ["db"] and ("Deployment", "db") not in shop.live
-    context = DiagnosisContext(shop.world.cache, shop.world.now)
-    diagnosis = context.rules.examine(context, context.get("services", "default", "db"))
-    assert diagnosis.obstacle().startswith("release 2 waits for pod/db-")
-    await shop.release_pods()
-    assert shop.writers == ["postgres"]
+    assert shop.world.writers == ["db"] and ("Deployment", "postgres") not in shop.live
+    assert shop.status(name).message.startswith("waiting for pod/db-")
+    assert shop.diagnose("services", "db").obstacle() == (
+        "release 2 waits for the pods of deployment/db to stop, because postgres takes over the"
+        " volume shop-data"
+    )
+    await shop.world.release_pods()
+    assert shop.world.writers == ["postgres"]
     if settings:
         await shop.end_command("Succeeded")
-    assert (await shop.finish()).phase is SUCCEEDED
+    assert (await shop.finish()).phase == SUCCEEDED and ("Deployment", "db") not in shop.live
 
 
 @pytest.mark.parametrize("is_undone", [False, True])
 async def test_the_old_name_returns_after_the_new_one_has_stopped(shop, is_undone):
     await shop.deploy(renamed(release="migrate"))
-    await shop.release_pods()
-    await shop.hold_pods()
-    await shop.end_command("Succeeded" if is_undone else "Failed")
+    await shop.world.release_pods()
     if is_undone:
+        await shop.end_command("Succeeded")
         await shop.finish()
-        undone = (release.plan() for release in undo_range(shop.history)[1])
-        await shop.store(planner.ReleaseDraft("undo", changes.undo(undone, shop.live), shop.live))
+    shop.world.holds_pods = True
+    await (shop.undo() if is_undone else shop.end_command("Failed"))
+    shop.change_leader()
     await shop.world.wait(30)
-    assert shop.writers == ["postgres"]
-    await shop.release_pods()
-    assert (await shop.finish()).phase is (SUCCEEDED if is_undone else FAILED)
-    assert shop.writers == ["db"]
+    assert shop.world.writers == ["postgres"]
+    await shop.world.release_pods()
+    assert (await shop.finish()).phase == (SUCCEEDED if is_undone else FAILED)
+    assert shop.world.writers == ["db"] and ("Deployment", "postgres") not in shop.live
 
 
 async def test_a_pod_that_never_stops_gets_no_rival(shop):
     await shop.deploy(renamed())
-    state = await shop.finish()
-    assert state.phase is FAILED and shop.writers == ["db"]
-    assert "holdfast scale deployment/db --replicas=1 -n default" in state.message
+    status = await shop.finish()
+    assert status.phase == FAILED and shop.world.writers == ["db"]
+    assert "holdfast scale deployment/db --replicas=1 -n default" in status.message
     assert shop.live["Deployment", "db"]["spec"]["replicas"] == 0
 
 
-async def test_a_failed_first_release_keeps_only_the_new_name():
-    shop = await SlowShop.create()
+async def test_a_start_waits_for_the_pod_that_down_has_left(shop):
+    await shop.world.delete("deployments.apps", "db")
+    await shop.deploy(services(), unwatched=True)
+    assert ("Deployment", "db") not in shop.live
+    await shop.world.release_pods()
+    assert (await shop.finish()).phase == SUCCEEDED and shop.world.writers == ["db"]
+
+
+async def test_a_failed_first_release_keeps_only_the_new_name(new_shop):
     for described in (services(worker="broken"), renamed(color="blue", worker="broken")):
-        await shop.deploy(described)
-        assert (await shop.finish()).phase is FAILED
-    assert shop.writers == ["postgres"]
+        await new_shop.deploy(described)
+        assert (await new_shop.finish()).phase == FAILED
+    assert new_shop.world.writers == ["postgres"]
 
 
-async def test_a_volume_moves_between_two_services_in_two_releases(shop):
-    detached, moved = services(), services()
-    del detached["db"]["volumes"]
+@pytest.mark.parametrize("fails", [False, True])
+async def test_a_volume_moves_between_two_services_that_stay(shop, fails):
+    moved = services("broken" if fails else "app:2", worker="app:2")
     moved["worker"]["volumes"] = moved["db"].pop("volumes")
-    with pytest.raises(ApiError, match="shop-data would move from db to worker"):
-        shop.draft(moved)
-    await shop.store(shop.draft(detached, allows_detach=True))
-    with pytest.raises(ApiError, match="when that release has succeeded"):
-        planner.plan_release(LABEL, shop.draft(moved), shop.history)
-    await shop.release_pods()
-    await shop.finish()
-    await shop.deploy(moved)
-    assert (await shop.finish()).phase is SUCCEEDED and shop.writers == ["worker"]
+    assert "--allow-detach" in shop.status(await shop.deploy(moved)).message
+    await shop.deploy(moved, allowDetach=True)
+    await shop.world.release_pods()
+    assert shop.world.writers == ["worker"]
+    shop.world.holds_pods = fails
+    while fails and shop.phases[-1] != ReleasePhase.ROLLING_BACK:
+        await shop.world.wait(31)
+    shop.change_leader()
+    await shop.world.release_pods()
+    assert (await shop.finish()).phase == (FAILED if fails else SUCCEEDED)
+    assert shop.world.writers == ["db" if fails else "worker"]
+    assert len(shop.pods("db")) == len(shop.pods("worker")) == 1
 
 
 async def test_an_orphan_of_compose_up_does_not_share_its_volume(shop):
-    draft = shop.draft(renamed())
-    drafts.check_orphans(draft, ["web", "worker", "task", "postgres"])
-    kept = draft._replace(changes=[each for each in draft.changes if each.after])
-    drafts.check_orphans(kept, ["web", "worker", "task", "postgres", "db"])
-    with pytest.raises(ApiError, match=r"db has left the files .* Add --remove-orphans"):
-        drafts.check_orphans(kept, ["web", "worker", "task", "postgres"])
+    message = shop.status(await shop.deploy(renamed(), unwatched=True, keepOrphans=True)).message
+    assert "db has left the files" in message and "Add --remove-orphans" in message

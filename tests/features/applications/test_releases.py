@@ -74,6 +74,7 @@ async def test_a_failing_worker_takes_back_web_tasks_variables_and_hosts(shop, c
     (problem,) = shop.diagnose().lasting()
     assert "release 2 was rolled back: deployment/worker failed" in problem.cause
     assert shop.diagnose().obstacle() is None
+    assert problem.cause in shop.diagnose("deployments.apps", "worker").causes
 
     await shop.deploy(services("app:2", color="blue"))
     assert (await shop.finish()).phase == SUCCEEDED
