@@ -17,23 +17,14 @@ from bench.gateway import INGRESSES, NAMESPACE, SLICES, GatewayRig, running_gate
 from bench.gateway_clients import WAIT_S, wait_for
 from bench.gateway_servers import BACKEND_PORT, BACKENDS, NGINX_PORT, running
 from holdfast.api.errors import Reason, tolerating
-from holdfast.api.features.compose.sites import Site, manifests
+from holdfast.api.features.applications.compiler import CompileFacts, compile_application
+from holdfast.api.features.compose.description import SiteFlags, describe_site
+from holdfast.api.features.compose.manifests import manifest_of
 from holdfast.api.features.gateway.gateway import CLASS_NAME, INGRESS_SERVICE, SETTINGS_NAMESPACE
 
 HOST = "shop.test"
 _CADDY_PORT = 8085
-_SITE = Site(
-    name="shop",
-    namespace=NAMESPACE,
-    image="localhost/shop:1",
-    host=HOST,
-    issuer="cluster-ca",
-    port=BACKEND_PORT,
-    health_path=None,
-    replicas=None,
-    variables=None,
-    ingress_class=CLASS_NAME,
-)
+_SITE = SiteFlags("shop", "localhost/shop:1", HOST, issuer="cluster-ca", port=BACKEND_PORT)
 _RESOURCES = {"Deployment": "deployments.apps", "Service": "services", "Ingress": INGRESSES}
 
 _NGINX = """\
@@ -162,7 +153,9 @@ async def running_proxies(descriptors: int) -> AsyncIterator[list[SiteProxy]]:
 
 async def _deploy(rig: GatewayRig) -> dict[str, bytes]:
     """Create the objects of `holdfast deploy`, and return the data of the site's TLS Secret."""
-    for tree in manifests(_SITE):
+    facts = CompileFacts(NAMESPACE, ingress_class=CLASS_NAME, rolls_back=True)
+    compiled = compile_application(describe_site(_SITE, None)[0], facts)
+    for tree in map(manifest_of, compiled.objects.values()):
         await rig.create(_RESOURCES[tree["kind"]], tree)
     await rig.create(SLICES, gateway_objects.endpoint_slice(_SITE.name))  # No node runs the pod.
     async with asyncio.timeout(WAIT_S):

@@ -18,7 +18,7 @@ LARGE = {
     "holdfast.control.planning.why",
     "holdfast.control.store.etcd.engine",
     "holdfast.api.objects.pods.validation",
-    "holdfast.api.features.compose.conversion",
+    "holdfast.api.features.compose.description",
 }
 CLIENT = {"google.protobuf", "grpc"}
 PROGRAMS = {
@@ -51,4 +51,4 @@ def test_the_dashboard_does_not_load_the_generator_before_a_form_needs_it() -> N
         " assert 'deploy' in extensions().actions; print(*sys.modules)"
     )
     loaded = subprocess.check_output([sys.executable, "-c", script], text=True).split()
-    assert "holdfast.api.features.compose.conversion" not in loaded
+    assert "holdfast.api.features.compose.description" not in loaded

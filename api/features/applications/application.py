@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import phrases
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.api.features.compose import names
+from holdfast.api.features.applications import names
 from holdfast.api.features.releases import objects, records
 from holdfast.api.features.releases.merge import Tree
 from holdfast.api.features.releases.publishing import ReleaseClient, load_objects

@@ -1,5 +1,5 @@
-"""The model of an application, and the generator of its objects. All of it is pure.
+"""Read Compose files and a site's flags, and describe them as an application. All of it is pure.
 
-`loader` reads a Compose project, and `conversion` turns a project into Kubernetes objects. It is
-the one generator behind `deploy`, `compose up` and the dashboard's form.
+`loader` reads a project into a tree. `description` turns that tree, or the flags of a site, into a
+`Description`, and no tree leaves this package but the `manifests` of `compose convert`.
 """

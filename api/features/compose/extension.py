@@ -10,8 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from holdfast.api.features.applications.descriptions import ISSUER as ISSUER
-from holdfast.api.features.applications.descriptions import NO_ISSUER as NO_ISSUER
+from holdfast.api.features.applications.descriptions import ISSUER
 from holdfast.api.features.applications.validation import HOSTS_MAX
 from holdfast.api.features.compose.errors import invalid
 from holdfast.api.features.compose.schema import EXTENSION

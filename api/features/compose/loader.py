@@ -14,6 +14,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol
 
+from holdfast.api.features.applications.templates import is_private
 from holdfast.api.features.applications.validation import SERVICES_MAX
 from holdfast.api.features.compose import documents, projects, schema, variables
 from holdfast.api.features.compose.documents import ComposeDocument
@@ -243,7 +244,7 @@ class _Loader:
         if name or is_listed:
             entry = value.text if is_listed else f"{name}={value.text}"
             self.remarks.incomplete_entries[entry] = value.variable
-        elif variables.is_private(value.variable):
+        elif is_private(value.variable):
             self.remarks.incomplete_commands[service] = value.variable
 
     def _with_includes(self, tree: dict[str, Any], path: str, scope: _Scope) -> dict[str, Any]:

@@ -17,8 +17,7 @@ import orjson
 
 from holdfast.api import codec
 from holdfast.api.features.applications import templates
-from holdfast.api.features.applications.templates import Interpolator
-from holdfast.api.features.applications.templates import is_private as is_private
+from holdfast.api.features.applications.templates import Interpolator, is_private
 from holdfast.api.features.compose.errors import invalid, located
 
 _MASK = re.compile("\0[0-9]+\0")

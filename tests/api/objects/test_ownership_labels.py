@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from holdfast.api.features.compose.names import PROJECT_LABEL, SERVICE_LABEL
+from holdfast.api.features.applications.names import PROJECT_LABEL, SERVICE_LABEL
 from holdfast.api.features.federation.placements import PLACED_FROM, REVISION
 from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
 from holdfast.api.objects import ownership_labels

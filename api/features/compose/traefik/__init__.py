@@ -2,7 +2,7 @@
 
 `proxy` reads the labels and Traefik's own settings, also from its `files`. `rules` translates a
 router's rule, `routes` combines it with the router's middlewares and their `hardening`, and
-`ingresses` creates the objects. What cannot be read or translated raises ValueError, and the
+`labels` describes the result. What cannot be read or translated raises ValueError, and the
 service then gets no route at all, because the missing part may be what protects it.
 
 Pure module: no I/O, clock or randomness.
