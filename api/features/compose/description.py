@@ -40,7 +40,7 @@ _CONDITIONS = {
     "service_healthy": DependencyCondition.HEALTHY,
     "service_completed_successfully": DependencyCondition.COMPLETED,
 }
-_SECRET_LABEL = re.compile(
+SECRET_LABEL = re.compile(
     r"(auth\.(basic\.)?users|auth\.basic|password|secret|token|(api|[._-])key|authorization)$",
     re.IGNORECASE,
 )
@@ -227,7 +227,7 @@ def _describe_labels(
         used = value.values if isinstance(value, InterpolatedText) else {}
         if qualified(name):
             problem = "it is not a valid annotation name"
-        elif _SECRET_LABEL.search(name) or any(map(templates.is_private, used)):
+        elif SECRET_LABEL.search(name) or any(map(templates.is_private, used)):
             problem = "it seems to be a secret, and everyone who may see the pods would read it"
         else:
             annotations[name] = value
