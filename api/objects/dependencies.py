@@ -64,7 +64,7 @@ ObjectGetter = Callable[[str, str], Any]
 CONTROLLER = "dependency-controller"
 
 
-class DependencyCondition(StrEnum):
+class AwaitedState(StrEnum):
     """The state that a dependency must reach."""
 
     READY = "ready"
@@ -72,8 +72,8 @@ class DependencyCondition(StrEnum):
     STARTED = "started"
 
 
-_READY, _COMPLETE, _STARTED = DependencyCondition
-TARGETS: Mapping[str, tuple[DependencyCondition, ...]] = {
+_READY, _COMPLETE, _STARTED = AwaitedState
+TARGETS: Mapping[str, tuple[AwaitedState, ...]] = {
     SERVICES: (_READY,),
     JOBS: (_COMPLETE, _STARTED),
     DEPLOYMENTS: (_READY, _STARTED),
@@ -99,7 +99,7 @@ class Dependency(NamedTuple):
 
     resource: str
     name: str
-    condition: DependencyCondition
+    condition: AwaitedState
 
     @property
     def node(self) -> DependencyNode:
@@ -176,7 +176,7 @@ def _parse_item(item: str) -> Dependency:
     allowed = TARGETS[resource]
     if colon and condition not in allowed:
         raise ValueError(f"the condition of {target} must be {' or '.join(allowed)}")
-    return Dependency(resource, name, DependencyCondition(condition) if colon else allowed[0])
+    return Dependency(resource, name, AwaitedState(condition) if colon else allowed[0])
 
 
 @sized_cache(4096)

@@ -21,7 +21,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.messages import copy_of
 from holdfast.api.objects.storage import claims, directories, forgotten
-from holdfast.api.objects.storage.forgotten import VolumeOrigin
+from holdfast.api.objects.storage.forgotten import RememberedVolume
 from holdfast.api.side_work import log_failure
 from holdfast.node.volumemanager import deletion_records, ledger
 from holdfast.node.volumemanager.ledger import LedgerEntry, LedgerState, VolumeDirectories
@@ -119,7 +119,7 @@ class VolumeAuditor:
 
     def _apply_removals(self) -> None:
         for name, state in self._removed.items():
-            entry = self._entries.get(name) or LedgerEntry(VolumeOrigin(name))
+            entry = self._entries.get(name) or LedgerEntry(RememberedVolume(name))
             self._entries[name] = entry._replace(state=state)
         self._removed.clear()
 
@@ -129,7 +129,7 @@ class VolumeAuditor:
         unknown = sorted(disk.present.difference(known, disk.linked, disk.arriving))
         self._unknown_since = {name: self._unknown_since.get(name, now) for name in unknown}
         for name, since in self._unknown_since.items():
-            entry = self._entries.get(name) or LedgerEntry(VolumeOrigin(name))
+            entry = self._entries.get(name) or LedgerEntry(RememberedVolume(name))
             has_lasted = now >= since + SETTLE_S or f'"{name}"' in self._published
             if has_lasted and entry.state is not LedgerState.RETAINED:
                 origins.append(entry.origin)

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import atomic_files
 from holdfast.api.objects.storage import directories, forgotten, matching
-from holdfast.api.objects.storage.forgotten import VolumeOrigin
+from holdfast.api.objects.storage.forgotten import RememberedVolume
 from holdfast.node.volumemanager import pvc
 
 if TYPE_CHECKING:
@@ -39,7 +39,7 @@ class LedgerState(StrEnum):
 class LedgerEntry(NamedTuple):
     """The record of one volume."""
 
-    origin: VolumeOrigin
+    origin: RememberedVolume
     state: LedgerState = LedgerState.UNTRACKED
 
 
@@ -75,7 +75,7 @@ def read(data: Path) -> Ledger:
     """Return the entries. A missing or damaged file has none. Blocks."""
     try:
         rows = json.loads((pvc.volumes_dir(data) / FILE).read_bytes())
-        parsed = [(VolumeOrigin.parse(origin), LedgerState(state)) for origin, state in rows]
+        parsed = [(RememberedVolume.parse(origin), LedgerState(state)) for origin, state in rows]
     except (OSError, ValueError, TypeError):
         return {}
     return {origin.directory: LedgerEntry(origin, state) for origin, state in parsed if origin}
@@ -115,10 +115,10 @@ def updated(
     return result
 
 
-def _origin_of(volume: core.PersistentVolume, used_at: int) -> VolumeOrigin:
+def _origin_of(volume: core.PersistentVolume, used_at: int) -> RememberedVolume:
     spec = volume.spec
     size = spec.capacity.get(matching.STORAGE)
-    return VolumeOrigin(
+    return RememberedVolume(
         forgotten.directory_of(volume),
         spec.claimRef.namespace,
         spec.claimRef.name,

@@ -17,8 +17,8 @@ from holdfast.api.objects.dependencies import (
     JOBS,
     PODS,
     SERVICES,
+    AwaitedState,
     Dependency,
-    DependencyCondition,
     DependencyNode,
 )
 
@@ -81,9 +81,9 @@ def evaluate(
         return DependencyState(True, "is complete")
     if message := dependencies.waiting_message(target):
         return DependencyState(False, f"is {message}")
-    if dependency.condition is DependencyCondition.COMPLETE:
+    if dependency.condition is AwaitedState.COMPLETE:
         return DependencyState(False, "has not completed")
-    if dependency.condition is DependencyCondition.STARTED:
+    if dependency.condition is AwaitedState.STARTED:
         has_started = _has_started(dependency.resource, target, lookup)
         return DependencyState(has_started, "has started" if has_started else "has not started")
     if dependency.resource == PODS:

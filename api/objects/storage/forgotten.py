@@ -32,7 +32,7 @@ _WORD = re.compile(r"[A-Za-z0-9.+-]{0,253}")
 _TIME_MAX = 1 << 35
 
 
-class VolumeOrigin(NamedTuple):
+class RememberedVolume(NamedTuple):
     """What a node remembers of a volume. All but the directory may be unknown, and then empty."""
 
     directory: str
@@ -44,7 +44,7 @@ class VolumeOrigin(NamedTuple):
     """About when a pod last used it, in Unix seconds."""
 
     @classmethod
-    def parse(cls, value: object) -> VolumeOrigin | None:
+    def parse(cls, value: object) -> RememberedVolume | None:
         """Convert from JSON, which is untrusted. Return None if it is invalid."""
         match value:
             case [str(directory), str(namespace), str(claim), str(size), str(name), int(time), *_]:
@@ -55,7 +55,7 @@ class VolumeOrigin(NamedTuple):
         return None
 
 
-def encode(origins: Sequence[VolumeOrigin]) -> str:
+def encode(origins: Sequence[RememberedVolume]) -> str:
     """Return the annotation's value, or "" if there is nothing to list."""
     shown = list(origins[:LISTED_MAX])
     while len(text := json.dumps(shown, separators=(",", ":"))) > BYTES_MAX:
@@ -63,7 +63,7 @@ def encode(origins: Sequence[VolumeOrigin]) -> str:
     return text if shown else ""
 
 
-def on_node(node: core.Node, volumes: Iterable[core.PersistentVolume]) -> list[VolumeOrigin]:
+def on_node(node: core.Node, volumes: Iterable[core.PersistentVolume]) -> list[RememberedVolume]:
     """Return what a node lists, without the volumes that have got an object since."""
     text = node.metadata.annotations.get(ANNOTATION, "")
     try:
@@ -73,7 +73,7 @@ def on_node(node: core.Node, volumes: Iterable[core.PersistentVolume]) -> list[V
     if not isinstance(values, list):
         return []
     known = {directory_of(volume) for volume in volumes if node_of(volume) == node.metadata.name}
-    origins = filter(None, map(VolumeOrigin.parse, values[:LISTED_MAX]))
+    origins = filter(None, map(RememberedVolume.parse, values[:LISTED_MAX]))
     return [origin for origin in origins if origin.directory not in known]
 
 

@@ -15,8 +15,8 @@ from holdfast.api.objects import dependencies
 from holdfast.api.objects.dependencies import (
     SERVICES,
     TARGETS,
+    AwaitedState,
     Dependency,
-    DependencyCondition,
     DependencyNode,
 )
 
@@ -57,7 +57,7 @@ def build(roots: Iterable[DependencyNode], lookup: DependencyLookup) -> Graph:
 def _own_state(node: DependencyNode, lookup: DependencyLookup) -> DependencyState:
     if node.resource == dependencies.CRON_JOBS:
         return DependencyState(True, "starts Jobs that wait")
-    condition = TARGETS.get(node.resource, (DependencyCondition.READY,))[0]
+    condition = TARGETS.get(node.resource, (AwaitedState.READY,))[0]
     return dependency_states.evaluate(Dependency(*node, condition), lookup)
 
 

@@ -14,7 +14,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.kinds.columns.storage import node_of
 from holdfast.api.objects.storage import claims, deleted, directories, forgotten, matching
-from holdfast.api.objects.storage.forgotten import VolumeOrigin
+from holdfast.api.objects.storage.forgotten import RememberedVolume
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -29,7 +29,7 @@ class UnclaimedVolume(NamedTuple):
 
     name: str
     node: str
-    origin: VolumeOrigin
+    origin: RememberedVolume
     released: core.PersistentVolume | None = None
     """Its object, or None if it is forgotten."""
 
@@ -52,7 +52,9 @@ async def list_all(client: Client, volumes: list[core.PersistentVolume]) -> list
     found = []
     for volume in filter(is_unclaimed, volumes):
         reference = volume.spec.claimRef
-        origin = VolumeOrigin(forgotten.directory_of(volume), reference.namespace, reference.name)
+        origin = RememberedVolume(
+            forgotten.directory_of(volume), reference.namespace, reference.name
+        )
         found.append(UnclaimedVolume(volume.metadata.name, node_of(volume), origin, volume))
     with tolerating(Reason.FORBIDDEN):
         found += [

@@ -27,8 +27,8 @@ from holdfast.api.objects.dependencies import (
     PODS,
     SERVICES,
     STATUS,
+    AwaitedState,
     Dependency,
-    DependencyCondition,
     DependencyStatus,
 )
 from holdfast.control.controllers.reconcile import (
@@ -118,9 +118,7 @@ class DependencyController:
             target = ReconcileKey(key.namespace, item.name, resource=item.resource)
             self._followed.setdefault(key, set()).add(target)
             self._dependants.setdefault(target, {})[key] = None
-            if PODS in (item.resource, key.resource) or (
-                item.condition is DependencyCondition.STARTED
-            ):
+            if PODS in (item.resource, key.resource) or (item.condition is AwaitedState.STARTED):
                 self._needs_pods.add(key)
 
     def reconcile(self, view: ClusterView, key: ReconcileKey, now: float) -> Decision:
@@ -139,7 +137,7 @@ class DependencyController:
         items = dependencies.of(workload)
         is_waiting = dependencies.is_waiting(workload)
         jobs = [
-            item._replace(condition=DependencyCondition.COMPLETE)  # which follows no pods
+            item._replace(condition=AwaitedState.COMPLETE)  # which follows no pods
             for item in items
             if item.resource == JOBS
         ]

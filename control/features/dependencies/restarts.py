@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.features.dependencies import dependency_states
 from holdfast.api.objects import dependencies, readiness
-from holdfast.api.objects.dependencies import JOBS, PODS, SERVICES, Dependency, DependencyCondition
+from holdfast.api.objects.dependencies import JOBS, PODS, SERVICES, AwaitedState, Dependency
 from holdfast.api.objects.references import selector_of, selects
 from holdfast.control.features.dependencies.lookup import CachedNamespace
 
@@ -37,7 +37,7 @@ def awaited(
     if workload is None:
         return
     for item in dependencies.of(workload):
-        if item.resource == JOBS or item.condition is DependencyCondition.COMPLETE:
+        if item.resource == JOBS or item.condition is AwaitedState.COMPLETE:
             continue
         expected = [
             other
@@ -62,6 +62,6 @@ def _pods_of(cache: Cache, namespace: str, item: Dependency) -> Iterable[core.Po
 
 
 def _meets(item: Dependency, pod: core.Pod) -> bool:
-    if item.condition is DependencyCondition.STARTED:
+    if item.condition is AwaitedState.STARTED:
         return any(status.state.HasField("running") for status in pod.status.containerStatuses)
     return readiness.pod_ready(pod)

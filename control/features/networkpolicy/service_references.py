@@ -72,7 +72,7 @@ def find(context: DiagnosisContext, pod: core.Pod, owner: ApiObject) -> list[Ser
         return references
     for item in dependencies.of(workload):
         service = context.get("services", namespace, item.name)
-        is_server = item.condition is not dependencies.DependencyCondition.COMPLETE
+        is_server = item.condition is not dependencies.AwaitedState.COMPLETE
         if service and is_server and all(service.key != known.service.key for known in references):
             references.append(ServiceReference(service, 0))
     return references

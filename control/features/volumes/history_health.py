@@ -21,7 +21,7 @@ from holdfast.control.planning.diagnosis.result import Diagnosis
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
-    from holdfast.api.objects.storage.forgotten import VolumeOrigin
+    from holdfast.api.objects.storage.forgotten import RememberedVolume
     from holdfast.control.cache import CacheEntry
 
 
@@ -40,7 +40,7 @@ def diagnose_forgotten(context: DiagnosisContext) -> dict[str, Diagnosis]:
     return parts
 
 
-def _may_be_moving(context: DiagnosisContext, origin: VolumeOrigin) -> bool:
+def _may_be_moving(context: DiagnosisContext, origin: RememberedVolume) -> bool:
     """Return whether it may be the old copy of a volume, which a move has yet to remove."""
     is_elsewhere = context.cluster.get(claims.VOLUMES, "", origin.directory) is not None
     return is_elsewhere and any(
@@ -48,7 +48,7 @@ def _may_be_moving(context: DiagnosisContext, origin: VolumeOrigin) -> bool:
     )
 
 
-def _diagnose(node: str, origin: VolumeOrigin) -> Diagnosis:
+def _diagnose(node: str, origin: RememberedVolume) -> Diagnosis:
     diagnosis, volume = Diagnosis(), (origin.directory, "--node", node)
     cause = f"node {node} has the data of a volume that the cluster does not know"
     adopt = ["holdfast", "volume", "adopt", *volume]

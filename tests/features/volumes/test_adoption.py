@@ -6,7 +6,7 @@ import pytest
 
 from holdfast.api import identity
 from holdfast.api.objects.storage import claims, directories, forgotten
-from holdfast.api.objects.storage.forgotten import VolumeOrigin
+from holdfast.api.objects.storage.forgotten import RememberedVolume
 from holdfast.control.controllers.persistentvolume import ClaimBinder, VolumeLifecycleController
 from holdfast.control.features.volumes.adoption import RECHECK_S, VolumeAdopter
 from holdfast.control.features.volumes.history_health import diagnose_forgotten
@@ -69,7 +69,7 @@ async def list_on_node(world: World, text: str) -> None:
 
 async def test_a_forgotten_volume_is_a_problem_until_it_has_an_object() -> None:
     world = await provisioned_world()
-    await list_on_node(world, forgotten.encode([VolumeOrigin(FOUND, "default", "data")]))
+    await list_on_node(world, forgotten.encode([RememberedVolume(FOUND, "default", "data")]))
     (diagnosis,) = diagnose_forgotten(DiagnosisContext(world.cache, world.now)).values()
     (problem,) = diagnosis.lasting()
     assert [(step.commands, step.erases) for step in problem.steps] == [

@@ -56,7 +56,7 @@ class AuditedNode:
             volume.spec.persistentVolumeReclaimPolicy = "Retain"
         self.auditor.observe_volumes([Event(EventType.DELETED, 1, volume)])
 
-    async def forgotten(self) -> list[forgotten.VolumeOrigin]:
+    async def forgotten(self) -> list[forgotten.RememberedVolume]:
         return forgotten.on_node(await self.admin.get("nodes", "n1"), ())
 
 
