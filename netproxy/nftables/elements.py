@@ -216,13 +216,13 @@ def _add_endpoints(
 ) -> None:
     if frontend.protocol is None:
         chain = layout.all_ports_chain(len(targets))
-        verdict_map, endpoint_map, prefix = ALL_PORTS, ALL_PORTS_ENDPOINTS, frontend.address
+        chain_map, endpoint_map, prefix = ALL_PORTS, ALL_PORTS_ENDPOINTS, frontend.address
     else:
         chain = layout.pick_chain(dispatcher, frontend.protocol, len(targets))
-        verdict_map, endpoint_map = dispatcher.name, f"{dispatcher.name}-{frontend.protocol}"
+        chain_map, endpoint_map = dispatcher.name, f"{dispatcher.name}-{frontend.protocol}"
         prefix = f"{frontend.address} . {frontend.port}" if frontend.address else str(frontend.port)
     entries.chains.add(chain)
-    entries.elements[verdict_map, frontend.key] = f"jump {chain.name}"
+    entries.elements[chain_map, frontend.key] = f"jump {chain.name}"
     for slot, (address, number) in enumerate(targets):
         value = f"{address} . {number}" if frontend.protocol else address
         entries.elements[endpoint_map, f"{prefix} . {slot}"] = value
