@@ -6,6 +6,7 @@ needs no branch for earlier ones. `store.formats` has the row that holds the clu
 - `old_stores` decides whether a store below `release.OLDEST_FORMAT` may be opened.
 - `objects` raises the format, and runs the migrations of objects on the leader.
 - `schema` migrates each member's SQLite tables.
+- `applications` turns the sites and Compose projects into the Applications of format 13.
 - `pod_templates` removes the defaults that format 1 stored in workloads.
 
 Two old records need no migration, because the code for the present ones reads them too: Secrets

@@ -18,6 +18,7 @@ from holdfast.api.bulk.batching import CRD_RESOURCE, BulkKey
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backups, restores
 from holdfast.api.features.backups.restore import (
+    applications,
     exclusions,
     met_dependencies,
     revisions,
@@ -71,6 +72,7 @@ ORDER = (
     *POD_SPEC_PATHS,
     # An operator must find the Secrets and claims of a custom resource, or it would make new ones.
     _CUSTOM,
+    *applications.RESOURCES,
     # These could reject or miscount the objects above, whose pods are not running yet.
     "resourcequotas",
     "apiservices.apiregistration.k8s.io",
@@ -89,6 +91,7 @@ _NEVER_REPLACED = (
     JOBS,
     backups.REPOSITORIES,
     backups.SCHEDULES,
+    *applications.RESOURCES,
 )
 
 
@@ -192,6 +195,7 @@ def prepare(
     running = revisions.running_revisions(objects)
     copies = exclusions.named_copies(objects).union(*(item.copies for item in running.values()))
     repositories = exclusions.known_repositories(objects, repository_urls)
+    copied_history = applications.history_of_copy(objects) if renamed else ()
     items, skipped, held_back = [], Counter[tuple[str, str]](), {}
     for key in _select(contents, scope):
         reason = "" if key in copies or scope.claim else exclusions.reason_to_skip(key, objects)
@@ -206,6 +210,8 @@ def prepare(
         tree, note = rewriting.rewrite(key, wanted, contents.origin_of(key), scope)
         note = "; ".join(filter(None, (rollback_note, note)))
         met_dependencies.record(key, tree, objects)
+        if (status := applications.saved_status(key.resource, wanted)) is not None:
+            tree["status"] = status
         data_bytes = None
         if key.resource == claims.VOLUMES:
             note = storage.complete_volume(key, tree)
@@ -216,11 +222,14 @@ def prepare(
         item = RestoreItem(scope.target_of(key), tree, objects[key], note, data_bytes)
         item = replace(item, origin=contents.origins.get(key, ""))
         try:
-            items.append(_as_copy(item, key, None if scope.claim else renamed.get(key.namespace)))
+            namespace = None if scope.claim else renamed.get(key.namespace)
+            items.append(item if key in copied_history else _as_copy(item, key, namespace))
         except HeldBackError as error:
             held_back[key] = str(error)
     for name in renamed:
         items = _with_egress_policy(items, scope.namespaces[name], scope, contents.name)
+    if not (scope.claim or scope.only):
+        items += _migration_requests(items, contents.name)
     items.sort(key=_position)
     _check_only(contents, scope, items)
     withheld = () if scope.claim or scope.only else contents.withheld
@@ -288,7 +297,7 @@ def decide(
         if item.key.resource == NAMESPACES and current is not None:
             _check_template_namespace(item, current)
         items.append(chosen)
-    decided = replace(plan, items=items)
+    decided = replace(plan, items=_with_histories(items))
     denied = decided.with_action(RestoreAction.FORBIDDEN)
     essential = [item for item in denied if item.key.resource in BEFORE_PODS]
     if essential or (denied and not decided.with_action(*WRITES, RestoreAction.RESTORED)):
@@ -350,6 +359,10 @@ def _as_copy(item: RestoreItem, source: BulkKey, namespace: NamespaceCopy | None
     """Separate an item from its original, if it has another key. Raises HeldBackError."""
     if item.key == source:
         return item
+    if source.resource == applications.APPLICATIONS:  # Its releases decide what its spec is.
+        return item
+    if source.resource == applications.RELEASES:
+        raise HeldBackError("an undo to it would write the objects of the original")
     changes = namespace.adapt(source.resource, item.tree) if namespace else disown(item.tree)
     if source.resource == images.RESOURCE:
         item.tree["metadata"]["annotations"][images.SOURCE_NAMESPACE] = source.namespace
@@ -369,6 +382,53 @@ def _with_egress_policy(
     policy = egress.closing_policy(scope.copied_pods)
     tree, _ = rewriting.rewrite(key, policy, backup, RestoreScope())
     return [*items, RestoreItem(key, tree, policy, changes=(egress.CLOSED,))]
+
+
+def _migration_requests(items: Sequence[RestoreItem], backup: str) -> list[RestoreItem]:
+    requests, saved = [], applications.migration_request()
+    for namespace in applications.unmigrated_namespaces((item.key, item.tree) for item in items):
+        key = BulkKey("secrets", namespace, saved["metadata"]["name"])
+        tree, _ = rewriting.rewrite(key, saved, backup, RestoreScope())
+        requests.append(RestoreItem(key, tree, saved, applications.REQUEST_NOTE))
+    return requests
+
+
+def _with_histories(items: Sequence[RestoreItem]) -> list[RestoreItem]:
+    """Return decided items in which each Application has one history, its own or the backup's.
+
+    If the restore overwrites the objects of one that exists, its history goes on with the release
+    that has made them. A namespace into which nothing is restored needs no migration.
+    """
+    restoring = (*WRITES, RestoreAction.RESTORED)
+    existing = {
+        item.key: item.existing
+        for item in items
+        if item.key.resource == applications.APPLICATIONS and item.action not in restoring
+    }
+    history = {item.key: item for item in items if applications.is_history(item.key, item.tree)}
+    unwanted = {
+        key
+        for key, item in history.items()
+        if item.action in WRITES and applications.application_key(key, item.tree) in existing
+    }
+    replaced = [item for item in items if item.action is RestoreAction.REPLACE]
+    added = []
+    current = applications.current_releases({key: item.tree for key, item in history.items()})
+    for key, releases in current.items():
+        own = (item.tree for item in replaced if item.key.namespace == key.namespace)
+        if not (live := existing.get(key)) or not any(applications.is_of(live, t) for t in own):
+            continue
+        last = value_at(live, "status", "lastRelease") or 0
+        for number, item in enumerate(map(history.__getitem__, releases), last + 1):
+            tree = applications.renumbered(item.tree, key.name, number)
+            new_key = item.key._replace(name=tree["metadata"]["name"])
+            added.append(RestoreItem(new_key, tree, {"metadata": {}}, origin=item.origin))
+            unwanted -= applications.record_keys(item.key, tree)
+    requests = {item.key for item in items if applications.is_migration_request(item.key)}
+    active = {i.key.namespace for i in items if i.action in restoring and i.key not in requests}
+    unwanted.update(key for key in requests if key.namespace not in active)
+    kept = [item for item in items if item.key not in unwanted]
+    return sorted([*kept, *added], key=_position) if added else kept
 
 
 def _without_held_pods(
@@ -460,7 +520,9 @@ def _select(contents: BackupContents, scope: RestoreScope) -> list[BulkKey]:
 
 def _position(item: RestoreItem) -> tuple[int, BulkKey]:
     resource = item.key.resource
-    if resource not in ORDER:
+    if applications.is_migration_request(item.key):  # The migration must find all the objects.
+        resource = applications.RELEASES
+    elif resource not in ORDER:
         resource = _CUSTOM if kinds.is_custom(resource) else _OTHER
     return ORDER.index(resource), item.key
 
@@ -501,7 +563,7 @@ def _is_same(item: RestoreItem, current: JsonObject) -> bool:
 
 def _content(key: BulkKey, tree: JsonObject) -> JsonObject:
     content = copy.deepcopy(tree)
-    rewriting.discard(content, "apiVersion", "kind")
+    rewriting.discard(content, "apiVersion", "kind", "status")
     rewriting.discard(
         content["metadata"]["annotations"],
         RESTORED_FROM,

@@ -17,7 +17,7 @@ from holdfast.api import phrases
 from holdfast.api.bulk.batching import CRD_RESOURCE, BulkKey
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backups, restores
-from holdfast.api.features.backups.restore import choice, exclusions, plan
+from holdfast.api.features.backups.restore import applications, choice, exclusions, plan
 from holdfast.api.features.backups.restore.objects import (
     NAMESPACES,
     BackupContents,
@@ -173,6 +173,8 @@ def is_passive(item: RestoreItem) -> bool:
     if item.key.resource == "services":  # These would attract traffic from outside.
         spec = item.tree.get("spec", {})
         return spec.get("type") != "LoadBalancer" and not spec.get("externalIPs")
+    if applications.is_history(item.key, item.tree) or applications.is_migration_request(item.key):
+        return False  # The leader would delete a record whose release is missing.
     return item.key.resource in _PASSIVE
 
 

@@ -1,0 +1,13 @@
+"""The marks of a release that Holdfast 0.4.0 has stored, which is a Secret.
+
+Only what moves a cluster or a backup to Applications needs them.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+TYPE = "holdfast.dev/release"
+UNFINISHED = "holdfast.dev/release-unfinished"
+"""The label of a release that the leader of 0.4.0 is carrying out."""
+REQUEST_TYPE = "holdfast.dev/migration-request"
+REQUEST = "holdfast-migrate-applications"
+"""The Secret with which a restore asks the leader to give a namespace's objects Applications."""

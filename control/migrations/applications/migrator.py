@@ -1,0 +1,126 @@
+"""Commits the migration of applications. The leader runs this, and computes in a thread.
+
+The format's migration takes each namespace once. One in which something is left, because a write
+was rejected or an application is damaged, gets a row that says why, and is tried again until that
+is over. So no application holds back the others. A restore asks for its namespace with a Secret.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING
+
+import structlog
+
+from holdfast.api import phrases
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.objects import old_releases, template_namespaces
+from holdfast.control.migrations.applications import conversion, leftovers
+from holdfast.control.migrations.applications.admission import MIGRATION
+from holdfast.control.migrations.applications.conversion import OldApplication
+from holdfast.control.migrations.applications.stored_plans import DAMAGE
+from holdfast.control.registry.intents import Intent
+from holdfast.control.store.commands import ANY, Commit, StoreWrite
+
+if TYPE_CHECKING:
+    from holdfast.control.cache import Cache
+    from holdfast.control.registry import Registry
+    from holdfast.control.store.engine import Engine
+
+ATTEMPTS_MAX = 3
+"""How often the clean-up is decided again at once, while others write the same objects."""
+_REASON_BYTES_MAX = 2000
+_DONE = (Reason.ALREADY_EXISTS, Reason.NOT_FOUND)
+
+log = structlog.get_logger()
+
+
+class ApplicationMigrator:
+    """Migrates the applications of one cluster. `clock` returns Unix seconds."""
+
+    def __init__(
+        self, engine: Engine, registry: Registry, cache: Cache, clock: Callable[[], float]
+    ) -> None:
+        self._engine = engine
+        self._registry = registry
+        self._cache = cache
+        self._clock = clock
+
+    async def migrate_all(self, term: int) -> None:
+        """Migrate all namespaces. This is an `ObjectMigration`."""
+        for entry in self._cache.list("namespaces"):
+            await self.migrate(entry.key.name, term)
+
+    async def migrate(self, namespace: str, term: int) -> None:
+        """Migrate one namespace, and record what is left. Raises StoreError."""
+        entry, obstacles = self._cache.get("namespaces", "", namespace), []
+        request = self._cache.get("secrets", namespace, old_releases.REQUEST)
+        if (
+            entry
+            and not entry.is_deleting
+            and template_namespaces.TEMPLATES_FOR not in entry.labels
+        ):
+            obstacles += [
+                f"the {old.title} has no Application yet: {cause}"
+                for old in await self._find(namespace)
+                if not old.is_migrated and (cause := await self._convert(old, term))
+            ]
+            obstacles += await self._clean_up(namespace, term)
+        key = leftovers.key_of(namespace)
+        text = phrases.truncate("; ".join(obstacles), _REASON_BYTES_MAX).encode()
+        row = self._cache.get(*key)
+        if text != (row.data if row else b""):
+            await self._engine.commit(Commit(b"", [StoreWrite(key, text or None, ANY)], term=term))
+            if text:
+                log.warning("applications not migrated", namespace=namespace, why=text.decode())
+        if request is not None and request.message.type == old_releases.REQUEST_TYPE:
+            await self._commit([Intent.deletion_of(request)], term)
+
+    async def _find(self, namespace: str) -> list[OldApplication]:
+        return await asyncio.to_thread(conversion.find, self._cache.for_thread(), namespace)
+
+    async def _convert(self, old: OldApplication, term: int) -> str:
+        """Give an application its Application, and return why that has failed, or ""."""
+        try:
+            writes = await asyncio.to_thread(conversion.convert, old, self._clock())
+        except ApiError as error:
+            return error.message
+        except DAMAGE as error:  # Its text may quote a value.
+            return f"its objects cannot be read ({type(error).__name__})"
+        if cause := await self._commit(writes.records, term):
+            return cause
+        results = await self._registry.commit(writes.together, MIGRATION, term=term, atomic=True)
+        if isinstance(results[0], ApiError):
+            return results[0].message
+        log.info("application migrated", namespace=old.namespace, name=old.object_name)
+        return ""
+
+    async def _clean_up(self, namespace: str, term: int) -> list[str]:
+        """Remove what the migrated applications no longer need, and return what stays."""
+        obstacles: list[str] = []
+        for _ in range(ATTEMPTS_MAX):
+            obstacles.clear()
+            for old in [each for each in await self._find(namespace) if each.is_migrated]:
+                try:
+                    view = self._cache.for_thread()
+                    intents = await asyncio.to_thread(conversion.clean_up, view, old)
+                    cause = await self._commit(intents, term)
+                except ApiError as error:
+                    cause = error.message
+                if not cause and any(self._cache.get(*entry.key) for entry in old.secrets):
+                    cause = "an old release waits for its command to end"
+                if cause:
+                    obstacles.append(f"the {old.title} is not quite migrated: {cause}")
+            if not obstacles:
+                break
+        return obstacles
+
+    async def _commit(self, intents: Sequence[Intent], term: int) -> str:
+        """Commit each write on its own, as some are large. Return the first error, or ""."""
+        errors = []
+        for intent in intents:
+            (result,) = await self._registry.commit([intent], MIGRATION, term=term)
+            if isinstance(result, ApiError) and result.reason not in _DONE:
+                errors.append(result.message)
+        return next(iter(errors), "")
