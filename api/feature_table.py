@@ -37,7 +37,6 @@ FEATURES = (
     "log_search",
     "enrollment",
     "rotation",
-    "releases",
     "compose",
     "applications",
     "alerts",
@@ -51,7 +50,7 @@ FEATURES = (
 )
 """The features, in the order in which they register."""
 DEPENDENCIES = {
-    "applications": ("backups", "compose", "gateway", "images", "releases"),
+    "applications": ("backups", "compose", "gateway", "images", "rollouts"),
     "backups": (
         "alerts",
         "federation",
@@ -63,7 +62,7 @@ DEPENDENCIES = {
         "volumes",
     ),
     "builtin_objects": ("backups", "federation", "volumes"),
-    "compose": ("backups", "gateway", "images", "releases"),
+    "compose": ("backups", "gateway", "images"),
     "configuration": ("rollouts",),
     "enrollment": ("storagepool", "volumes"),
     "federation": ("gateway", "objectives"),
@@ -72,10 +71,6 @@ DEPENDENCIES = {
     "network": ("federation",),
     "networkpolicy": ("network",),
     "nodepools": ("enrollment", "machines", "network", "storagepool", "volumes"),
-    "releases": (
-        "backups",
-        "rollouts",
-    ),
     "rewinds": ("machines",),
     "rollouts": ("objectives",),
     "rotation": ("gateway",),

@@ -12,7 +12,6 @@ if TYPE_CHECKING:
 
 RELEASES = "applicationreleases.holdfast.dev"
 RECORD_TYPE = "holdfast.dev/release"
-UNFINISHED = "holdfast.dev/release-unfinished"
 APPLICATION = "holdfast.dev/release-of"
 """A label of a release, and of the Secrets with its values and record: the Application's name."""
 RELEASE = "holdfast.dev/release"

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api.features.applications import (
     changes,
     compilation,
+    descriptions,
     handovers,
     names,
     objects,
@@ -30,7 +31,7 @@ from holdfast.api.features.applications.records import (
 from holdfast.api.objects.release_marks import RELEASE
 
 if TYPE_CHECKING:
-    from holdfast.api.applications.v1.applications_pb2 import ApplicationRelease
+    from holdfast.api.applications.v1.applications_pb2 import ApplicationRelease, ApplicationService
     from holdfast.api.features.applications.merge import Tree
     from holdfast.api.features.applications.names import ObjectName
     from holdfast.api.features.applications.observation import ObservedApplication
@@ -51,6 +52,37 @@ class RollbackPlan(NamedTuple):
     steps: list[PlannedStep]
     fallback: ReleaseRecord | None
     """What is in effect afterwards. It is the release's own `fallback`, unless images are kept."""
+
+
+def keepable_services(record: ReleaseRecord) -> frozenset[str]:
+    """Return the services whose new image or command a rollback spares once they are ready."""
+    if record.fallback is None:
+        return frozenset()
+    fallback, spec = record.fallback.description.spec, record.description.spec
+    renamed = transitions.predecessors(fallback, spec)
+    earlier = {service.name: _process_of(service) for service in fallback.services}
+    return frozenset(
+        service.name
+        for service in spec.services
+        if transitions.may_keep_image(spec, service)
+        if earlier.get(renamed.get(service.name, service.name)) not in (None, _process_of(service))
+    )
+
+
+def _process_of(service: ApplicationService) -> object:
+    return service.image, service.resolvedImage.digest, [*service.entrypoint], [*service.command]
+
+
+def inherited_upgrades(record: ReleaseRecord) -> list[ObjectName]:
+    """Return the workloads of `keepable_services` that a superseded release has already changed."""
+    spec, keepable = record.description.spec, keepable_services(record)
+    keys = {descriptions.workload_of(spec, each) for each in spec.services if each.name in keepable}
+    return [
+        change.key
+        for change in records.lasting_changes(record.steps)
+        if change.key in keys and objects.has_pods(change.before)
+        if objects.template_of(change.before) == objects.template_of(change.after)
+    ]
 
 
 def reversal_of(

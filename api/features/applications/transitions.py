@@ -354,19 +354,3 @@ def may_keep_image(spec: ApplicationSpec, service: ApplicationService) -> bool:
     """Return whether a service is ready-made and has data, so that a rollback spares its image."""
     has_data = descriptions.is_lasting(service) and bool(overrides.written_volumes(service))
     return has_data and overrides.is_ready_made(spec, service)
-
-
-def keepable_services(fallback: ApplicationSpec, spec: ApplicationSpec) -> set[str]:
-    """Return the services whose new image or command a rollback spares once they are ready."""
-    renamed = predecessors(fallback, spec)
-    earlier = {service.name: _process_of(service) for service in fallback.services}
-    return {
-        service.name
-        for service in spec.services
-        if may_keep_image(spec, service)
-        if earlier.get(renamed.get(service.name, service.name)) not in (None, _process_of(service))
-    }
-
-
-def _process_of(service: ApplicationService) -> object:
-    return service.image, service.resolvedImage.digest, [*service.entrypoint], [*service.command]

@@ -27,7 +27,6 @@ from holdfast.api.features.applications import (
     records,
     rollbacks,
     steps,
-    transitions,
 )
 from holdfast.api.features.applications.records import (
     ObjectChange,
@@ -81,7 +80,8 @@ class ExecutionMemory:
 
     record: ReleaseRecord | None = None
     keepable: frozenset[str] = frozenset()
-    """The result of `transitions.keepable_services`."""
+    inherited: Sequence[ObjectName] = ()
+    """The results of `rollbacks.keepable_services` and `rollbacks.inherited_upgrades`."""
     rollback: Sequence[PlannedStep] = ()
     """The last steps in the status, if this leader has planned them."""
     amended: records.StoredRecord | None = None
@@ -142,12 +142,12 @@ class Execution:
 
         def load() -> Decision:
             try:
-                record = records.load(self._release, secrets)
+                with release_writes.as_api_error():
+                    record = records.load(self._release, secrets)
+                    self._memory.keepable = rollbacks.keepable_services(record)
+                    self._memory.inherited = rollbacks.inherited_upgrades(record)
             except ApiError as error:
                 return self._end_in_place(self._status, error.message)
-            if record.fallback is not None:
-                specs = record.fallback.description.spec, record.description.spec
-                self._memory.keepable = frozenset(transitions.keepable_services(*specs))
             self._memory.record = record
             return Decision(requeue_at=self._now)
 
@@ -168,7 +168,8 @@ class Execution:
         if not is_written:
             return self._write_step(step)
         if step.purpose is StepPurpose.STOP:
-            return self._progress(self._next_step(self._status))
+            is_over = self._has_stopped(step)
+            return self._progress(self._next_step(self._status) if is_over else self._status)
         return self._await_step(step)
 
     def _back_up(self) -> Decision:
@@ -203,6 +204,13 @@ class Execution:
         else:
             waiting = () if self._status.written else planned[index].changes
         return previous_writers.find(self._view, self._namespace, waiting)
+
+    def _has_stopped(self, step: PlannedStep) -> bool:
+        """A ReplicaSet that has not been scaled yet may be about to create a pod."""
+        return self._now >= self._since + previous_writers.STOP_MARGIN_S or all(
+            previous_writers.is_scaled_down(self._view, entry)
+            for entry in filter(None, map(self._live, step.awaited))
+        )
 
     def _is_overdue(self, writer: Pod) -> bool:
         return self._now >= self._since + previous_writers.patience_s(writer)
@@ -278,8 +286,7 @@ class Execution:
 
     def _await_step(self, step: PlannedStep) -> Decision:
         result, status = self._evaluate(step.awaited), copy_of(self._status)
-        kept = {*status.keptServices} | (result.ready_services & self._memory.keepable)
-        status.keptServices[:] = sorted(kept)
+        self._note_ready(status, result)
         if result.failure:
             return self._fail(_describe_failure(step, result), result, status)
         is_last = self._status.step == len(self._record.steps) - 1
@@ -295,6 +302,10 @@ class Execution:
             return self._fail(f"it has taken too long: {result.waiting}", result, status)
         set_message(status, result.waiting)
         return self._progress(status)
+
+    def _note_ready(self, status: ApplicationReleaseStatus, result: StepResult) -> None:
+        kept = {*status.keptServices} | (result.ready_services & self._memory.keepable)
+        status.keptServices[:] = sorted(kept)
 
     def _evaluate(self, awaited: Sequence[ObjectName]) -> StepResult:
         return self._evaluator.evaluate(self._view, self._release, awaited, self._since, self._now)
@@ -327,6 +338,9 @@ class Execution:
     ) -> Decision:
         status = with_phase(latest or self._status, ReleasePhase.ROLLING_BACK, self._now, message)
         status.failedStep = status.step
+        if self._memory.inherited:  # No step may have awaited them yet.
+            with contextlib.suppress(ApiError), release_writes.as_api_error():
+                self._note_ready(status, self._evaluate(self._memory.inherited))
         if result is not None:
             status.failedService, status.failedPods = result.failed_service, result.failed_pods
             status.keptServices[:] = [s for s in status.keptServices if s != status.failedService]
@@ -366,6 +380,8 @@ class Execution:
         if writer is not None and not self._is_overdue(writer):
             return Decision(requeue_at=self._now + POLL_S)
         if records.is_written(self._release):
+            if not self._has_stopped(step):
+                return Decision(requeue_at=self._now + POLL_S)
             following = self._next_step(status)
             following.since.CopyFrom(
                 status.since

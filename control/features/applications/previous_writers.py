@@ -17,8 +17,10 @@ from holdfast.api.objects import dependencies, owners
 from holdfast.control.planning import workloads
 
 if TYPE_CHECKING:
+    from holdfast.api.apps.v1.apps_pb2 import Deployment
     from holdfast.api.core.v1.core_pb2 import Pod, PodSpec
     from holdfast.api.features.applications.records import ObjectChange
+    from holdfast.control.cache import CacheEntry
     from holdfast.control.controllers.reconcile import ClusterView
 
 STOP_MARGIN_S = 60.0
@@ -45,6 +47,12 @@ def find(view: ClusterView, namespace: str, changes: Iterable[ObjectChange]) -> 
             ):
                 found.append(pod)
     return max(found, key=lambda pod: (patience_s(pod), pod.metadata.name), default=None)
+
+
+def is_scaled_down(view: ClusterView, deployment: CacheEntry[Deployment]) -> bool:
+    """Return whether none of a Deployment's ReplicaSets asks for a pod."""
+    owned = view.by_index("replicasets.apps", "owner", deployment.message.metadata.uid)
+    return not any(each.message.spec.replicas for each in owned)
 
 
 def patience_s(pod: Pod) -> float:
