@@ -11,7 +11,6 @@ if TYPE_CHECKING:
     from holdfast.api.messages import ApiObject, ObjectView
 
 RELEASES = "applicationreleases.holdfast.dev"
-RECORD_TYPE = "holdfast.dev/release"
 APPLICATION = "holdfast.dev/release-of"
 """A label of a release, and of the Secrets with its values and record: the Application's name."""
 RELEASE = "holdfast.dev/release"

@@ -22,6 +22,7 @@ from holdfast.control.features.applications import application_status, authorshi
 from holdfast.control.features.applications.application_status import OPTION_FIELDS, OPTIONS
 from holdfast.control.features.applications.authorship import CONTROLLER, GENERATION, REPEATS
 from holdfast.control.features.applications.release_writes import with_phase
+from holdfast.control.migrations.applications import admission as migration
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
 from holdfast.control.registry.strategies.generic import Strategy
@@ -202,3 +203,4 @@ def register(admission: AdmissionRegistry) -> None:
         {kinds.APPLICATIONS: ApplicationStrategy(), kinds.RELEASES: ApplicationReleaseStrategy()}
     )
     admission.add_plugin((kinds.APPLICATIONS,), AdmissionPlugin(mutate=_record_author))
+    migration.register(admission)

@@ -19,6 +19,7 @@ from holdfast.api.objects.application_labels import application_in
 from holdfast.api.objects.release_marks import RELEASE
 from holdfast.control.features.applications import application_status
 from holdfast.control.features.applications.authorship import GENERATION
+from holdfast.control.migrations.applications import leftovers
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState
 from holdfast.control.planning.diagnosis.rules import HealthRules
@@ -197,6 +198,7 @@ def register(rules: HealthRules) -> None:
     """Add the feature's health rules."""
     rules.add(kinds.APPLICATIONS, _diagnose_application, condition=None)
     rules.add(kinds.RELEASES, _diagnose_release, rank=None, condition=None)
+    rules.cluster_rules.append(leftovers.diagnose)
     rules.extend(("deployments.apps",), _note_failure)
     rules.override(
         ("services",),

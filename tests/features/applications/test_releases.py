@@ -336,6 +336,7 @@ async def test_a_database_that_became_ready_after_a_takeover_keeps_its_image(sho
     await shop.world.settle(agents=False)
     assert shop.phases[1:] == [SUPERSEDED, ReleasePhase.RELEASING]
     await shop.world.settle()
+    await shop.world.wait(5)
     await shop.end_command("Failed")
     assert (await shop.finish()).keptServices == ["db"]
 

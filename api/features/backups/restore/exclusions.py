@@ -14,7 +14,7 @@ from collections.abc import Iterable, Mapping
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.features.alerts import alerts
 from holdfast.api.features.backups import backups, restores, standbys
-from holdfast.api.features.backups.restore import settings
+from holdfast.api.features.backups.restore import applications, settings
 from holdfast.api.features.backups.restore.objects import (
     JOBS,
     JsonObject,
@@ -27,7 +27,7 @@ from holdfast.api.features.federation import placements
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.images import images
 from holdfast.api.features.storagepool import pools
-from holdfast.api.objects import configuration, dns_service, readiness, release_marks
+from holdfast.api.objects import configuration, dns_service, readiness
 from holdfast.api.objects.pods import mirrors
 from holdfast.api.objects.storage import claims, replicated
 
@@ -75,6 +75,7 @@ _OWN_RESOURCES = (
     backups.REPOSITORIES,
     backups.SCHEDULES,
     placements.RESOURCE,
+    *applications.RESOURCES,
     *alerts.RECEIVERS,  # The leader pauses those of another cluster.
     alerts.CONFIGURATIONS,
 )
@@ -149,7 +150,7 @@ def reason_to_skip(key: BulkKey, objects: Mapping[BulkKey, JsonObject]) -> str:
     if key in _BUILT_IN or _is_generated(key, tree, objects):
         return GENERATED
     has_run = key.resource == "pods" and value_at(tree, "status", "phase") in readiness.FINISHED
-    if has_run or _is_of_release_command(key, tree, objects):
+    if has_run or applications.has_happened(key, objects):
         return HAPPENED
     if key.resource == "secrets" and tree.get("type") in _LOCAL_SECRET_TYPES:
         return OLD_CLUSTER
@@ -162,15 +163,6 @@ def is_default_account(key: BulkKey, tree: JsonObject) -> bool:
         tree.keys() - {"apiVersion", "kind", "metadata"}
         or tree["metadata"].keys() & {"labels", "annotations"}
     )
-
-
-def _is_of_release_command(
-    key: BulkKey, tree: JsonObject, objects: Mapping[BulkKey, JsonObject]
-) -> bool:
-    """Return whether a release owns an object. Its command must not run on restored data."""
-    names = (owner["name"] for owner in owners(tree) if owner["kind"] == "Secret")
-    secrets = (objects.get(BulkKey("secrets", key.namespace, name), {}) for name in names)
-    return any(secret.get("type") == release_marks.RECORD_TYPE for secret in secrets)
 
 
 def _is_generated(key: BulkKey, tree: JsonObject, objects: Mapping[BulkKey, JsonObject]) -> bool:
