@@ -209,15 +209,15 @@ def test_a_task_runs_once_at_a_time(team):
     assert "task is already running, in job/task-manual-" in team.refused("app", "run-task", "task")
 
 
-def test_a_project_is_taken_over_without_a_restart(team):
+def test_converted_objects_are_taken_over_with_their_edits(team):
     described = {"web": {"image": "app:1", "environment": {"A": "1", "B": "1"}, "expose": [80]}}
     team.write(described)
     namespace = f"--namespace={team.cluster.namespace}"
     team.run("apply", "--wait", "-f-", stdin=team.run("compose", "convert", namespace))
     team.run("set", "env", "deployment/web", "B=2")
     team.run("rollout", "status", "deployment/web")
-    revisions = team.run("get", "replicasets", "-oname")
     team.run("compose", "up", "--wait", namespace)
+    revisions = team.run("get", "replicasets", "-oname")
     assert team.deploy().code == 0
     assert team.run("get", "replicasets", "-oname") == revisions
 

@@ -23,13 +23,13 @@ services:
 volumes: {data: }
 configs: {motd: {content: hello}}
 """
-KINDS = "deployments,services,configmaps,networkpolicies,pvc"
+KINDS = "deployments,services,configmaps,secrets,networkpolicies,pvc"
 
 
 def _names(cluster: HollowCluster) -> set[str]:
-    """Return the objects, without the copies of configuration that workloads own."""
+    """Return the objects, without the copies of configuration and the records of releases."""
     names = cluster.run("get", KINDS, "-o", "name").split()
-    return {name for name in names if not name.startswith("configmap/shop-motd-")}
+    return {name for name in names if not re.match("secret/shop-(motd|record|values)-", name)}
 
 
 @pytest.mark.parametrize("name", corpus.PROJECTS)
@@ -79,7 +79,7 @@ def test_an_editor_runs_a_project_beside_other_objects(
         "deployment.apps/web",
         "service/web",
         "service/front",
-        "configmap/shop-motd",
+        "secret/shop-motd",
     }
 
     (files / "compose.yaml").write_text(PROJECT)
@@ -160,7 +160,7 @@ def test_a_volume_grows_and_never_shrinks(local_cluster: HollowCluster, files: P
     assert "driver_opts" not in cluster.attempt(*up).err
     assert size() == "20Gi"
     write_project(size="2g")
-    assert "volumes.data.driver_opts.size: ignored: the volume has 20Gi" in cluster.attempt(*up).err
+    assert "its size is ignored: it has 20Gi" in cluster.attempt(*up).err
     for wrong in ("large", "0", "-1"):
         write_project(size=wrong)
         assert f'volumes.data.driver_opts.size: "{wrong}" is not a size' in cluster.refused(*up)
@@ -177,10 +177,10 @@ def test_an_invalid_dns_alias_is_rejected(local_cluster: HollowCluster) -> None:
 
 def test_up_does_not_take_over_an_object(local_cluster: HollowCluster, files: Path) -> None:
     cluster = local_cluster.inside("compose-taken")
-    cluster.run("create", "configmap", "shop-motd")
+    cluster.run("create", "secret", "generic", "shop-motd")
     (files / "compose.yaml").write_text(PROJECT)
     error = cluster.refused("compose", "up", "-d", "-n", cluster.namespace)
-    assert error.startswith('configmaps "shop-motd" exists')
+    assert error.startswith('secrets "shop-motd" exists')
     assert not cluster.run("get", "deployments,services", "-o", "name")
 
 

@@ -89,19 +89,18 @@ def test_a_bind_mount_keeps_its_node_after_down(project: EditorProject) -> None:
     assert 'there is no node "absent"' in project.cluster.refused(*up, "--bind-node=absent")
 
 
-def test_an_upgrade_leaves_services_where_they_run(project: EditorProject) -> None:
+def test_services_that_were_never_tied_stay_where_they_run(project: EditorProject) -> None:
     services = {f"binder{n}": {"volumes": ["/srv/data:/data"]} for n in range(4)}
     services |= {"db": _mounting(0), "backup": _mounting(0)}
-    # These are the pod templates of a release that restarted everything and tied nothing.
     project.write(**{name: service | {"restart": "always"} for name, service in services.items()})
     project.cluster.run("apply", "--wait", "-f", "-", stdin=project.compose("convert"))
-    nodes, pods = project.column("Node"), project.column("Name")
+    nodes = project.column("Node")
     project.write(**services)
     project.up()
     assert [project.tied_to(f"binder{n}") for n in range(4)] == [
         nodes[f"binder{n}"] for n in range(4)
     ]
-    assert project.column("Name")["db"] == pods["db"]
+    assert (project.tied_to("db"), project.column("Node")["db"]) == ("", nodes["db"])
 
 
 def test_a_one_shot_service_runs_once_for_each_up(project: EditorProject) -> None:

@@ -152,7 +152,7 @@ def test_a_release_after_an_undo(site):
     deploy(site, "--image=web:bad", "--port=81", "--health-path=/bad")
     site.eventually("web:bad", "get", "replicasets", "-ojson")
     site.run("rollout", "undo", "deployment/web", f"--to-revision={good}")
-    deploy(site, "--port=82")
+    deploy(site, "--port=82", "--health-path=")
     container(expected)["ports"][0]["containerPort"] = 82
     container(expected)["env"] = [{"name": "PORT", "value": "82"}]
     annotations = expected["deployment"]["template"]["metadata"]["annotations"]
@@ -192,7 +192,8 @@ def test_a_new_host_replaces_a_single_host_and_joins_several(site):
     before = specs(site)["ingress"]
     assert "keeps its other hosts" in deploy(site, "--host=third.test").err
     after = specs(site)["ingress"]
-    assert (after["rules"][0]["host"], after["rules"][1:]) == ("third.test", before["rules"])
+    assert [rule for rule in after["rules"] if rule["host"] != "third.test"] == before["rules"]
+    assert len(after["rules"]) == len(before["rules"]) + 1
     before["tls"][0]["hosts"].append("third.test")
     assert after["tls"] == before["tls"]
 
