@@ -7,6 +7,7 @@ A function that returns a `ReleaseRequest` has changed nothing: give the request
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
@@ -37,6 +38,7 @@ if TYPE_CHECKING:
     from holdfast.api.batch.v1.batch_pb2 import Job
     from holdfast.api.features.applications.names import ObjectName
     from holdfast.api.messages import UnknownObject
+    from holdfast.api.meta.v1.meta_pb2 import Time
 
 DEPLOY_SUMMARY, UP_SUMMARY = "deploy", "compose up"
 """The summaries of the releases that the two commands request."""
@@ -166,6 +168,12 @@ def author_of(release: ApplicationRelease) -> str:
     """Return the name of a release's author, in the form that `user add` was given."""
     prefix = identity.for_service_account(users.HOME, "").name
     return release.spec.author.username.removeprefix(prefix) or "<unknown>"
+
+
+def time_of(release: ApplicationRelease) -> Time:
+    """Return when a release was requested or, if it was migrated or restored, when it ended."""
+    times = release.metadata.creationTimestamp, release.status.since
+    return min(times, key=lambda time: time.seconds or math.inf)
 
 
 def failed_workload(release: ApplicationRelease) -> ObjectName | None:

@@ -138,7 +138,7 @@ async def list_releases(application: ApplicationClient) -> None:
         [
             str(each.status.number or "<none>"),
             each.status.phase or ReleasePhase.QUEUED,
-            cells.age(each.metadata.creationTimestamp, time.time()),
+            cells.age(operations.time_of(each), time.time()),
             operations.author_of(each),
             each.spec.commit or "<none>",
             ": ".join(filter(None, (each.spec.summary, each.status.message))),

@@ -61,8 +61,13 @@ class ImageBuilder:
             )
             self._finished.append((inputs, built))
         built = built._replace(image=f"{repository}:{built.image.rpartition(':')[2]}")
+        await self.store(built)
+        return built.image
+
+    async def store(self, built: FinishedBuild) -> None:
+        """Push an image, or have the nodes import it."""
         if self._report is None:
-            return built.image
+            return
         if self.imports:
             nodes = [node.metadata.name for node in self._nodes]
             failed = await image.import_everywhere(self._client, built.image, built.path, nodes)
@@ -70,7 +75,6 @@ class ImageBuilder:
                 raise ApiError(Reason.BAD_REQUEST, "no node has imported the image")
         else:
             self._report(await built.push(self._pusher))
-        return built.image
 
 
 @contextlib.asynccontextmanager

@@ -153,7 +153,7 @@ async def _first_release(
     history = [
         release
         for release in await original.history()
-        if release.metadata.creationTimestamp.seconds <= backups.taken_at(backup)
+        if operations.time_of(release).seconds <= backups.taken_at(backup)
     ]
     record = (await original.basis(ApplicationReleaseSpec(), history)).previous
     if record is None or (running := records.in_effect(history)) is None:

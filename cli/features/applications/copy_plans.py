@@ -167,6 +167,9 @@ def _references(tree: Tree) -> Iterator[_Key]:
     yield "serviceaccounts", spec.get("serviceAccountName", "")
     for container in objects.containers_of(tree):
         yield images.RESOURCE, name_rules.image_name(container["image"])
+    for volume in spec.get("volumes", ()):
+        if "image" in volume:
+            yield images.RESOURCE, name_rules.image_name(volume["image"]["reference"])
 
 
 def _is_needed(item: RestoreItem, needed: Collection[_Key]) -> bool:

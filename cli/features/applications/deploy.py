@@ -27,7 +27,7 @@ from holdfast.cli import session, waits
 from holdfast.cli.commands.apply import MANAGER
 from holdfast.cli.features.applications import dry_runs, following, preparation, release_flags
 from holdfast.cli.features.applications.builder import open_builder
-from holdfast.cli.features.compose import lifecycle, startup
+from holdfast.cli.features.compose import bind_flags, lifecycle, startup
 from holdfast.cli.features.compose.files import LocalFiles
 from holdfast.cli.features.compose.targets import ProjectUse
 from holdfast.cli.features.gateway import exposed_hosts
@@ -80,6 +80,8 @@ class DeployOptions:
     issuer: str | None
     backup: bool | None
     builder: str | None
+    bind_mounts: str
+    bind_nodes: Sequence[str]
     allow_detach: bool
     allow_host_removal: bool
     force_conflicts: bool
@@ -160,6 +162,8 @@ class DeployOptions:
 @click.option(
     "--builder", type=click.Choice(builders.BUILDERS), help="Program that builds the images."
 )
+@bind_flags.mode
+@bind_flags.nodes
 @release_flags.description
 @waits.duration_option(
     "--timeout",
@@ -218,6 +222,8 @@ def _read_project(
     building = startup.ProjectBuildOptions(
         build=True,
         builder=options.builder,
+        bind_mounts=options.bind_mounts,
+        bind_nodes=options.bind_nodes,
         is_deploy=True,
         report_push=None if options.is_dry_run else options.report_push,
         private_files=[*files.env_files(), *target.files],
@@ -237,6 +243,8 @@ def _read_project(
 def _read_site(
     target: ClusterTarget, folder: Path | None, options: DeployOptions, warn: Callable[[str], None]
 ) -> _Locator:
+    if options.bind_mounts != "auto" or options.bind_nodes:
+        raise click.UsageError("--bind-mounts and --bind-node are for a Compose file: add -f")
     site = _from_flags(target, folder, options)
     dockerfile = None if site.image else _dockerfile(folder or Path())
     if dockerfile is not None:

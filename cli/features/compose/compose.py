@@ -24,13 +24,12 @@ from holdfast.api.features.compose import loader, manifests, projects, short_for
 from holdfast.api.features.compose.description import DescribeOptions, is_job
 from holdfast.api.features.compose.errors import located
 from holdfast.api.features.compose.projects import ComposeProject
-from holdfast.api.names import subdomain
 from holdfast.cli import confirmation, pods, session
 from holdfast.cli.commands import apply
 from holdfast.cli.commands.exec import run_in_pod
 from holdfast.cli.features.applications import one_off_pods, release_flags
 from holdfast.cli.features.applications.one_off_pods import OneOffOptions
-from holdfast.cli.features.compose import builds, lifecycle, status, teardown
+from holdfast.cli.features.compose import bind_flags, builds, lifecycle, status, teardown
 from holdfast.cli.features.compose.files import LocalFiles
 from holdfast.cli.features.compose.targets import ProjectUse
 from holdfast.cli.progress import StatusLine
@@ -44,22 +43,6 @@ if TYPE_CHECKING:
 
 _SIGNALS = (signal.SIGINT, signal.SIGTERM)
 _services = click.argument("services", metavar="[SERVICE...]", nargs=-1)
-
-
-def _node_name(text: str) -> str:
-    if subdomain(text):
-        raise ValueError(f'"{text}" is not the name of a node')
-    return text
-
-
-_bind_nodes = click.option(
-    "--bind-node",
-    "bind_nodes",
-    type=_node_name,
-    metavar="NODE",
-    multiple=True,
-    help="Node that has the files of the bind mounts that are not copied. May be repeated.",
-)
 
 
 @click.group("compose")
@@ -176,7 +159,7 @@ def config(services: tuple[str, ...], output: str, *, names_only: bool, quiet: b
     default="copy",
     help="Copy small bind mounts into ConfigMaps (the default), or mount the nodes' paths.",
 )
-@_bind_nodes
+@bind_flags.nodes
 @session.flags
 def convert(
     target: ClusterTarget,
@@ -218,14 +201,8 @@ def convert(
 )
 @click.option("--no-deps", is_flag=True, help="Do not start the dependencies of SERVICE.")
 @click.option("--remove-orphans", is_flag=True, help="Remove services that the files do not have.")
-@click.option(
-    "--bind-mounts",
-    type=click.Choice(["auto", "copy", "host"]),
-    default="auto",
-    help="Copy small bind mounts into ConfigMaps, or mount the nodes' paths. The default is host if"
-    " all nodes run on this machine.",
-)
-@_bind_nodes
+@bind_flags.mode
+@bind_flags.nodes
 @release_flags.description
 @session.flags
 def up(
