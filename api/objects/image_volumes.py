@@ -1,7 +1,6 @@
 """The paths that an image declares with VOLUME, and at which its container mounts nothing.
 
-Docker keeps such files across `compose up`, whereas a pod loses them. A client knows the paths of
-an image that it has built. For any other image, the node reports them in an Event.
+Docker keeps such files across `compose up`, whereas a pod loses them.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -11,8 +10,6 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Iterable
 
-UNMOUNTED = "UnmountedImageVolume"
-"""The reason of the Event, whose message is from `describe`."""
 NAMED_MAX = 5
 """The most paths that are reported for one container."""
 

@@ -41,7 +41,7 @@ def find(view: ClusterView, namespace: str, image: str) -> tuple[StoredImage, Im
 
 
 def find_user(view: ClusterView, stored: StoredImage) -> Key | None:
-    """Return a workload, revision, pod or custom resource that names an image."""
+    """Return a workload, revision, release, pod or custom resource that names an image."""
     full_names = set(images.names_of(stored))
     namespace = (
         stored.metadata.namespace if stored.spec.image.startswith(names.STORED_IMAGES) else ""
