@@ -198,6 +198,9 @@ class _Planner:
         if self._is_description:
             rolls_back = not self._options.unwatched or self._has_command()
             facts = facts._replace(rolls_back=rolls_back, selected=self._selected)
+        if self._options.forceReplicas:
+            scaled = {name: n for name, n in facts.replicas.items() if name != self._spec.name}
+            facts = facts._replace(replicas=scaled)
         sources = [each for each in (self._previous, self._basis.target) if each is not None]
         described = compilation.describe_objects(self._description, sources, facts)
         if errors := [*self._volumes.errors, *described.errors]:
