@@ -244,6 +244,7 @@ interface ReleaseRow {
 interface ReleasesReply {
   releases: ReleaseRow[];
   previous: number | null;
+  request: ReleaseRow | null;
 }
 interface ReleaseStarted {
   name: string;

@@ -72,9 +72,9 @@ def _application_of(entry: CacheEntry) -> Key | None:
 
 
 def _is_one_off(entry: CacheEntry) -> bool:
-    """Return whether a workload is a release command, whose owner is a Secret, or another run."""
+    """Return whether a workload is a release command, whose owner is its release, or a run."""
     owners = entry.message.metadata.ownerReferences if entry.key.resource == workloads.JOBS else ()
-    return any(owner.kind == "Secret" or _application_of(entry) for owner in owners)
+    return any(owner.kind == "ApplicationRelease" or _application_of(entry) for owner in owners)
 
 
 def _health_of(states: list[ApplicationState]) -> HealthState:

@@ -95,7 +95,7 @@ async def test_a_project_is_changed_taken_back_and_removed(editor, cluster, run,
     await act(editor, "unset-variable", **shop, variable="PASSWORD")
     assert (await act(editor, "variables", **shop))["names"] == ["A"]
     assert (await editor.error(action={"verb": "undo-release", **shop, "number": 9}))[0] == 404
-    await act(editor, "undo-release", **shop, number=1)
+    await act(editor, "undo-release", **shop, number=1, variables="Restore")
     assert (await act(editor, "variables", **shop))["names"] == ["PASSWORD"]
 
     assert (await act(editor, "run-task", **shop, service="task"))["job"].startswith("task-manual")
@@ -126,6 +126,21 @@ async def test_a_removed_site_without_a_volume_gets_its_variables_back(editor, s
     form = {"image": "shop:2", "port": 8080, "host": f"{site['namespace']}.example"}
     await act(editor, "deploy", **site, **form)
     assert "PASSWORD" in (await stored(editor, "secrets", site["namespace"], "web-env"))["data"]
+
+
+async def test_an_undo_asks_about_a_password_that_has_changed(editor, cluster, run, tmp_path):
+    shop = {"resource": "projects", "namespace": cluster.namespace, "name": "shop"}
+    (tmp_path / "compose.yaml").write_text(
+        yaml.safe_dump({"name": "shop", "services": {"worker": SERVICES["worker"]}})
+    )
+    await run("deploy", "-f", str(tmp_path / "compose.yaml"))
+    await run("app", "set", "PASSWORD=rotated")
+    await run("app", "set", "A=1")
+    _, message = await editor.error(action={"verb": "undo-release", **shop, "number": 1})
+    assert "PASSWORD" in message and "rotated" not in message
+    await act(editor, "undo-release", **shop, number=1, variables="Keep")
+    assert (await act(editor, "variables", **shop))["names"] == ["PASSWORD"]
+    assert await act(editor, "variable", **shop, variable="PASSWORD") == {"value": "rotated"}
 
 
 async def test_hosts_are_added_and_removed(editor, page, site):
@@ -167,12 +182,14 @@ async def test_a_viewer_sees_the_application_but_nothing_from_its_secrets(browse
     async with browser.page(await browser.sign_in(viewer)) as page:
         summary = await act(page, "application", **site)
         assert summary["hosts"] and "hunter2" not in json.dumps(summary)
+        history = await first(page, action={"verb": "releases", **site})
+        assert history["releases"][0]["number"] == 1 and "hunter2" not in json.dumps(history)
         [row] = await listed(page, site["namespace"])
         assert row["object"]["resource"] == "sites"
         fields = site | {"variable": "PASSWORD", "environment": "A=1", "confirmation": "web"}
         fields |= {"host": "a.example", "service": "web"}
         for verb in (
-            *("releases", "undo-release", "add-host", "remove-host", "remove-application"),
+            *("undo-release", "add-host", "remove-host", "remove-application"),
             *("variables", "variable", "set-variables", "set-variable", "unset-variable"),
             *("run", "run-task"),
         ):

@@ -62,7 +62,7 @@ async def test_a_rejected_form_names_its_fields_and_creates_nothing(page, form, 
     await run("create", "service", "clusterip", "web", "--tcp=80")
     assert "already exists" in (await rejected(page, "deploy", **form))["name"]
     assert await stored(page, "deployments.apps", form["namespace"], "web") is None
-    assert await stored(page, "secrets", form["namespace"], "web-release-1") is None
+    assert not await run("get", "applications,applicationreleases", "-oname")
 
 
 async def test_a_user_is_added_gets_roles_and_is_revoked(cluster, page, browser, form):

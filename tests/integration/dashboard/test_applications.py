@@ -125,7 +125,7 @@ def test_the_commands_the_viewer_and_the_removal_of_an_application(lab, browser,
         viewer.sign_in(token)
         viewer.open(address)
         viewer.shows("Healthy", "Scheduled task", f"https://{wiki}.example/", "you may not read")
-        expect(viewer.page.get_by_role("tab")).to_have_text(["Overview"])
+        expect(viewer.page.get_by_role("tab")).to_have_text(["Overview", "Releases"])
         expect(viewer.page.get_by_role("main").get_by_role("button")).to_have_count(0)
         viewer.inspect("project-viewer")
         viewer.page.get_by_role("link", name="worker").click()

@@ -16,6 +16,13 @@ import { Confirmation } from "./confirmation.js";
 export const ENVIRONMENT_HINT =
   "One NAME=value on each line, as in an env file. Put a value with $ or # in single quotes.";
 
+/** The values of `ReleaseUndo.variables`. */
+const CHANGED_SECRETS = [
+  ["", "Ask if there are any"],
+  ["Keep", "Keep the present values"],
+  ["Restore", "Restore the earlier values"],
+];
+
 /** The warnings about the last release that this page made, and the application's path. */
 const lastWarnings = signal({ path: "", warnings: /** @type {string[]} */ ([]) });
 
@@ -34,7 +41,7 @@ export const warningsOf = (target) =>
 export function released(target, { isChanged, release, warnings }) {
   lastWarnings.value = { path: pathOf(target), warnings };
   if (!isChanged) return "Nothing needs to change.";
-  return release ? `Release ${release} has started.` : "The change was made.";
+  return release ? `Release ${release} has started.` : "The release starts when its images have been pulled.";
 }
 
 /** Return the flags that select an application in `holdfast app`. @param {Target} target */
@@ -57,12 +64,13 @@ export function UndoReleaseDialog({ target, summary, history, number, onClose })
   // The choice must not follow the list, or another user's release would change it unnoticed.
   const [chosen, setChosen] = useState(number ?? history.previous);
   const [allowDetach, setAllowDetach] = useState(false);
+  const [variables, setVariables] = useState("");
   const choices = history.releases.filter((item) => item.isCurrent || item.status === "Succeeded");
   const hasVolumes = summary.volumes.length > 0;
   const run = async () =>
     released(
       target,
-      await request({ action: { verb: "undo-release", ...target, number: chosen, allowDetach } }),
+      await request({ action: { verb: "undo-release", ...target, number: chosen, allowDetach, variables } }),
     );
   return html`
     <${Confirmation} danger title="Undo a release of ${target.name}" verb=${chosen ? `Return to release ${chosen}` : "Undo"}
@@ -87,7 +95,11 @@ export function UndoReleaseDialog({ target, summary, history, number, onClose })
         )}
       </div>
       ${chosen === null && html`<${Notice} tone="info">There is no earlier release.<//>`}
-      ${chosen === 0 && html`<${Notice} tone="info">This returns to the state before the oldest release that is listed.<//>`}
+      ${
+        chosen !== null &&
+        html`<${Field} label="Passwords that have changed since" value=${variables} onChange=${setVariables} options=${CHANGED_SECRETS}
+          hint="A database may no longer accept an earlier password. This is the choice of --variables." />`
+      }
       ${
         hasVolumes &&
         chosen !== null &&

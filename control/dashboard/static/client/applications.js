@@ -1,4 +1,4 @@
-// Sites and Compose projects. Such an application is not an object, but a label on its objects.
+// Sites and Compose projects. The objects of such an application have its name as a label.
 import { may } from "./rights.js";
 
 /** The kind of each resource that stands for applications in addresses and in replies. */
@@ -20,11 +20,21 @@ export function applicationOf(object) {
   return { resource: project ? "projects" : "sites", namespace, name: project || site };
 }
 
-/** Releases and variables are Secrets. @param {string} namespace */
-export const mayReadReleases = (namespace) => may("list", "secrets", namespace);
+const RELEASES = "applicationreleases.holdfast.dev";
+
+/** @param {string} namespace */
+export const mayReadReleases = (namespace) => may("list", RELEASES, namespace);
+
+/** Variables are Secrets. @param {string} namespace */
+export const mayReadVariables = (namespace) => may("list", "secrets", namespace);
 
 /** @param {string} namespace */
 export const mayRelease = (namespace) =>
-  mayReadReleases(namespace) &&
+  mayReadVariables(namespace) &&
+  may("create", RELEASES, namespace) &&
   may("create", "secrets", namespace) &&
   may("create", "deployments.apps", namespace);
+
+/** @param {string} namespace */
+export const mayRemoveApplications = (namespace) =>
+  mayRelease(namespace) && may("deletecollection", RELEASES, namespace);

@@ -9,7 +9,7 @@ import {
   flagsOf,
   warningsOf,
 } from "../actions/applications.js";
-import { APPLICATION_KINDS, mayReadReleases, mayRelease } from "../client/applications.js";
+import { APPLICATION_KINDS, mayReadReleases, mayReadVariables, mayRelease, mayRemoveApplications } from "../client/applications.js";
 import { INGRESSES } from "../client/discovery.js";
 import { useCall, useListing, useLive } from "../client/hooks.js";
 import { may } from "../client/rights.js";
@@ -52,6 +52,7 @@ export function ProjectPage({ target }) {
   /** @type {import("../client/hooks.js").Loaded<ReleasesReply>} */
   const history = useLive(mayRead ? { action: { verb: "releases", ...target } } : null);
   const latest = history.data?.releases[0];
+  const request = history.data?.request;
   const revision = JSON.stringify([latest?.number, latest?.status, latest?.step]);
   /** @type {import("../client/hooks.js").Listing<ApplicationReply>} */
   const loaded = useListing({ verb: "application", ...target, revision, isListed: Boolean(state) });
@@ -66,7 +67,7 @@ export function ProjectPage({ target }) {
   const mayChange = summary && mayRelease(namespace);
   const hasServices = Boolean(summary?.services.length);
   const mayUndo = mayChange && hasServices && history.data;
-  const mayRemove = mayChange && may("deletecollection", "secrets", namespace);
+  const mayRemove = summary && mayRemoveApplications(namespace);
 
   // The dialogs of a service's own page link to these.
   const { task, job } = route.value.query;
@@ -97,7 +98,7 @@ export function ProjectPage({ target }) {
       render: () => html`
         <${Overview} ...${parts} services=${state?.services ?? []}>
           ${mayRead && html`<${Card} title="Recent releases" flush aside=${html`<a href=${objectHref(target, { tab: "releases" })}>All releases</a>`}>${releaseTable(RECENT_RELEASES)}<//>`}
-          ${mayRead === false && html`<p class="muted">Releases and variables are kept in Secrets, which you may not read.</p>`}
+          ${mayReadVariables(namespace) === false && html`<p class="muted">Variables are kept in Secrets, which you may not read.</p>`}
         <//>
       `,
     },
@@ -110,7 +111,7 @@ export function ProjectPage({ target }) {
     {
       id: "variables",
       title: "Variables",
-      shown: hasServices && mayRead,
+      shown: hasServices && mayReadVariables(namespace),
       render: () => html`<${Variables} ...${parts} revision=${revision} />`,
     },
   ];
@@ -132,7 +133,8 @@ export function ProjectPage({ target }) {
       ${mayRemove && html`<${Button} icon="delete" onClick=${() => open(RemoveApplicationDialog)}>Remove<//>`}
     <//>
     <${Warnings} warnings=${warningsOf(target)} />
-    ${!job && html`<${LatestRelease} release=${latest} />`}
+    ${!job && request && html`<${LatestRelease} release=${request} />`}
+    ${!job && (!request || latest?.isFinished === false) && html`<${LatestRelease} release=${latest} />`}
     ${job ? html`<${RunPanel} key=${job} application=${target} name=${job} />` : whenLoaded(loaded, () => html`<${Tabs} tabs=${tabs} />`)}
     ${dialog}
   `;

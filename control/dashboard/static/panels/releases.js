@@ -9,6 +9,8 @@ import { html } from "../vendor/core.js";
 
 /** @type {Record<string, string>} */
 const TONES = {
+  Queued: "info",
+  Resolving: "info",
   Releasing: "info",
   Watching: "info",
   RollingBack: "warning",
@@ -25,12 +27,14 @@ function ReleaseBadge({ release: { status, isFinished } }) {
 export function LatestRelease({ release }) {
   if (release?.status === "Failed")
     return html`<${Notice} tone="bad"><strong>Release ${release.number} has failed.</strong> ${sentence(release.failure)}<//>`;
+  if (release?.status === "Refused")
+    return html`<${Notice} tone="bad"><strong>The release “${release.description}” was refused, and has changed nothing.</strong> ${sentence(release.failure)}<//>`;
   if (!release || release.isFinished) return null;
   return html`
-    <section class="card strip" aria-label="Release in progress">
+    <section class="card strip" aria-label=${release.number ? "Release in progress" : "Next release"}>
       <span class="tile small ${TONES[release.status]}"><${Icon} name="progressing" /></span>
       <div class="two-lines strip-title" role="status">
-        <strong class="wrapped">Release ${release.number}: ${release.description}</strong>
+        <strong class="wrapped">${release.number ? `Release ${release.number}` : "Next release"}: ${release.description}</strong>
         <span class="muted">${[release.step, release.failure].map(sentence).join(" ")}</span>
       </div>
     </section>

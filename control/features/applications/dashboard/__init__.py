@@ -1,7 +1,7 @@
 """The dashboard's page of a site or a Compose project, and its forms.
 
 They call what `holdfast deploy` and `holdfast app` call, as the signed-in user. Each module is
-imported at its first use, so that an idle control node does not load the generator.
+imported at its first use, so that an idle control node does not load the Compose loader.
 """
 
 from __future__ import annotations

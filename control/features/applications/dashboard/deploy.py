@@ -2,40 +2,33 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-from functools import partial
-from typing import TYPE_CHECKING
+import asyncio
 
 from holdfast.api import names
+from holdfast.api.applications.v1.applications_pb2 import ReleaseOptions
+from holdfast.api.bulk import lookups
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.applications import operations
-from holdfast.api.features.applications.application import Application
-from holdfast.api.features.compose.context import ConvertOptions
-from holdfast.api.features.compose.drafts import DraftOptions
-from holdfast.api.features.compose.sites import NO_ISSUER, Site
-from holdfast.api.features.gateway import exposure, gateway
-from holdfast.api.objects.application_labels import holds_variables
+from holdfast.api.features.applications import operations, records
+from holdfast.api.features.applications.client import ApplicationClient
+from holdfast.api.features.applications.descriptions import NO_ISSUER
+from holdfast.api.features.compose.description import SiteFlags, describe_site
+from holdfast.api.features.gateway import exposure
 from holdfast.control.dashboard.fields import JsonFields
 from holdfast.control.dashboard.forms import blaming, check_fields, form_error
 from holdfast.control.dashboard.viewer import DashboardViewer, Send
 from holdfast.control.features.applications.dashboard import requests
 from holdfast.control.features.gateway.dashboard import hosts
 
-if TYPE_CHECKING:
-    from holdfast.api.features.releases.changes import LiveTrees
-
 REPLICAS_MAX = 1000
+_NAMESAKES = ("Deployment", "Service", "Ingress")
+"""The kinds of the objects that have a site's own name."""
 
 
 async def deploy(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
-    """Make the first release of a site. It never changes one that exists. Raises ApiError."""
+    """Deploy a site that is new or was removed. It never changes one that runs. Raises ApiError."""
     values, warnings, problem = await requests.read_environment(fields)
     site = _parse(fields, values, problem)
-    if await exposure.needs_built_in_class(viewer.client):
-        site = replace(site, ingress_class=gateway.CLASS_NAME)
-    application = Application(site.namespace, site.name, is_site=True)
-    describe, target = partial(_describe_new, site), ConvertOptions(site.namespace)
-    drafter = operations.deploying(viewer.client, describe, application, target, DraftOptions())
+    application = await requests.locate_for(viewer, site.namespace, site.name, is_site=True)
 
     def find_problems() -> dict[str, str]:
         host, issuer = site.host or "", "" if site.issuer == NO_ISSUER else site.issuer or ""
@@ -45,9 +38,17 @@ async def deploy(viewer: DashboardViewer, fields: JsonFields, send: Send) -> Non
         }
 
     try:
+        await _check_unused(application)
+        previous = await operations.latest_description(application)
+        description, remarks = await asyncio.to_thread(describe_site, site, previous)
+        options = ReleaseOptions(allowHostRemoval=True, forceReplicas=True)
         with blaming("namespace", Reason.NOT_FOUND):
             reply = await requests.release(
-                viewer, application, drafter, warnings=warnings, find_problems=find_problems
+                viewer,
+                application,
+                operations.describing(description, options),
+                warnings=[*warnings, *remarks],
+                find_problems=find_problems,
             )
     except ApiError as error:
         if error.reason is not Reason.ALREADY_EXISTS:
@@ -57,17 +58,15 @@ async def deploy(viewer: DashboardViewer, fields: JsonFields, send: Send) -> Non
     await send(reply)
 
 
-def _describe_new(site: Site, live: LiveTrees) -> Site:
-    """Raise ApiError if the site has objects, other than the variables that a removal has kept."""
-    if not all(
-        kind == "Secret" and holds_variables(name, tree["metadata"].get("labels", {}))
-        for (kind, name), tree in live.items()
-    ):
-        raise ApiError(Reason.ALREADY_EXISTS, f'the site "{site.name}" already exists')
-    return site
+async def _check_unused(application: ApplicationClient) -> None:
+    """Raise ApiError if the name is in use, other than for what the site's removal has kept."""
+    is_deploying = not all(map(records.is_finished, await application.releases()))
+    keys = [application.key_of((kind, application.name)) for kind in _NAMESAKES]
+    if is_deploying or await lookups.get_existing(application.client, keys):
+        raise ApiError(Reason.ALREADY_EXISTS, f'"{application.name}" already exists')
 
 
-def _parse(fields: JsonFields, values: dict[str, bytes], environment_problem: str) -> Site:
+def _parse(fields: JsonFields, values: dict[str, bytes], environment_problem: str) -> SiteFlags:
     """Raise one ApiError for all invalid fields."""
     namespace, name, image, host, issuer = (
         fields.text(key).strip() for key in ("namespace", "name", "image", "host", "issuer")
@@ -83,14 +82,13 @@ def _parse(fields: JsonFields, values: dict[str, bytes], environment_problem: st
         issuer=issuer and names.label_value(issuer),
         environment=environment_problem,
     )
-    return Site(
+    return SiteFlags(
         name=name,
         namespace=namespace,
         image=image,
         host=host,
         issuer=issuer or NO_ISSUER,
         port=port,
-        health_path=None,
         replicas=replicas,
         variables=values or None,
     )

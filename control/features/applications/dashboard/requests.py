@@ -4,24 +4,24 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api import names
-from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.api.features.applications.application import Application
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.applications import records
+from holdfast.api.features.applications.client import ApplicationClient, ReleaseRequest, locate
+from holdfast.api.features.applications.records import ReleasePhase
 from holdfast.api.features.compose import env_files, variables
-from holdfast.api.features.releases import changes, objects
-from holdfast.api.features.releases.publishing import POLL_S, TRANSIENT, Drafter
+from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.api.objects.application_labels import PROJECTS, SITES
 from holdfast.control.dashboard.fields import JsonFields
 from holdfast.control.dashboard.forms import check_fields
 from holdfast.control.dashboard.viewer import FIELD_MANAGER, DashboardViewer
 
 if TYPE_CHECKING:
-    from holdfast.api.features.releases.changes import LiveTrees
-    from holdfast.api.features.releases.planner import ReleaseDraft
-    from holdfast.api.features.releases.records import StoredRelease
+    from holdfast.api.applications.v1.applications_pb2 import ApplicationRelease
+    from holdfast.api.features.applications.names import ObjectName
     from holdfast.api.messages import UnknownObject
 
 OBJECTS_MAX = 300
@@ -32,24 +32,32 @@ VALUES_BYTES_MAX = 128 << 10
 """The limit on the values of one form, after references to other variables have been replaced."""
 WARNINGS_MAX = 20
 TURN_S = 30.0
-"""How long a form waits for an earlier release, such as one that runs its release command."""
+"""How long a form waits for an earlier release, and for the nodes to pull its own images."""
 WRITTEN_S = 10.0
 """How long the reply waits for the leader to write the objects, so that the page can show them."""
 
 
-def application_in(fields: JsonFields) -> Application:
+async def locate_for(
+    viewer: DashboardViewer, namespace: str, name: str, *, is_site: bool
+) -> ApplicationClient:
+    """Return an application, which need not exist, as the signed-in user. Raises ApiError."""
+    return await locate(viewer.client.managed_by(FIELD_MANAGER), namespace, name, is_site=is_site)
+
+
+async def application_in(viewer: DashboardViewer, fields: JsonFields) -> ApplicationClient:
     """Return the application that a request names. Raises ApiError."""
     resource, name = fields.text("resource"), fields.required_text("name")
     if resource not in (SITES, PROJECTS):
         raise ApiError(Reason.BAD_REQUEST, f"resource must be {SITES} or {PROJECTS}")
     if problem := names.label_value(name):
         raise ApiError(Reason.BAD_REQUEST, f"name: {problem}")
-    return Application(fields.required_text("namespace"), name, is_site=resource == SITES)
+    namespace = fields.required_text("namespace")
+    return await locate_for(viewer, namespace, name, is_site=resource == SITES)
 
 
-def check_size(application: Application, found: Collection[UnknownObject]) -> None:
-    """Raise ApiError if an application has no objects, or too many for the dashboard."""
-    if not found:
+def check_size(application: ApplicationClient, found: Collection[UnknownObject]) -> None:
+    """Raise ApiError if an application does not exist, or is too large for the dashboard."""
+    if not found and application.stored is None:
         message = f'the namespace "{application.namespace}" has no application "{application.name}"'
         raise ApiError(Reason.NOT_FOUND, message)
     if len(found) > OBJECTS_MAX or sum(each.ByteSize() for each in found) > OBJECTS_BYTES_MAX:
@@ -60,12 +68,14 @@ def check_size(application: Application, found: Collection[UnknownObject]) -> No
         )
 
 
-async def load(viewer: DashboardViewer, fields: JsonFields) -> tuple[Application, LiveTrees]:
+async def load(
+    viewer: DashboardViewer, fields: JsonFields
+) -> tuple[ApplicationClient, dict[ObjectName, UnknownObject]]:
     """Return the application that a request names, and its live objects. Raises ApiError."""
-    application = application_in(fields)
-    found = await application.objects(viewer.client)
+    application = await application_in(viewer, fields)
+    found = await application.objects()
     check_size(application, found.values())
-    return application, await asyncio.to_thread(objects.trees_of, found)
+    return application, found
 
 
 async def read_environment(fields: JsonFields) -> tuple[dict[str, bytes], list[str], str]:
@@ -88,46 +98,56 @@ async def read_environment(fields: JsonFields) -> tuple[dict[str, bytes], list[s
 
 async def release(
     viewer: DashboardViewer,
-    application: Application,
-    drafter: Drafter,
+    application: ApplicationClient,
+    request: ReleaseRequest,
     *,
     warnings: Sequence[str] = (),
     find_problems: Callable[[], dict[str, str]] | None = None,
 ) -> dict[str, Any]:
-    """Make a release, which the leader carries out, and return the reply. Raises ApiError.
+    """Request a release, which the leader carries out, and return the reply. Raises ApiError.
 
-    `find_problems` returns field errors from the cache. It is called only after a dry run has
-    shown that the user may make the changes, because the cache bypasses authorization.
+    `find_problems` returns field errors about hosts from the cache. It is called only if the user
+    may make the release and its Ingress, because the cache bypasses authorization.
     """
-    client, received = viewer.client.managed_by(FIELD_MANAGER), list[str]()
-    client.warned = received.append
-    releases = application.releases(client)
-
-    async def checked(history: Sequence[StoredRelease]) -> ReleaseDraft:
-        draft = await drafter(history)
-        if find_problems is not None and draft.changes:
-            await releases.write(draft.changes, dry_run=True)
-            check_fields(**find_problems())
-        return draft
-
-    draft, stored = await releases.publish(checked, timeout_s=TURN_S)
-    is_changed = any(map(changes.is_material, draft.changes))
-    if is_changed and stored is not None:
-        await _await_writes(lambda: releases.refresh(stored))
+    await application.check_changeable()
+    await application.submit(request, dry_run=True)
+    # The leader would refuse the same, but without the reason by which a form finds the field.
+    basis = await application.basis(request.spec, await application.history())
+    await application.preview(request, basis, await application.observe())
+    if find_problems is not None and viewer.may("create", INGRESSES, application.namespace):
+        check_fields(**find_problems())
+    submitted = await _await_writes(application, await application.submit(request))
+    status = submitted.status
+    if status.phase == ReleasePhase.REFUSED:
+        raise ApiError(Reason.BAD_REQUEST, status.message)
     return {
         "name": application.name,
-        "isChanged": is_changed,
-        "release": stored.info.number if is_changed and stored else 0,
-        "warnings": [*dict.fromkeys((*warnings, *draft.warnings, *received))][:WARNINGS_MAX],
+        "isChanged": status.phase != ReleasePhase.UNCHANGED,
+        "release": status.number,
+        "warnings": [*dict.fromkeys((*warnings, *status.warnings))][:WARNINGS_MAX],
     }
 
 
-async def _await_writes(refresh: Callable[[], Awaitable[StoredRelease]]) -> None:
-    """The release is stored and continues, so nothing that happens here is its failure."""
-    with contextlib.suppress(TimeoutError), tolerating(Reason.NOT_FOUND, *TRANSIENT):
-        async with asyncio.timeout(WRITTEN_S):
-            while True:
-                state = (await refresh()).state
-                if state.is_written or state.is_finished:
-                    return
-                await asyncio.sleep(POLL_S)
+async def _await_writes(
+    application: ApplicationClient, submitted: ApplicationRelease
+) -> ApplicationRelease:
+    """Return a release once it has written objects or ended, or as it is when the wait is over.
+
+    One whose turn has not come by then is withdrawn, which raises ApiError.
+    """
+    name, listings = submitted.metadata.name, application.follow()
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(TURN_S) as deadline, contextlib.aclosing(listings):
+            async for releases in listings:
+                current = next((each for each in releases if each.metadata.name == name), None)
+                if current is None:
+                    raise ApiError(Reason.NOT_FOUND, "the release was deleted before it finished")
+                if records.is_finished(current) or records.is_written(current):
+                    return current
+                if current.status.number and not submitted.status.number:
+                    deadline.reschedule(asyncio.get_running_loop().time() + WRITTEN_S)
+                submitted = current
+    if submitted.status.phase in ("", ReleasePhase.QUEUED) and await application.withdraw(name):
+        message = "an earlier release has not finished, so nothing was changed"
+        raise ApiError(Reason.TIMEOUT, message)
+    return submitted

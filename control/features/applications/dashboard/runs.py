@@ -10,10 +10,10 @@ from __future__ import annotations
 import shlex
 from collections.abc import Sequence
 
-from holdfast.api.features.applications import edits, operations
-from holdfast.api.features.compose import names, one_off, short_forms
-from holdfast.api.features.releases import objects, records
-from holdfast.api.features.releases.merge import Tree
+from holdfast.api.batch.v1.batch_pb2 import Job, JobSpec
+from holdfast.api.features.applications import descriptions, names, one_off, operations
+from holdfast.api.features.applications.compiler.facts import ServiceWorkload
+from holdfast.api.features.compose import short_forms
 from holdfast.control.dashboard.fields import JsonFields
 from holdfast.control.dashboard.forms import form_error
 from holdfast.control.dashboard.viewer import DashboardViewer, Send
@@ -28,7 +28,7 @@ async def run_task(viewer: DashboardViewer, fields: JsonFields, send: Send) -> N
     """Start the scheduled task `service` now, and send the name of its Job."""
     service = fields.required_text("service")
     application, _ = await requests.load(viewer, fields)
-    job = await operations.run_task(viewer.client, application, service)
+    job = await operations.run_task(application, service)
     await send({"job": job.metadata.name})
 
 
@@ -40,34 +40,28 @@ async def run_command(viewer: DashboardViewer, fields: JsonFields, send: Send) -
     except ValueError:
         raise form_error({"command": "it has an unclosed quote, or ends in a backslash"}) from None
     application, live = await requests.load(viewer, fields)
-    workload = edits.find_service(live, fields.text("service"))
-    resource, namespace = records.resource_of(workload["kind"]), application.namespace
-    owner = await viewer.client.get(resource, workload["metadata"]["name"], namespace)
-    message = objects.message_of(_job_for(workload, owner.metadata.uid, command))
-    job = await viewer.client.create("jobs.batch", message, namespace)
-    await send({"job": job.metadata.name})
+    spec = (await application.running()).status.spec
+    workload, container = operations.find_workload(spec, live, fields.text("service"))
+    job = _job_for(workload, container, command)
+    job.metadata.labels.update(descriptions.labels_of(spec))
+    created = await viewer.client.create("jobs.batch", job, application.namespace)
+    await send({"job": created.metadata.name})
 
 
-def _job_for(workload: Tree, uid: str, command: Sequence[str]) -> Tree:
-    name, labels = workload["metadata"]["name"], workload["metadata"]["labels"]
-    template = one_off.template_for(workload, command or one_off.SHELL)
+def _job_for(workload: ServiceWorkload, container: str, command: Sequence[str]) -> Job:
+    template = one_off.template_for(workload, command or one_off.SHELL, container)
     if not command:
-        template["spec"]["containers"][0] |= {"stdin": True, "tty": True}
-        template["spec"]["terminationGracePeriodSeconds"] = 1  # A shell ignores SIGTERM.
-    owner = {key: workload[key] for key in ("apiVersion", "kind")} | {"name": name, "uid": uid}
-    identifying = (names.PROJECT_LABEL, names.SITE_LABEL, names.MANAGED_BY)
-    return {
-        "apiVersion": "batch/v1",
-        "kind": "Job",
-        "metadata": {
-            "generateName": names.object_name(name, "run") + "-",
-            "labels": {key: labels[key] for key in identifying if key in labels},
-            "ownerReferences": [owner],
-        },
-        "spec": {
-            "backoffLimit": 0,
-            "activeDeadlineSeconds": RUN_S,
-            "ttlSecondsAfterFinished": KEPT_S,
-            "template": template,
-        },
-    }
+        template.spec.containers[0].stdin = template.spec.containers[0].tty = True
+        template.spec.terminationGracePeriodSeconds = 1  # A shell ignores SIGTERM.
+    spec = JobSpec(
+        backoffLimit=0,
+        activeDeadlineSeconds=RUN_S,
+        ttlSecondsAfterFinished=KEPT_S,
+        template=template,
+    )
+    job, kind, owner = Job(spec=spec), workload.DESCRIPTOR.name, workload.metadata
+    job.metadata.generateName = names.object_name(owner.name, "run") + "-"
+    job.metadata.ownerReferences.add(
+        apiVersion=names.API_VERSIONS[kind], kind=kind, name=owner.name, uid=owner.uid
+    )
+    return job

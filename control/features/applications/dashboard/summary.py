@@ -1,33 +1,33 @@
 """Send what the page of an application shows, apart from the health of its services.
 
-The summary reads no Secret, so a user with the role `view` gets all of it. Releases are Secrets.
+It reads no Secret, so a user with the role `view` gets all of it.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import re
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api import names
 from holdfast.api.errors import Reason, tolerating
-from holdfast.api.features.applications import edits, operations
-from holdfast.api.features.compose import drafts, hosts, one_off
+from holdfast.api.features.applications import descriptions, one_off, operations, overrides, records
+from holdfast.api.features.applications.compiler.facts import http_port, template_of
+from holdfast.api.features.applications.compiler.ingresses import REDIRECT_ANNOTATION
+from holdfast.api.features.applications.names import CLAIM, WORKLOADS
+from holdfast.api.features.applications.records import ReleasePhase, StepPurpose
 from holdfast.api.features.gateway import exposure
-from holdfast.api.features.releases import objects, records
-from holdfast.api.features.releases.publishing import load_objects
-from holdfast.api.features.releases.records import CLAIM, ReleasePhase, StepPurpose, undo_range
 from holdfast.api.objects import owners, readiness
 from holdfast.control.dashboard.fields import JsonFields
 from holdfast.control.dashboard.viewer import DashboardViewer, Send
 from holdfast.control.features.applications.dashboard import requests
 
 if TYPE_CHECKING:
+    from holdfast.api.applications.v1.applications_pb2 import Application, ApplicationRelease
     from holdfast.api.batch.v1.batch_pb2 import Job
-    from holdfast.api.features.releases.changes import LiveTrees
-    from holdfast.api.features.releases.merge import Tree
-    from holdfast.api.features.releases.records import ObjectName, StoredRelease
+    from holdfast.api.features.applications.names import ObjectName
     from holdfast.api.messages import UnknownObject
 
 HOSTS_MAX = 100
@@ -36,93 +36,113 @@ RELEASES_MAX = 20
 TEXT_MAX = 700
 """The most characters of a release's description, commit or failure, or of a command."""
 _DATABASES = re.compile("postgres|postgis|mysql|mariadb|mongo|redis|valkey|clickhouse|timescale")
-_STEPS = {
+_STEPS: dict[str, str] = {
     StepPurpose.PREPARE: "preparing the volumes and the services that the release command needs",
+    StepPurpose.BACKUP: "backing up the namespace",
+    StepPurpose.STOP: "stopping the pods whose volumes go to others",
     StepPurpose.COMMAND: "running the release command",
     StepPurpose.ROLLOUT: "starting the new pods",
+}
+_PHASES: dict[str, str] = {
+    ReleasePhase.QUEUED: "waiting for its turn",
+    ReleasePhase.RESOLVING: "pulling its images",
+    ReleasePhase.WATCHING: "it is live, and is still rolled back if its new pods fail",
+    ReleasePhase.ROLLING_BACK: "taking its changes back",
 }
 
 
 async def send_summary(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
     """Send the services' roles, and the hosts, volumes and one-off runs. Raises ApiError."""
-    application, client = requests.application_in(fields), viewer.client
+    application, client = await requests.application_in(viewer, fields), viewer.client
     namespace, selector = application.namespace, application.selector
     readable = [
         kind
-        for kind in (*records.WORKLOADS, "Ingress", CLAIM)
+        for kind in (*WORKLOADS, "Ingress", CLAIM)
         if kind == "Deployment" or viewer.may("list", records.resource_of(kind), namespace)
     ]
-    found = await load_objects(client, namespace, selector, readable)
+    found = await application.objects(readable)
     requests.check_size(application, found.values())
     jobs: list[Job] = []
     if "Job" in readable:
         limit = requests.OBJECTS_MAX
         jobs = (await client.list("jobs.batch", namespace, labels=selector, limit=limit)).objects
-    await send(await asyncio.to_thread(_summarize, found, jobs))
+    await send(await asyncio.to_thread(_summarize, application.stored, found, jobs))
 
 
 async def follow_releases(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
     """Send the releases, newest first, and again after each change. Raises ApiError."""
-    async for history in requests.application_in(fields).releases(viewer.client).follow():
-        await send(await asyncio.to_thread(_describe_history, history[-RELEASES_MAX:]))
+    listings = (await requests.application_in(viewer, fields)).follow()
+    async with contextlib.aclosing(listings):
+        async for releases in listings:
+            await send(_describe_releases(releases))
 
 
-def _summarize(found: Mapping[ObjectName, UnknownObject], jobs: Sequence[Job]) -> dict[str, Any]:
-    live, main = objects.trees_of(found), list[str]()
-    with tolerating(Reason.BAD_REQUEST, Reason.NOT_FOUND):
-        main = [tree["metadata"]["name"] for tree in edits.code_services(live)]
-    workloads = {key[1]: tree for key, tree in sorted(live.items()) if key[0] in records.WORKLOADS}
+def _summarize(
+    stored: Application | None, live: Mapping[ObjectName, UnknownObject], jobs: Sequence[Job]
+) -> dict[str, Any]:
+    workloads = {key[1]: live[key] for key in sorted(live) if key[0] in WORKLOADS}
+    main: list[str] = []
+    if stored is not None:
+        with tolerating(Reason.BAD_REQUEST, Reason.NOT_FOUND):
+            code = overrides.code_services(stored.spec)
+            named = {descriptions.workload_of(stored.spec, each)[1] for each in code}
+            main = sorted(named & workloads.keys())
     runs = [job for job in jobs if _is_run(job)]
     runs.sort(key=lambda job: -job.metadata.creationTimestamp.seconds)
     return {
         "services": [
-            {"name": name, "role": _role_of(tree, live, is_main=name in main)}
-            for name, tree in workloads.items()
+            {"name": name, "role": _role_of(workload, live, is_main=name in main)}
+            for name, workload in workloads.items()
         ],
         "mainServices": main,
         "hosts": _describe_hosts(live),
         "directions": [
-            exposure.directions(message)
-            for key, message in sorted(found.items())
-            if key[0] == "Ingress" and hosts.REDIRECT_ANNOTATION not in message.metadata.annotations
+            exposure.directions(live[key])
+            for key in sorted(live)
+            if key[0] == "Ingress" and REDIRECT_ANNOTATION not in live[key].metadata.annotations
         ],
         "volumes": [
             {
                 "name": name,
-                "size": tree["spec"]["resources"]["requests"]["storage"],
-                "phase": found[kind, name].status.phase,
-                "services": [key for key in workloads if name in objects.claims_of(workloads[key])],
+                "size": live[kind, name].spec.resources.requests.get("storage").string,
+                "phase": live[kind, name].status.phase,
+                "services": [key for key in workloads if name in _claims_of(workloads[key])],
             }
-            for (kind, name), tree in sorted(live.items())
+            for kind, name in sorted(live)
             if kind == CLAIM
         ],
         "runs": [*map(_describe_run, runs[:RUNS_MAX])],
     }
 
 
-def _role_of(workload: Tree, live: LiveTrees, *, is_main: bool) -> str:
-    if workload["kind"] != "Deployment":
-        return "Scheduled task" if workload["kind"] == "CronJob" else "Job"
-    if drafts.http_port(workload) or ("Ingress", workload["metadata"]["name"]) in live:
+def _claims_of(workload: UnknownObject) -> set[str]:
+    volumes = template_of(workload).spec.volumes
+    return {volume.volumeSource.persistentVolumeClaim.claimName for volume in volumes}
+
+
+def _role_of(
+    workload: UnknownObject, live: Mapping[ObjectName, UnknownObject], *, is_main: bool
+) -> str:
+    if (kind := workload.DESCRIPTOR.name) != "Deployment":
+        return "Scheduled task" if kind == "CronJob" else "Job"
+    if http_port(workload) or ("Ingress", workload.metadata.name) in live:
         return "Web"
-    repository = names.image_repository(one_off.main_container(workload)["image"])
+    repository = names.image_repository(one_off.main_container(workload).image)
     if _DATABASES.match(repository.rpartition("/")[2]):
         return "Database"
     return "Worker" if is_main else "Service"
 
 
-def _describe_hosts(live: LiveTrees) -> list[dict[str, str]]:
-    redirects = edits.all_hosts(live)
+def _describe_hosts(live: Mapping[ObjectName, UnknownObject]) -> list[dict[str, str]]:
     return [
         {
             "host": host,
-            "url": hosts.url_of(tree, host),
-            "redirect": redirects[host],
-            "ingress": name,
+            "url": operations.url_of(live[key], host).removesuffix("/"),
+            "redirect": redirect,
+            "ingress": key[1],
         }
-        for (kind, name), tree in sorted(live.items())
-        if kind == "Ingress"
-        for host in hosts.hosts_of(tree)
+        for key in sorted(live)
+        for host, redirect in operations.hosts_in({key: live[key]}).items()
     ][:HOSTS_MAX]
 
 
@@ -141,39 +161,51 @@ def _describe_run(job: Job) -> dict[str, Any]:
     }
 
 
-def _describe_history(history: Sequence[StoredRelease]) -> dict[str, Any]:
-    """`previous` is the release that an undo returns to, 0 for the time before any, or None."""
-    previous, current = None, operations.current_of(history)
-    with tolerating(Reason.NOT_FOUND, Reason.INVALID):
-        target, _ = undo_range(history)
-        previous = target.info.number if target else 0
-    rows = [
-        {
-            "number": each.info.number,
-            "status": operations.status_of(each),
-            "isCurrent": each is current,
-            "isFinished": each.state.is_finished,
-            "step": _step_of(each) if each is history[-1] else "",
-            "created": each.secret.metadata.creationTimestamp.seconds,
-            "author": operations.author_of(each),
-            "commit": each.info.commit[:TEXT_MAX],
-            "description": each.info.summary[:TEXT_MAX],
-            "failure": each.state.message[:TEXT_MAX],
-        }
-        for each in reversed(history)
-    ]
-    return {"releases": rows, "previous": previous}
+def _describe_releases(releases: Sequence[ApplicationRelease]) -> dict[str, Any]:
+    """Return the numbered releases, with two more fields that may be None.
+
+    `previous` is the number that an undo returns to. `request` is the newest release if that has
+    no number, because it has yet to begin or was refused.
+    """
+    history = records.history(releases)
+    previous, current = None, records.in_effect(history)
+    with tolerating(Reason.NOT_FOUND, Reason.CONFLICT):
+        previous = operations.undoing(history).spec.undo.target
+    changing = (each for each in releases if each.status.phase != ReleasePhase.UNCHANGED)
+    newest = max(changing, key=_recency, default=None)
+    return {
+        "releases": [_row_of(each, current) for each in reversed(history[-RELEASES_MAX:])],
+        "previous": previous,
+        "request": None if newest is None or newest.status.number else _row_of(newest, current),
+    }
 
 
-def _step_of(release: StoredRelease) -> str:
+def _recency(release: ApplicationRelease) -> tuple[int, bool, int]:
+    """Order releases by their creation. Within a second, one that still waits is the newest."""
+    is_waiting = not (release.status.number or records.is_finished(release))
+    return release.metadata.creationTimestamp.seconds, is_waiting, release.status.number
+
+
+def _row_of(release: ApplicationRelease, current: ApplicationRelease | None) -> dict[str, Any]:
+    status = release.status
+    has_failed = status.phase in (*records.FAILING, ReleasePhase.REFUSED)
+    return {
+        "number": status.number,
+        "status": status.phase or ReleasePhase.QUEUED,
+        "isCurrent": release is current,
+        "isFinished": records.is_finished(release),
+        "step": _step_of(release),
+        "created": release.metadata.creationTimestamp.seconds,
+        "author": operations.author_of(release),
+        "commit": release.spec.commit[:TEXT_MAX],
+        "description": release.spec.summary[:TEXT_MAX],
+        "failure": status.message[:TEXT_MAX] if has_failed else "",
+    }
+
+
+def _step_of(release: ApplicationRelease) -> str:
     """Return what an unfinished release is doing, or ""."""
-    state = release.state
-    if state.phase is ReleasePhase.ROLLING_BACK:
-        return "taking its changes back"
-    if state.is_finished:
-        return ""
-    if state.is_live:
-        return "it is live, and is still rolled back if its new pods fail"
-    with tolerating(Reason.INVALID):
-        return _STEPS.get(release.plan().steps[state.step].purpose, "")
-    return ""
+    status = release.status
+    if status.phase == ReleasePhase.RELEASING and status.step < len(status.steps):
+        return _STEPS.get(status.steps[status.step].purpose, "")
+    return _PHASES.get(status.phase or ReleasePhase.QUEUED, "")

@@ -12,27 +12,39 @@ from holdfast.control.features.gateway.dashboard import hosts
 
 
 async def undo(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
-    """Return to the release `number`, or to the previous one."""
-    number, allows_detach = fields.integer("number", 0, 1 << 53, 0), fields.flag("allowDetach")
+    """Return to the release `number`, or to the previous one.
+
+    `variables` says what to do about secret values that have changed since: Keep or Restore.
+    """
+    number, allows_detach = (
+        fields.integer("number", 0, (1 << 31) - 1, 0),
+        fields.flag("allowDetach"),
+    )
     application, _ = await requests.load(viewer, fields)
-    drafter = operations.undoing(viewer.client, application, number, allows_detach=allows_detach)
-    await send(await requests.release(viewer, application, drafter))
+    request = operations.undoing(
+        await application.history(),
+        number,
+        variables=fields.text("variables"),
+        allows_detach=allows_detach,
+    )
+    await send(await requests.release(viewer, application, request))
 
 
 async def add_host(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
     """Serve another host, or redirect it to the main one."""
     host, service = fields.text("host").strip().lower(), fields.text("service")
-    application, _ = await requests.load(viewer, fields)
-    drafter = operations.adding_host(
-        viewer.client, application, host, service, redirects=fields.flag("redirect")
-    )
+    application, live = await requests.load(viewer, fields)
+    live_hosts = operations.hosts_in(live)
 
     def find_problems() -> dict[str, str]:
+        if host in live_hosts:
+            return {}
         return {"host": hosts.host_conflict(viewer.cache, application.namespace, host)}
 
-    # Admission forbids an Ingress to take a host from a newer one in another namespace.
-    with blaming("host", Reason.BAD_REQUEST, Reason.ALREADY_EXISTS, Reason.FORBIDDEN):
-        reply = await requests.release(viewer, application, drafter, find_problems=find_problems)
+    with blaming("host", Reason.BAD_REQUEST, Reason.ALREADY_EXISTS):
+        redirects = fields.flag("redirect")
+        request = await operations.adding_host(application, host, service, redirects=redirects)
+        reply = await requests.release(viewer, application, request, find_problems=find_problems)
     await send(reply)
 
 
@@ -40,8 +52,8 @@ async def remove_host(viewer: DashboardViewer, fields: JsonFields, send: Send) -
     """Stop serving or redirecting a host."""
     host = fields.required_text("host")
     application, _ = await requests.load(viewer, fields)
-    drafter = operations.removing_host(viewer.client, application, host)
-    await send(await requests.release(viewer, application, drafter))
+    request = await operations.removing_host(application, host)
+    await send(await requests.release(viewer, application, request))
 
 
 async def remove(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
@@ -49,7 +61,5 @@ async def remove(viewer: DashboardViewer, fields: JsonFields, send: Send) -> Non
     application, _ = await requests.load(viewer, fields)
     is_confirmed = fields.text("confirmation").strip() == application.name
     check_fields(confirmation="" if is_confirmed else f"type {application.name} to confirm")
-    kept = await removal.remove(
-        viewer.client, application, lambda _: None, with_data=fields.flag("deleteData")
-    )
-    await send({"kept": kept.claims})
+    scope = removal.RemovalScope(with_data=fields.flag("deleteData"), is_final=True)
+    await send({"kept": (await removal.remove(application, scope)).kept_claims})

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.applications import edits, operations
+from holdfast.api.features.applications import operations
 from holdfast.control.dashboard.fields import JsonFields
 from holdfast.control.dashboard.forms import blaming, check_fields
 from holdfast.control.dashboard.viewer import DashboardViewer, Send
@@ -54,8 +54,9 @@ async def unset(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None
 
 
 async def _stored(viewer: DashboardViewer, fields: JsonFields) -> dict[str, bytes]:
-    _, live = await requests.load(viewer, fields)
-    return edits.variables_of(live, edits.find_service(live, fields.text("service")))
+    application, live = await requests.load(viewer, fields)
+    spec = (await application.running()).status.spec
+    return operations.variables_in(spec, live, fields.text("service"))
 
 
 async def _change(
@@ -66,5 +67,5 @@ async def _change(
 ) -> dict[str, Any]:
     application, _ = await requests.load(viewer, fields)
     services = [*filter(None, [fields.text("service")])]
-    drafter = operations.changing_variables(viewer.client, application, values, services)
-    return await requests.release(viewer, application, drafter, warnings=warnings)
+    request = await operations.changing_variables(application, values, services)
+    return await requests.release(viewer, application, request, warnings=warnings)
