@@ -53,6 +53,15 @@ def correct_warnings(client: Client, manifests: Iterable[_Pending]) -> None:
     client.warned = warn
 
 
+def corrected_warnings(texts: Sequence[str], manifests: Iterable[_Pending]) -> list[str]:
+    """Return the warnings that `manifests` leave standing, without the names that they suggest."""
+    from holdfast.api.objects.references import SUGGESTION
+
+    corrections = _corrections(list(manifests)) if texts else {}
+    sent = (text.partition(SUGGESTION)[0] for text in texts)
+    return [corrected or text for text in sent for corrected in corrections.get(text, [text])]
+
+
 def _corrections(manifests: Sequence[_Pending]) -> dict[str, list[str]]:
     """Map the warnings that the server may send to those to print. "" stands for the original."""
     from holdfast.api.objects import references

@@ -10,7 +10,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from holdfast.api import identity
+from holdfast.api import identity, kinds
+from holdfast.api.bulk.pending_references import PendingObject, corrected_warnings
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.applications import descriptions, objects
 from holdfast.api.features.gateway.gateway import ISSUER_ANNOTATION
@@ -68,6 +69,7 @@ class AdmissionCheck:
         self._pending = 0
         self._errors: dict[ObjectName, str] = {}
         self._admitted: dict[ObjectName, UnknownObject] = {}
+        self._warnings: list[str] = []
         self.pods: dict[ObjectName, Pod] = {}
         """By workload, its pod as admission has left it. A rejected one is missing."""
 
@@ -138,6 +140,8 @@ class AdmissionCheck:
                 self._reject(each, result.message)
         elif result.entry is not None and intent.verb is not IntentVerb.DELETE:
             (self.pods if is_pod else self._admitted)[each.change.key] = result.entry.message
+            if intent.name and not each.is_temporary:
+                self._warnings += result.warnings
 
     def _reject(self, each: CandidateObject, message: str) -> None:
         if _POD_SECURITY in message:
@@ -146,6 +150,16 @@ class AdmissionCheck:
             if keys and self._candidate.spec.layout != descriptions.SITE:
                 message += f". This concerns its {', '.join(keys)}."
         self._errors.setdefault(each.change.key, f"{self._candidate.subject_of(each)}: {message}")
+
+    def warnings(self) -> list[str]:
+        """Return admission's warnings. They suggest no names, because the role `view` sees them."""
+        namespace = self._candidate.namespace
+        pending = (
+            PendingObject(kinds.by_resource(each.change.resource), namespace, each.after)
+            for each in self._candidate.objects
+            if each.after is not None
+        )
+        return [*dict.fromkeys(corrected_warnings(self._warnings, pending))]
 
     def errors(self, view: ClusterView) -> list[str]:
         """Return everything that must change, once `is_done` holds."""

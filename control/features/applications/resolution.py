@@ -41,6 +41,8 @@ class ResolutionProgress(NamedTuple):
     """If there are any, the release is refused."""
     images: Mapping[str, ResolvedImage] | None = None
     """Set once all is well: the image of each unresolved service whose pods can be created."""
+    warnings: Sequence[str] = ()
+    """Set with `images`: what admission has said about the objects."""
 
 
 class Resolver:
@@ -91,8 +93,10 @@ class Resolver:
             )
         pulls = self._pulls.advance(view, now)
         errors = [*self._errors, *pulls.errors]
+        if not pulls.waiting and errors:
+            return ResolutionProgress(errors=errors)
         if not pulls.waiting:
-            return ResolutionProgress(errors=errors, images=None if errors else pulls.images)
+            return ResolutionProgress(images=pulls.images, warnings=self._check.warnings())
         waiting = phrases.join_first([*dict.fromkeys(pulls.waiting)], 3)
         if errors:
             deadline = self._refuse_at = self._refuse_at or now + COLLECT_S
