@@ -11,3 +11,9 @@ UNFINISHED = "holdfast.dev/release-unfinished"
 REQUEST_TYPE = "holdfast.dev/migration-request"
 REQUEST = "holdfast-migrate-applications"
 """The Secret with which a restore asks the leader to give a namespace's objects Applications."""
+HOLD = "holdfast-upgrade-holds-releases"
+HOLD_RESOURCES = (
+    "validatingadmissionpolicies.admissionregistration.k8s.io",
+    "validatingadmissionpolicybindings.admissionregistration.k8s.io",
+)
+"""The policy and its binding, with which `holdfast upgrade` keeps new releases from starting."""

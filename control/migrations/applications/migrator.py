@@ -51,6 +51,8 @@ class ApplicationMigrator:
         """Migrate all namespaces. This is an `ObjectMigration`."""
         for entry in self._cache.list("namespaces"):
             await self.migrate(entry.key.name, term)
+        hold = (self._cache.get(r, "", old_releases.HOLD) for r in old_releases.HOLD_RESOURCES)
+        await self._commit([Intent.deletion_of(entry) for entry in hold if entry], term)
 
     async def migrate(self, namespace: str, term: int) -> None:
         """Migrate one namespace, and record what is left. Raises StoreError."""
