@@ -184,6 +184,7 @@ class Preparation:
                 return self._plan(draft.basis, described, observe(description.spec), draft.resolver)
             if draft.plan.is_unchanged:
                 return self._progress(ReleasePhase.UNCHANGED, "", draft.plan)
+            draft.plan = draft.plan._replace(warnings=[*draft.plan.warnings, *found.warnings])
             everything = (change for step in draft.plan.record.steps for change in step.changes)
             draft.access = [*chain.from_iterable(map(release_writes.access_of, everything))]
             draft.stored = records.store(draft.plan.record, self._release)

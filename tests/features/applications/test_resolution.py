@@ -105,9 +105,9 @@ async def add_ingress(world, namespace, host):
     await create(world, "ingresses.networking.k8s.io", "other", namespace, spec=spec)
 
 
-async def enforce(world, level):
+async def enforce(world, level, mode="enforce"):
     def label(namespace):
-        namespace.metadata.labels["pod-security.kubernetes.io/enforce"] = level
+        namespace.metadata.labels[f"pod-security.kubernetes.io/{mode}"] = level
 
     await world.change("namespaces", "default", label)
 
@@ -410,3 +410,11 @@ async def test_a_release_command_needs_room_too(shop):
     await limit(shop.world, pods="1")
     lines = await refused(shop, shop.deploy(web("app:2", **{"x-holdfast": {"release": "migrate"}})))
     assert lines[-1].startswith("the release command")
+
+
+async def test_admission_warns_only_of_what_the_release_does_not_create(shop):
+    assert not (await released(shop, services())).warnings
+    await enforce(shop.world, "baseline", mode="warn")
+    described = services() | {"root": {"image": "app:1", "privileged": True, "restart": "always"}}
+    (warning,) = (await released(shop, described)).warnings
+    assert "would violate PodSecurity" in warning
