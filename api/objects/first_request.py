@@ -3,7 +3,8 @@
 Servers such as gunicorn open their port before they load the application, so a TCP probe passes too
 early. The value is CONTAINER=URL, as in `web=https://shop.example.com:8000/`. The node agent sends
 the request as plain HTTP to the pod's own address and the URL's port. The URL's host and scheme
-only become headers, and the host is never resolved (promise I15).
+only become headers, and the host is never resolved (promise I15). The pod's condition `ANSWERED`
+then has the status of the answer.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -11,16 +12,21 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import names
 from holdfast.api.ip_families import host_port
+from holdfast.api.objects import conditions
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.api.objects.field_errors import FieldErrors
 
 FIRST_REQUEST = "holdfast.dev/first-request"
+ANSWERED = "holdfast.dev/FirstRequestAnswered"
+"""The type of a pod's condition, whose reason is like "Status200"."""
+STATUS_PREFIX = "Status"
 CHARACTERS_MAX = 1024
 _WILDCARD_LABEL = "www"
 """What stands for the asterisk of a wildcard host, which no application accepts in a request."""
@@ -70,6 +76,14 @@ def of_container(pod: core.Pod, container: str) -> FirstRequest | None:
     text = pod.metadata.annotations.get(FIRST_REQUEST)
     request = parse(text) if text else None
     return request if request is not None and request.container == container else None
+
+
+def newest_status(pods: Iterable[core.Pod]) -> int:
+    """Return the status of the latest answer that one of the pods has given, or 0 for none."""
+    found = filter(None, (conditions.condition(pod.status.conditions, ANSWERED) for pod in pods))
+    newest = max(found, key=lambda each: each.lastTransitionTime.seconds, default=None)
+    code = newest.reason.removeprefix(STATUS_PREFIX) if newest else ""
+    return int(code) if len(code) == 3 and code.isdecimal() else 0
 
 
 def validate(owner: core.Pod | core.PodTemplateSpec, path: str, errors: FieldErrors) -> None:

@@ -334,12 +334,14 @@ class InstructionExecutor:
             return None
         ip = machine.ip or self._deps.node_context.host_ip
         runtime, probe = self._deps.runtime, instruction.probe
+        code = 0
         if instruction.kind is not events.ProbeKind.FIRST_REQUEST:
             ok, message = await probes.run_probe(
                 runtime, instruction.id, record.spec, probe, ip, self._from_pod(machine)
             )
         elif machine.ip or machine.pod.spec.hostNetwork:
-            ok, message = await first_request.send(probe, ip)
+            code, message = await first_request.send(probe, ip)
+            ok = bool(code)
         else:
             ok, message = None, "the pod has no address"
         if (
@@ -355,7 +357,7 @@ class InstructionExecutor:
         if is_fatal and pause.is_paused(self._deps.cgroups, machine.uid):
             ok, message = None, "the pod is paused while its volumes are copied"
         return events.ProbeFinished(
-            instruction.container, instruction.id, instruction.kind, ok, message
+            instruction.container, instruction.id, instruction.kind, ok, message, code
         )
 
     async def _hook(self, machine: PodMachine, instruction: instructions.RunHook) -> Event | None:

@@ -158,6 +158,7 @@ class ContainerRecord:
         "disrupted",
         "ended",
         "ended_before",
+        "first_status",
         "hook_failure",
         "id",
         "image_ref",
@@ -223,6 +224,7 @@ class ContainerRecord:
         self.wait_reason = ""
         self.wait_message = ""
         self.probes: tuple[ProbeState, ...] = ()  # An unanswered first request is the last.
+        self.first_status = 0  # The HTTP status of the answer to its first request.
         self.in_hook = False  # The postStart hook is running.
         self.hook_failure = ""  # The postStart hook's error, which ends the run.
         self.stopping: ContainerStop | None = None  # Set once this run must stop.

@@ -249,6 +249,8 @@ class ProbeFinished(NamedTuple):
     """Whether the probe succeeded, or None if it could not be run."""
     message: str
     """The error, or a warning that accompanies a success."""
+    http_status: int = 0
+    """The status with which a first request was answered."""
 
 
 class HookFinished(NamedTuple):

@@ -13,7 +13,7 @@ from functools import lru_cache
 from operator import attrgetter
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects import requests
+from holdfast.api.objects import first_request, requests
 from holdfast.api.objects.conditions import BY_NODE, DISRUPTION, NODE_OWNED, condition
 from holdfast.api.objects.readiness import FINISHED
 from holdfast.node.machine import pod_resize
@@ -195,6 +195,9 @@ def _add_conditions(state: PodState, status: core.PodStatus, now: int) -> None:
     if is_finished and state.failure is not None and state.failure.disrupts:
         add(DISRUPTION, True, BY_NODE, state.failure.message)
         owned_types = (*owned_types, DISRUPTION)
+    if code := max((record.first_status for record in state.containers), default=0):
+        add(first_request.ANSWERED, True, f"{first_request.STATUS_PREFIX}{code}")
+        owned_types = (*owned_types, first_request.ANSWERED)
     for condition_type, reason, message in pod_resize.conditions(state):
         add(condition_type, True, reason, message)
     status.MergeFromString(conditions.serialized)

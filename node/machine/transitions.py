@@ -412,6 +412,7 @@ def _probe_finished(state: PodState, event: events.ProbeFinished, now: float, ou
         out.append(RecordPodEvent("Warning", "ProbeWarning", message, record.name))
     if probe_state.kind in (ProbeKind.STARTUP, ProbeKind.FIRST_REQUEST) and probe_state.ok:
         record.started = True
+        record.first_status = event.http_status or record.first_status
         record.probes = tuple(item for item in record.probes if item is not probe_state)
     state.dirty |= probe_state.ok is not was_ok
 

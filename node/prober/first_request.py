@@ -16,7 +16,6 @@ from holdfast.api.http.connection import HttpConnection
 from holdfast.api.ip_families import host_port
 from holdfast.api.objects import probe_failures
 from holdfast.node.prober import httpget
-from holdfast.node.prober.probes import ProbeResult
 
 CONNECTS_MAX, RECONNECT_S = 5, 0.2
 """How often one attempt tries to connect while that is refused, and the pause in between."""
@@ -24,8 +23,11 @@ BODY_S, BODY_BYTES_MAX = 0.5, 1 << 20
 """How much of the body is read, so that the server does not log a broken connection."""
 
 
-async def send(probe: core.Probe, ip: str) -> ProbeResult:
-    """Make one attempt at the pod's address `ip`. `probe` is that of a `FirstRequestState`."""
+async def send(probe: core.Probe, ip: str) -> tuple[int, str]:
+    """Make one attempt at the pod's address `ip`. `probe` is that of a `FirstRequestState`.
+
+    Return the status of an answer and "", or else 0 and the failure.
+    """
     action = probe.handler.httpGet
     url = f"http://{host_port(ip, action.port.intVal)}{action.path}"
     headers = httpget.request_headers("", [(item.name, item.value) for item in action.httpHeaders])
@@ -39,10 +41,10 @@ async def send(probe: core.Probe, ip: str) -> ProbeResult:
     except (ValueError, h11.ProtocolError):  # The error would quote the application's output.
         failure = "the connection ended without an HTTP answer"
     if not failure:
-        return True, ""
+        return code, ""
     # The query may hold a token, and more users can read Events than pods.
     path, host = action.path.partition("?")[0], dict(headers)["Host"]
-    return False, f"GET {path} for host {host} on port {action.port.intVal}: {failure}"
+    return 0, f"GET {path} for host {host} on port {action.port.intVal}: {failure}"
 
 
 async def _get_once_listening(url: str, headers: list[httpget.Header], timeout_s: float) -> int:

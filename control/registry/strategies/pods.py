@@ -17,7 +17,7 @@ import holdfast.control.registry.pod_secrets as pod_secrets
 from holdfast.api import names
 from holdfast.api.errors import Cause, CauseReason, invalid
 from holdfast.api.kinds.columns.pods import GATED
-from holdfast.api.objects import conditions, dependencies, eviction, readiness
+from holdfast.api.objects import conditions, dependencies, eviction, first_request, readiness
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.pods import bandwidth, placement
 from holdfast.api.objects.pods.defaults import SCHEDULER
@@ -200,7 +200,7 @@ def _is_agent_condition(condition: Any) -> bool:
     condition_type = condition.type
     if condition_type == conditions.DISRUPTION:
         return bool(condition.reason == conditions.BY_NODE)
-    return condition_type in conditions.NODE_OWNED
+    return condition_type in conditions.NODE_OWNED or condition_type == first_request.ANSWERED
 
 
 STRATEGIES = {"pods": PodStrategy()}

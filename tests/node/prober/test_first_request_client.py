@@ -10,17 +10,18 @@ import pytest
 from holdfast.api.objects.first_request import FirstRequest
 from holdfast.node.machine.probes import FirstRequestState
 from holdfast.node.prober import first_request
-from holdfast.node.prober.probes import ProbeResult
+
+Outcome = tuple[int, str]
 
 
-async def send(port: int, timeout_s: int = 30) -> ProbeResult:
+async def send(port: int, timeout_s: int = 30) -> Outcome:
     request = FirstRequest("web", "https", "shop.example.com", port, "/a?token=b")
     probe = FirstRequestState(request, 0).probe
     probe.timeoutSeconds = timeout_s
     return await first_request.send(probe, "127.0.0.1")
 
 
-async def exchange(response: str | None, timeout_s: int = 30) -> tuple[ProbeResult, list[str]]:
+async def exchange(response: str | None, timeout_s: int = 30) -> tuple[Outcome, list[str]]:
     """Return the result and the requests' heads. With the response None, the server is silent."""
     heads, done = [], asyncio.Event()
 
@@ -43,13 +44,13 @@ async def test_answers(code: int) -> None:
     result, (head,) = await exchange(
         f"HTTP/1.1 {code} X\r\nLocation: /b\r\nContent-Length: 0\r\n\r\n"
     )
-    assert result == (True, "")
+    assert result == (code, "")
     assert head.startswith("GET /a?token=b HTTP/1.1\r\nHost: shop.example.com\r\n")
     assert "\r\nX-Forwarded-Proto: https\r\n" in head
 
 
 async def test_a_body_need_not_end() -> None:
-    assert (await exchange("HTTP/1.1 200 OK\r\n\r\nstreamed"))[0] == (True, "")
+    assert (await exchange("HTTP/1.1 200 OK\r\n\r\nstreamed"))[0] == (200, "")
 
 
 @pytest.mark.parametrize(
@@ -63,7 +64,7 @@ async def test_a_body_need_not_end() -> None:
 )
 async def test_failures(response: str | None, text: str) -> None:
     (ok, message), heads = await exchange(response, timeout_s=1 if response is None else 30)
-    assert (ok, len(heads)) == (False, 1)
+    assert (ok, len(heads)) == (0, 1)
     assert message.startswith("GET /a for host shop.example.com on port ")
     assert text in message
 
@@ -72,5 +73,5 @@ async def test_a_refused_connection() -> None:
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         ok, message = await send(closed.getsockname()[1])
-    assert ok is False
+    assert not ok
     assert message.endswith(": connection refused")
