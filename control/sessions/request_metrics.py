@@ -59,6 +59,10 @@ class FinishedRequests(NamedTuple):
     """The stalled requests at the period's end that have waited too long to be long polls."""
     gateway: str = ""
     """The node of the gateway that reports them."""
+    rejected: int = 0
+    """Those of `succeeded` that were answered with a client error (4xx)."""
+    missing: int = 0
+    """Those of `rejected` that got 404 for a page which the route has served before, at least."""
 
     @property
     def total(self) -> int:

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api.features.gateway.routing.keys import backend_service
 from holdfast.api.objects.stalled_requests import STALLED_MS
 from holdfast.api.rpc.v1.traffic_pb2 import SeriesReport, TrafficReport
+from holdfast.gateway.metrics import pages
 from holdfast.gateway.metrics.access_log import MAINTENANCE_MARK, logged_route
 
 if TYPE_CHECKING:
@@ -119,6 +120,8 @@ class _TargetTally(NamedTuple):
     """The requests by their status and duration."""
     route: LoggedRoute | None
     target: RequestTarget
+    sample: list[bytes]
+    """The first lines."""
 
 
 def round_up_ms(duration_ms: int, digits: int = 2) -> int:
@@ -137,12 +140,13 @@ class RequestAggregator:
         self._dropped = 0
         self._waiting = WaitingRequests()
         self._stalled: list[StalledRequest] = []
+        self._pages = pages.ServedPages()
 
     def add(self, lines: Iterable[bytes], time_us: int) -> bool:
         """Count and log lines. Return whether one of them announces a held request."""
         announces_hold = False
         by_route: dict[LoggedRoute, list[bytes]] = {}
-        by_token: dict[bytes, tuple[dict[tuple[bytes, bytes], int], list[bytes]]] = {}
+        by_token: dict[bytes, tuple[dict[tuple[bytes, bytes], int], list[bytes], list[bytes]]] = {}
         for line in lines:
             try:
                 token, status, duration, _ = line.split(b" ", 3)
@@ -156,10 +160,12 @@ class RequestAggregator:
                 if tally.route:
                     self._log.name_target(tally.route, token)
                 logged = by_route.setdefault(tally.route, []) if tally.route else []
-                known = by_token[token] = tally.counts, logged
-            counts, logged = known
+                known = by_token[token] = tally.counts, logged, tally.sample
+            counts, logged, sample = known
             counts[status, duration] += 1
             logged.append(line)
+            if len(sample) < pages.SAMPLE_MAX:
+                sample.append(line)
         self._log.extend(by_route, time_us)
         return announces_hold
 
@@ -171,7 +177,7 @@ class RequestAggregator:
         """Return the addresses and ports to which a connection has failed for an unknown reason."""
         return {
             (target.endpoint.address, target.endpoint.port)
-            for counts, _, target in self._tallies.values()
+            for counts, _, target, _ in self._tallies.values()
             if target.endpoint and any(b":SC" in status or b":CC" in status for status, _ in counts)
         }
 
@@ -193,12 +199,14 @@ class RequestAggregator:
         if self._stalled:
             _add_stalled(report, self._stalled)
             self._stalled = [request._replace(is_new=False) for request in self._stalled]
-        for counts, _, target in self._tallies.values():
+        for counts, route, target, sample in self._tallies.values():
             endpoint = target.endpoint
             if endpoint and reachable is not None:
                 endpoint = endpoint if (endpoint.address, endpoint.port) in reachable else None
             if series := _series_of(target, report, by_labels):
                 _add_counts(series, counts, endpoint, self._waiting)
+                if target.endpoint:
+                    series.missing += self._pages.count_missing(route, sample)
             else:
                 report.lost += sum(counts.values())
         for key, count in held.items():
@@ -210,7 +218,7 @@ class RequestAggregator:
     def _start_tally(self, token: bytes) -> _TargetTally:
         target = self._target_of(token)
         route = logged_route(target.owner) if target.owner else None
-        tally = self._tallies[token] = _TargetTally(defaultdict(int), route, target)
+        tally = self._tallies[token] = _TargetTally(defaultdict(int), route, target, [])
         return tally
 
 

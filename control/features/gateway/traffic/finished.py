@@ -45,7 +45,14 @@ def finished_requests(
                 stalled=item.stalled,
                 hanging=item.hanging,
                 gateway=gateway,
+                rejected=_rejected(item),
+                missing=item.missing,
             )
+
+
+def _rejected(item: SeriesReport) -> int:
+    """HAProxy also logs a client error for a request whose client has left."""
+    return max(0, item.by_status_class.get(4, 0) - item.abandoned - item.cancelled)
 
 
 def excuse_denied(view: ClusterView, node: str, report: TrafficReport) -> None:
