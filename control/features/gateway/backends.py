@@ -3,7 +3,8 @@
 The resolver tracks only the Services to which the table refers. `observe` is called inside a
 commit, so it only marks backends as stale. `take_stale` returns them later.
 
-A backend holds its requests if an autoscaler can start its pods from zero.
+A backend holds its requests if an autoscaler can start its pods from zero, or if it leads to a
+service of an application that is replaced stop-first.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -31,7 +32,7 @@ from holdfast.control.controllers.endpointslice.controller import (
 from holdfast.control.controllers.endpointslice.controller import RESOURCE as SLICES
 from holdfast.control.controllers.hpa import request_rate, targets
 from holdfast.control.controllers.hpa.targets import selects
-from holdfast.control.features.gateway import canaries, destinations
+from holdfast.control.features.gateway import canaries, destinations, replacements
 from holdfast.control.features.gateway.controllers.inventory import SOURCE
 from holdfast.control.features.gateway.destinations import ClusterAddresses, pod_addresses
 from holdfast.control.features.gateway.gateway_access import GatewayAccessChecker, changes_gateways
@@ -150,6 +151,7 @@ class _TrackedService:
 @dataclass(slots=True)
 class _TrackedNamespace:
     workloads: ZeroScaledWorkloads
+    stop_first: replacements.StopFirstWorkloads
     services: dict[str, _TrackedService] = field(default_factory=dict)
     hand_written: set[str] = field(default_factory=set)
     """The Services with other slices, which nothing corrects when an address changes hands."""
@@ -219,7 +221,8 @@ class BackendResolver:
         """Begin to observe the objects that a backend depends on."""
         if reference.namespace not in self._namespaces:
             workloads = ZeroScaledWorkloads(self._view, reference.namespace)
-            self._namespaces[reference.namespace] = _TrackedNamespace(workloads)
+            stop_first = replacements.StopFirstWorkloads(self._view, reference.namespace)
+            self._namespaces[reference.namespace] = _TrackedNamespace(workloads, stop_first)
         services = self._namespaces[reference.namespace].services
         service = services.setdefault(reference.service, _TrackedService())
         service.backend_keys.add(backend_key(reference))
@@ -288,8 +291,11 @@ class BackendResolver:
         service: core.Service = entry.message
         if (port := _tcp_port(service.spec.ports, "port", reference.port)) is None:
             return backend
-        workloads = self._namespaces[reference.namespace].workloads
-        backend.holds_requests = workloads.any_selected_by(service.spec.selector)
+        tracked = self._namespaces[reference.namespace]
+        backend.holds_requests = any(
+            workloads.any_selected_by(service.spec.selector)
+            for workloads in (tracked.workloads, tracked.stop_first)
+        )
         usable = self._endpoints(service, port.name)
         chosen = [item for item in usable if item[0].ready]
         if not chosen and not backend.holds_requests:
@@ -364,6 +370,10 @@ class BackendResolver:
         elif resource == AUTOSCALERS:
             self._stale_autoscalers.add((namespace_name, name))
         else:
+            if resource == replacements.DEPLOYMENTS and namespace.stop_first.update(
+                name, update.new.message if update.new else None
+            ):
+                self._mark_stale(namespace, *namespace.services)
             if controller := canaries.changed_controller(update):
                 self._mark_stale(namespace, *namespace.services_of(controller))
             for autoscaler in namespace.workloads.autoscalers_of(name):

@@ -1,4 +1,4 @@
--- Holds the requests for a backend that has no endpoints while an autoscaler starts a pod.
+-- Holds the requests for a backend that has no endpoints while its next pod starts.
 
 local index = require("index")
 local now = require("clock")

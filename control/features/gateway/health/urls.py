@@ -395,9 +395,7 @@ class _RequestTrace:
             return True
         backend = self._table[backend_key(reference)].backend
         if not backend.endpoints and backend.holds_requests:
-            self.sentences.append(
-                f"{step}: no pod is ready, so the request waits for an autoscaler"
-            )
+            self.sentences.append(f"{step}: no pod is ready, so the request waits for one to start")
             return True
         party = wire.ConnectionParty(
             resource="services", namespace=namespace, name=reference.service
