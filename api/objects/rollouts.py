@@ -39,6 +39,20 @@ ROLLED_BACK = "RolledBack"
 ANALYSIS = "RolloutAnalysis"
 """The condition that is True while a canary step or the rollback window is pending."""
 
+
+class ReleaseReason(StrEnum):
+    """The reasons of `ANALYSIS` while an application's release decides about the rollout."""
+
+    RELEASING = "Releasing"
+    """There is nothing to report."""
+    ANALYZING = "ReleaseAnalyzing"
+    """The comparison of requests needs more time."""
+    REQUESTS_FAILED = "RequestsFailed"
+    """The new revision answers clearly worse than the last good one."""
+    PROMOTED = "ReleasePromoted"
+    ROLLING_BACK = "ReleaseRollingBack"
+
+
 DEFAULT_STEPS = "5%:30s, 25%:1m, 50%:1m"
 DEFAULT_WINDOW_S = 60.0
 DEFAULT_DEADLINE_S = 600.0
@@ -119,6 +133,12 @@ class RevisionRecord(NamedTuple):
     """For each criterion: its name, the last good revision's bad share, and a bound on that."""
     is_undo: bool = False
     """Whether this unfinished rollout returns to a revision that was good before."""
+    release: str = ""
+    """The ApplicationRelease that decides about the revision, until its end has been applied."""
+    is_promoted: bool = False
+    """Whether a user has asked that release to end its watch."""
+    first_status: int = 0
+    """The status with which the stable revision's newest pod answered its first request, or 0."""
 
     def encode(self) -> str:
         """Return the value of the annotation `RECORD`."""
@@ -146,6 +166,9 @@ def record_of(revision: Any) -> RevisionRecord | None:
                 for name, share, bound in fields.get("before", ())
             ),
             bool(fields.get("is_undo")),
+            str(fields.get("release", "")),
+            bool(fields.get("is_promoted")),
+            int(fields.get("first_status", 0)),
         )
         return records.checked(record)
     except (ValueError, TypeError, KeyError, OverflowError, RecursionError):
@@ -237,6 +260,12 @@ def true_condition(workload: Any, kind: str) -> Any:
     """Return the workload's condition `ROLLED_BACK` or `ANALYSIS` if it is True, or None."""
     condition = conditions.condition(workload.status.conditions, kind)
     return condition if condition is not None and condition.status == "True" else None
+
+
+def release_condition(workload: Any) -> Any:
+    """Return the workload's condition `ANALYSIS` if it has a `ReleaseReason`, or None."""
+    condition = conditions.condition(workload.status.conditions, ANALYSIS)
+    return condition if condition is not None and condition.reason in [*ReleaseReason] else None
 
 
 def _strategy_of(workload: Any) -> Any:

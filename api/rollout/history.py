@@ -117,6 +117,9 @@ def action_patch(kind: Kind, workload: Any, action: RolloutAction) -> dict[str, 
             )
     elif not is_checked:
         problem = "has no rollout in progress that can be rolled back"
+    elif release := rollouts.release_condition(workload):
+        is_over = release.reason == rollouts.ReleaseReason.ROLLING_BACK
+        problem = "is already being rolled back with its release" if is_over else ""
     elif action is RolloutAction.PROMOTE and (analysis is None or analysis.status != "True"):
         problem = "is not at a canary step: use --full to skip the remaining checks"
     if problem:

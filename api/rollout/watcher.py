@@ -11,13 +11,14 @@ from holdfast.api import selectors
 from holdfast.api.bulk import object_watch
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.api.objects import configuration, owners, readiness
+from holdfast.api.objects import configuration, owners, readiness, release_marks, rollouts
 from holdfast.api.rollout import status
 from holdfast.api.rollout.status import RolloutStatus
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
     from holdfast.api.kinds import Kind
+    from holdfast.api.messages import RollingWorkload
 
 STATUS_FUNCTIONS: Mapping[str, Callable[[Any], status.RolloutStatus]] = {
     "daemonsets.apps": status.daemon_set_status,
@@ -65,19 +66,23 @@ async def watch_rollout(
     pod_watch = asyncio.create_task(pods.run())
     stall_timer: asyncio.Task[None] | None = None
     try:
-        last_status_text = last_failure_message = ""
+        last_status_text = last_failure_message = release = ""
         async for _, workload in object_watch.watch_objects(
             client, [BulkKey(kind.resource, namespace, name)]
         ):
             if workload is None:
                 raise ApiError(Reason.NOT_FOUND, f'{kind.singular} "{name}" was deleted')
             pods.track_revision(workload)
+            release = await _awaited_release(client, workload, release)
             try:
                 status = await confirm_configuration(client, workload, evaluate(workload))
             except ApiError as error:
                 if error.reason is Reason.TIMEOUT:
                     await observer.stalled()
                 raise
+            if status.done and (undecided := rollouts.release_condition(workload)):
+                text = f'Waiting for {kind.singular} "{name}": {undecided.message}...'
+                status = status._replace(text=text, done=False)
             if status.text != last_status_text:
                 observer.status_changed(status)
                 last_status_text = status.text
@@ -95,6 +100,25 @@ async def watch_rollout(
             task.cancel()
             with contextlib.suppress(asyncio.CancelledError, ApiError):
                 await task
+
+
+async def _awaited_release(client: Client, workload: RollingWorkload, previous: str) -> str:
+    """Return the name of the release that decides about a rollout, or "" if there is none.
+
+    Raises ApiError if that one, or the `previous` result, has failed.
+    """
+    name = workload.metadata.annotations.get(release_marks.RELEASE, "")
+    if condition := rollouts.release_condition(workload):
+        if condition.reason != rollouts.ReleaseReason.ROLLING_BACK:
+            return name
+        previous = name
+    if previous:
+        release = await client.get(release_marks.RELEASES, previous, workload.metadata.namespace)
+        if release.status.phase in ("RollingBack", "Failed"):
+            message = f"release {release.status.number} has failed: {release.status.message}"
+            raise ApiError(Reason.TIMEOUT, message)
+    # A canary step has a condition of its own.
+    return previous if rollouts.true_condition(workload, rollouts.ANALYSIS) else ""
 
 
 async def _report_stall_later(observer: RolloutObserver) -> None:

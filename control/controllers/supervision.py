@@ -20,7 +20,7 @@ from holdfast.control.controllers.reconcile import ClusterView, Decision, EventH
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
-    from holdfast.control.cache import CacheEntry
+    from holdfast.control.cache import CacheEntry, CacheUpdate
     from holdfast.control.sessions.request_metrics import FinishedRequests
 
 
@@ -177,3 +177,6 @@ class WorkloadSupervisor(Protocol):
 
     def with_pod_changes(self, handler: EventHandler) -> EventHandler:
         """Extend the controller's pod event handler to the changes that the supervisor needs."""
+
+    def release_changed(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
+        """Return the workloads that wait for the decision of an application's release."""

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import kinds, selectors
 from holdfast.api.apps.v1 import apps_pb2 as apps
-from holdfast.api.objects import events, intorstring, owners, readiness, rollouts
+from holdfast.api.objects import events, intorstring, owners, readiness, release_marks, rollouts
 from holdfast.api.objects.conditions import set_count
 from holdfast.api.objects.labels import LEAVING
 from holdfast.control.controllers.deployment import progress, revisions, sizes
@@ -91,6 +91,7 @@ class DeploymentController:
             RESOURCE: own_key,
             SETS: self._set_changed,
             "pods": self._supervisor.with_pod_changes(_pod_gone),
+            release_marks.RELEASES: self._supervisor.release_changed,
         }
 
     def observe_requests(

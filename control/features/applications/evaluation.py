@@ -1,33 +1,69 @@
 """Decides whether the objects of a release have done what it waits for, or have failed (I22).
 
+The health rules of `holdfast why` say whether a workload is ready or stuck, and whether the gateway
+refuses an Ingress. A release is stricter in what it adds: `crashes` examines the new pods, and
+`answers` the site. The supervisor of rollouts measures each Deployment's requests, and only reports
+them. The pods that a release has not started never fail it.
+
 Pure module: no I/O, clock or randomness.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.features.applications import descriptions, records
-from holdfast.api.objects import conditions, configuration, dependencies, readiness, rollouts
-from holdfast.api.objects.templates import HASH_LABEL
-from holdfast.api.rollout import status
+from holdfast.api.features.applications import descriptions, observation, records
+from holdfast.api.features.applications.compiler.workloads import START_S
+from holdfast.api.features.applications.records import ReleasePhase
+from holdfast.api.features.gateway.ingress.classes import INGRESSES
+from holdfast.api.features.gateway.ingress.problems import IngressReason
+from holdfast.api.objects import (
+    conditions,
+    configuration,
+    dependencies,
+    first_request,
+    readiness,
+    rollouts,
+)
+from holdfast.api.objects.application_labels import application_in
+from holdfast.api.objects.release_marks import RELEASE
+from holdfast.api.objects.rollouts import ReleaseReason
+from holdfast.control.features.applications import answers, released_workloads
+from holdfast.control.features.applications.answers import AnswerHistory
+from holdfast.control.features.applications.crashes import CrashWatch
+from holdfast.control.features.applications.released_workloads import ReleasedWorkload, is_served
 from holdfast.control.features.rollouts import pod_checks
 from holdfast.control.planning import workloads
+from holdfast.control.planning.diagnosis import pod_states
+from holdfast.control.planning.diagnosis.context import GRACE_S, DiagnosisContext
+from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState
+from holdfast.control.planning.pod_problems import status_problem
 
 if TYPE_CHECKING:
-    from holdfast.api.applications.v1.applications_pb2 import ApplicationRelease
-    from holdfast.api.apps.v1.apps_pb2 import Deployment, ReplicaSet
-    from holdfast.api.batch.v1.batch_pb2 import Job
-    from holdfast.api.core.v1.core_pb2 import Pod
+    from holdfast.api.applications.v1.applications_pb2 import ApplicationRelease, ApplicationService
     from holdfast.api.features.applications.names import ObjectName
     from holdfast.control.cache import CacheEntry
     from holdfast.control.controllers.reconcile import ClusterView, ReconcileKey
     from holdfast.control.sessions.request_metrics import FinishedRequests
 
-REJECTED_S = 10.0
-"""How long a quota or a policy may reject a workload's pods before the release fails."""
+SITES_MAX = 5000
+"""The most Ingresses whose answers are remembered. Those that were visited longest ago go first."""
+WARM_UP_S = 30.0
+"""How long after its start a service without a health check may cause errors in others."""
+NODE_LOSS_S = 30.0
+"""How long after the loss or return of a node errors are put down to that."""
+DOUBT_S_MAX = 300.0
+"""How long after the start of its watch a release may stay open because of bad answers."""
+FIRST_ANSWER_S = 10.0
+"""How long visitors have to show that a site works, although its first request got 404."""
+_ENDLESS = ("ConfigurationRejected", "DependencyCycle", "WaitingForDependency")
+"""The lasting problems that a release does not wait out."""
+
+_Application = tuple[str, tuple[str, str]]
+"""A namespace, and the result of `application_in`."""
 
 
 class StepResult(NamedTuple):
@@ -45,23 +81,71 @@ class StepResult(NamedTuple):
     """The label selector of the pods whose logs may show the cause."""
     waiting: str = ""
     """What the step waits for."""
+    is_promoted: bool = False
+    """Whether `holdfast rollout promote` has ended the watch."""
+
+
+@dataclass(slots=True)
+class _ReleaseMemory:
+    """What the leader remembers about one release, or about its rollback."""
+
+    application: _Application
+    is_rollback: bool
+    started_at: float
+    crashes: CrashWatch
+    answers: dict[str, AnswerHistory] = field(default_factory=dict)  # by the Ingress's uid
+    calm_at: float = 0.0
+    """From when the site's errors have no other known cause than the release."""
+    steady: frozenset[str] | None = None
+    """The Deployments that it does not change, and that were working when it began."""
+    progressed_at: float = 0.0
+    """When it last waited for something other than the dependencies of its workloads."""
+    looks_good: bool = False
 
 
 class ReleaseEvaluator:
-    """The memory of the unfinished releases."""
+    """The memory of the unfinished releases, and of the answers that sites gave before them."""
 
     def __init__(self) -> None:
-        self._start_errors: dict[str, dict[ObjectName, Mapping[str, float]]] = {}  # by uid
+        self._releases: dict[str, _ReleaseMemory] = {}  # by uid
+        self._by_application: dict[_Application, _ReleaseMemory] = {}
+        self._answers: dict[str, AnswerHistory] = {}  # by the Ingress's uid
 
     def observe_requests(
-        self, _view: ClusterView, _finished: FinishedRequests
+        self, view: ClusterView, finished: FinishedRequests
     ) -> Iterable[ReconcileKey]:
-        """Count requests, and return the namespace and name of each Application to reconcile."""
+        """Count requests. An unfinished release is reconciled every second anyway."""
+        labels = finished.labels
+        is_ingress = labels.route_kind == "Ingress"
+        ingress = view.get(INGRESSES, labels.namespace, labels.route) if is_ingress else None
+        if ingress is None or (owner := application_in(ingress.labels)) is None:
+            return ()
+        uid = ingress.message.metadata.uid
+        if memory := self._by_application.get((labels.namespace, owner)):
+            history = memory.answers.setdefault(uid, AnswerHistory())
+        else:
+            history = self._history_of(uid)
+        history.extend([answers.count_of(finished)])
         return ()
 
+    def _history_of(self, uid: str) -> AnswerHistory:
+        history = self._answers[uid] = self._answers.pop(uid, None) or AnswerHistory()
+        if len(self._answers) > SITES_MAX:
+            del self._answers[next(iter(self._answers))]
+        return history
+
     def forget(self, uid: str) -> None:
-        """Drop the memory of a release that has ended or is gone."""
-        self._start_errors.pop(uid, None)
+        """Drop the memory of a release that has ended or is gone.
+
+        The errors of a failed release must not pass for what the site did before the next one.
+        """
+        if (memory := self._releases.pop(uid, None)) is None:
+            return
+        if self._by_application.get(memory.application) is memory:
+            del self._by_application[memory.application]
+        if memory.looks_good:
+            for ingress, history in memory.answers.items():
+                self._history_of(ingress).extend(history.counts)
 
     def evaluate(
         self,
@@ -72,126 +156,356 @@ class ReleaseEvaluator:
         now: float,
     ) -> StepResult:
         """Examine the objects of a step, whose present phase has begun at the time `since`."""
-        errors, spec = self._start_errors.setdefault(release.metadata.uid, {}), release.status.spec
-        ready: set[str] = set()
-        pending, failed = [], StepResult()
-        for key in (each for each in awaited if each[0] != "Ingress"):
-            entry = view.get(records.resource_of(key[0]), release.metadata.namespace, key[1])
-            progress = _examine(view, entry, errors.get(key, {}), since, now)
-            errors[key], subject = progress.start_errors, f"{key[0].lower()}/{key[1]}"
-            services = [s.name for s in spec.services if descriptions.workload_of(spec, s) == key]
-            if progress.failure and not failed.failure:
-                failed = StepResult(
-                    failure=f"{subject} failed: {progress.failure}",
-                    failed_service=next(iter(services), ""),
-                    failed_pods=progress.pods,
-                )
-            if progress.is_ready:
-                ready.update(services)
-            else:
-                pending.append(subject)
-        waiting = f"waiting for {', '.join(pending)}" if pending else ""
-        return failed._replace(
-            is_ready=not pending, ready_services=frozenset(ready), waiting=waiting
+        uid, status = release.metadata.uid, release.status
+        is_rollback = status.phase == ReleasePhase.ROLLING_BACK
+        memory = self._releases.get(uid)
+        if memory is None or memory.is_rollback != is_rollback:
+            application = release.metadata.namespace, observation.owner_of(status.spec)
+            memory = _ReleaseMemory(application, is_rollback, since, CrashWatch(since))
+            self._releases[uid] = self._by_application[application] = memory
+        result = _Evaluation(view, release, memory, self._answers, since, now).run(awaited)
+        is_watched = status.phase == ReleasePhase.WATCHING
+        memory.looks_good = is_watched and not (result.failure or result.must_wait)
+        return result
+
+
+class _Evaluation:
+    """One examination of a release."""
+
+    def __init__(
+        self,
+        view: ClusterView,
+        release: ApplicationRelease,
+        memory: _ReleaseMemory,
+        earlier: dict[str, AnswerHistory],
+        since: float,
+        now: float,
+    ) -> None:
+        self._view, self._memory, self._earlier = view, memory, earlier
+        self._since, self._now = since, now
+        self._name, self._namespace = release.metadata.name, release.metadata.namespace
+        self._status, self._spec = release.status, release.status.spec
+        self._context = DiagnosisContext(view, now)
+        self._context.is_brief, self._context.waited_s = True, now - since
+        self._services: dict[ObjectName, list[ApplicationService]] = {}
+        for service in self._spec.services:
+            key = descriptions.workload_of(self._spec, service)
+            self._services.setdefault(key, []).append(service)
+
+    def run(self, awaited: Sequence[ObjectName]) -> StepResult:
+        """Return the result of the step, in which the workloads of earlier steps can fail too."""
+        released, unchanged = self._load(awaited)
+        pending = [key for key in awaited if not self._is_ready(key, released.get(key))]
+        ready = (self._services.get(key, ()) for key in awaited if key not in pending)
+        waiting = ", ".join(f"{kind.lower()}/{name}" for kind, name in pending)
+        reasons = {_reason_of(each) for each in released.values()}
+        result = StepResult(
+            is_ready=not pending,
+            ready_services=frozenset(each.name for services in ready for each in services),
+            waiting=waiting and f"waiting for {waiting}",
+            is_promoted=ReleaseReason.PROMOTED in reasons,
+        )
+        self._note_disturbances([*released.values()], unchanged)
+        crashes = self._memory.crashes.examine(
+            self._view, self._status, [*released.values()], self._now
+        )
+        if crashes.failure is not None:
+            workload, crash = crashes.failure
+            cause = pod_checks.reported_cause(self._view, crash.pod)
+            culprit = self._service_in(workload, crash.status.name)
+            failed = _failed(result, workload, pod_checks.with_cause(crash.describe(), cause))
+            return failed._replace(failed_service=culprit or failed.failed_service)
+        for workload in released.values():
+            if cause := self._reported_failure(workload):
+                return _failed(result, workload, cause)
+        if failed_step := self._check_pending(result, pending, released):
+            return failed_step
+        if self._status.phase == ReleasePhase.WATCHING and not result.is_promoted:
+            result = self._check_answers(result, released)
+            if ReleaseReason.ANALYZING in reasons:
+                result = result._replace(must_wait=True)
+        if crashes.unproven is not None and not self._memory.is_rollback:
+            text = f"waiting for {crashes.unproven.subject} to keep running after its restart"
+            result = result._replace(must_wait=True, waiting=result.waiting or text)
+        return result
+
+    def _get(self, key: ObjectName) -> CacheEntry | None:
+        entry = self._view.get(records.resource_of(key[0]), self._namespace, key[1])
+        return None if entry is None or entry.is_deleting else entry
+
+    def _load(
+        self, awaited: Sequence[ObjectName]
+    ) -> tuple[dict[ObjectName, ReleasedWorkload], dict[ObjectName, CacheEntry]]:
+        """Return the workloads that the release has written or awaits, and other Deployments."""
+        released, unchanged = {}, {}
+        for key in dict.fromkeys([*awaited, *self._services]):
+            if key[0] not in ("Deployment", "Job") or (entry := self._get(key)) is None:
+                continue
+            if key in awaited or entry.message.metadata.annotations.get(RELEASE) == self._name:
+                services = self._services.get(key, [])
+                released[key] = released_workloads.load(self._view, entry, services)
+            elif key[0] == "Deployment":
+                unchanged[key] = entry
+        return released, unchanged
+
+    def _service_in(self, workload: ReleasedWorkload, container: str) -> str:
+        names = (each.name for each in workload.services)
+        return next(
+            (name for name in names if descriptions.container_name(self._spec, name) == container),
+            "",
+        )
+
+    def _diagnose(self, entry: CacheEntry) -> Diagnosis:
+        return self._context.once(self._context.rules.examine, entry)
+
+    def _is_ready(self, key: ObjectName, workload: ReleasedWorkload | None) -> bool:
+        if key[0] == "Ingress":
+            return (entry := self._get(key)) is not None and not self._rejection(entry)[0]
+        if workload is None:
+            return False
+        message, lookup = workload.entry.message, partial(workloads.message_of, self._view)
+        is_current = workload.is_job or (
+            not configuration.record_of(message).error
+            and configuration.is_current(message, partial(lookup, self._namespace))
+        )
+        diagnosis = self._diagnose(workload.entry)
+        return is_current and not diagnosis.progress and diagnosis.obstacle() is None
+
+    def _rejection(self, ingress: CacheEntry) -> tuple[str, bool]:
+        """Return why the gateway does not serve all of an Ingress, and whether that is final.
+
+        A certificate, an address or the gateway itself may need DNS or an administrator, and no
+        rollback brings them.
+        """
+        for problem in self._diagnose(ingress).problems:
+            is_own = problem.reason in [*IngressReason] and not problem.topic
+            if is_own and problem.state is not ProblemState.NOTICE:
+                return problem.cause, problem.state is ProblemState.FAILED
+        return "", False
+
+    def _reported_failure(self, workload: ReleasedWorkload) -> str:
+        """Return what a user or the supervisor of rollouts says against a Deployment, or ""."""
+        message = workload.entry.message
+        if workload.is_job or self._memory.is_rollback:
+            return ""
+        if rollouts.action_of(message) is rollouts.RolloutAction.ABORT:
+            return "aborted on request"
+        if _reason_of(workload) != ReleaseReason.REQUESTS_FAILED:
+            return ""
+        analysis = rollouts.release_condition(message)
+        is_explained = analysis.lastTransitionTime.seconds < self._memory.calm_at + GRACE_S / 2
+        return "" if is_explained else str(analysis.message)
+
+    def _check_pending(
+        self,
+        result: StepResult,
+        pending: Sequence[ObjectName],
+        released: dict[ObjectName, ReleasedWorkload],
+    ) -> StepResult | None:
+        """Return the result if one of the objects that are not ready never will be."""
+        for key in pending:
+            subject, entry = f"{key[0].lower()}/{key[1]}", self._get(key)
+            if entry is None:
+                service = next((each.name for each in self._services.get(key, ())), "")
+                failure = f"{subject} failed: it was deleted"
+                return result._replace(failure=failure, failed_service=service)
+            if key not in released:
+                cause, is_final = self._rejection(entry)
+                if is_final:
+                    return result._replace(failure=f"{subject} failed: {cause}")
+            elif cause := self._workload_failure(released[key]) or self._pod_failure(released[key]):
+                return _failed(result, released[key], cause)
+        held = [released[key] for key in pending if key in released]
+        if not held or not all(dependencies.is_waiting(each.entry.message) for each in held):
+            self._memory.progressed_at = self._now
+        elif self._now >= max(self._since, self._memory.progressed_at) + START_S:
+            cause = f"it is still {dependencies.waiting_message(held[0].entry.message)}"
+            return _failed(result, held[0], cause)
+        return None
+
+    def _workload_failure(self, workload: ReleasedWorkload) -> str:
+        diagnosis = self._diagnose(workload.entry)
+        for problem in () if diagnosis.is_stale else diagnosis.problems:
+            is_endless = problem.reason in _ENDLESS and problem.state is ProblemState.LASTING
+            if is_endless and self._now >= self._since + GRACE_S:
+                return problem.detail or problem.cause
+            if problem.state is not ProblemState.FAILED or problem.is_muted or not problem.blocks:
+                continue
+            if problem.reason in workloads.REJECTIONS:
+                rejection = workloads.rejection_reason(self._view, workload.entry)
+                return f"its pods cannot be created: {rejection or problem.cause}"
+            if problem.reason == "JobFailed":
+                crash = problem.pod and status_problem(problem.pod.message)
+                failed = conditions.condition(workload.entry.message.status.conditions, "Failed")
+                is_crash = failed.reason == "BackoffLimitExceeded"
+                return crash.cause if crash and is_crash else failed.message or failed.reason
+            # A deadline may have passed before the release, which has yet to get its own time.
+            is_late = problem.reason == "ProgressDeadlineExceeded"
+            if not is_late or self._now >= self._since + _deadline_s(workload):
+                return (problem.detail or problem.cause).removeprefix("rolled back: ")
+        return ""
+
+    def _pod_failure(self, workload: ReleasedWorkload) -> str:
+        """Return why a new pod will not become ready. A running Job has its own limits."""
+        deadline_s = _deadline_s(workload)
+        for entry in workload.pods:
+            pod = entry.message
+            is_running = workload.is_job and pod.status.phase != "Pending"
+            if is_running or readiness.pod_ready(pod) or not readiness.pod_active(pod):
+                continue
+            placed = pod_checks.placed_pods(self._view, [pod])
+            failure = ""
+            if pod.spec.nodeName and not placed:
+                continue
+            if pod_states.is_stuck(self._context, entry, may_crash=True):
+                problem = self._diagnose(entry).obstacle()
+                if problem and all(origin.resource != "nodes" for origin in problem.origins):
+                    failure = f"pod {entry.key.name}: {(status_problem(pod) or problem).cause}"
+            elif placed:
+                since = max(self._since, pod_checks.starting_since(placed[0], self._now))
+                if self._now >= since + deadline_s:
+                    failure = pod_checks.describe_late(pod, deadline_s)
+            if failure:
+                return pod_checks.with_cause(failure, pod_checks.reported_cause(self._view, pod))
+        return ""
+
+    def _note_disturbances(
+        self, released: Sequence[ReleasedWorkload], unchanged: dict[ObjectName, CacheEntry]
+    ) -> None:
+        """Postpone `calm_at` while something other than the new code explains a site's errors."""
+        memory, now = self._memory, self._now
+        served = [*filter(is_served, self._spec.services)]
+        if not served:
+            return
+        if memory.steady is None:
+            memory.steady = frozenset(
+                entry.key.name for entry in unchanged.values() if _is_steady(entry, now)
+            )
+        times, need_of = [memory.calm_at], partial(released_workloads.need_of, self._spec, served)
+        for key, entry in unchanged.items():
+            spec, services = entry.message.spec, self._services[key]
+            if entry.message.status.availableReplicas:
+                continue
+            if any(map(is_served, services)):
+                # A proxy's own health check may fail because of the service behind it.
+                times += [] if spec.replicas else [now]
+            elif entry.key.name in memory.steady and need_of(services):
+                times.append(now + GRACE_S)
+        for workload in released:
+            if workload.is_job:
+                continue
+            message, ready_at = workload.entry.message, workload.ready_at()
+            if not message.spec.replicas:
+                times += [now] if any(map(is_served, workload.services)) else []
+            elif not message.status.availableReplicas:
+                times += [now] if need_of(workload.services) else []
+            elif ready_at and not workload.is_probed and need_of(workload.services):
+                times.append(ready_at + WARM_UP_S)
+        memory.calm_at = max(times)
+
+    def _has_lost_node(self) -> bool:
+        """Return whether a node of the namespace's pods has just been lost, or has returned."""
+        nodes = {entry.message.spec.nodeName for entry in self._view.list("pods", self._namespace)}
+        since = max(self._memory.started_at + 1, self._now - NODE_LOSS_S)
+        return pod_checks.has_node_changed(self._view, nodes - {""}, since)
+
+    def _check_answers(
+        self, result: StepResult, released: dict[ObjectName, ReleasedWorkload]
+    ) -> StepResult:
+        memory, since = self._memory, self._since
+        may_wait = self._now < since + DOUBT_S_MAX
+        for ingress, history in self._visited():
+            before = self._earlier.get(ingress.message.metadata.uid) or AnswerHistory()
+            after = [count for count in history.counts if count.at > since]
+            found = answers.compare(before.counts, after, memory.calm_at, self._now)
+            if found.failure and self._has_lost_node():
+                memory.calm_at = self._now
+            elif found.failure:
+                return self._site_failed(result, ingress, found.failure, released)
+            if may_wait and (found.failure or found.is_doubtful):
+                text = f"waiting for a good answer from ingress/{ingress.key.name}"
+                result = result._replace(must_wait=True, waiting=result.waiting or text)
+        counts = (count for history in memory.answers.values() for count in history.counts)
+        if any(count.good and count.at > since for count in counts):
+            return result
+        for workload in released.values():
+            if cause := _lost_first_page(workload):
+                if self._now >= since + FIRST_ANSWER_S:
+                    return _failed(result, workload, cause)
+                result = result._replace(must_wait=True)
+        return result
+
+    def _visited(self) -> Iterator[tuple[CacheEntry, AnswerHistory]]:
+        for entry in self._view.list(INGRESSES, self._namespace) if self._memory.answers else ():
+            if history := self._memory.answers.get(entry.message.metadata.uid):
+                yield entry, history
+
+    def _site_failed(
+        self,
+        result: StepResult,
+        ingress: CacheEntry,
+        cause: str,
+        released: dict[ObjectName, ReleasedWorkload],
+    ) -> StepResult:
+        """Blame the service that answers, because a database that has failed loses its image."""
+        deployments = (each for each in released.values() if not each.is_job)
+        ranked = sorted(deployments, key=lambda each: not any(map(is_served, each.services)))
+        served = (each.name for each in self._spec.services if is_served(each))
+        return result._replace(
+            failure=f"ingress/{ingress.key.name} failed: {cause}",
+            failed_service=next(served, ""),
+            failed_pods=ranked[0].selector if ranked else "",
         )
 
 
-class WorkloadProgress(NamedTuple):
-    """The state of one workload in a release."""
-
-    is_ready: bool = False
-    """Whether all its pods are new and ready, or it has completed."""
-    is_final: bool = False
-    """Whether it can also no longer be rolled back."""
-    failure: str = ""
-    pods: str = ""
-    """The label selector of the pods that failed."""
-    start_errors: Mapping[str, float] = {}
-    """What to pass to the next examination. See `pod_checks.PodHealth`."""
+def _failed(result: StepResult, workload: ReleasedWorkload, cause: str) -> StepResult:
+    return result._replace(
+        failure=f"{workload.subject} failed: {cause}",
+        failed_service=next((each.name for each in workload.services), ""),
+        failed_pods=workload.selector,
+    )
 
 
-def _examine(
-    view: ClusterView,
-    entry: CacheEntry | None,
-    start_errors: Mapping[str, float],
-    since: float,
-    now: float,
-) -> WorkloadProgress:
-    """Examine a workload that a release wrote at the time `since`."""
-    if entry is None or entry.is_deleting:
-        return WorkloadProgress(failure="it was deleted")
-    if entry.key.resource == workloads.JOBS:
-        progress = _examine_job(view, entry, start_errors, now)
-    else:
-        progress = _examine_deployment(view, entry, start_errors, since, now)
-    if progress.is_ready or progress.failure or now < since + REJECTED_S:
-        return progress
-    rejection = workloads.rejection_reason(view, entry)
-    return progress._replace(failure=rejection and f"its pods cannot be created: {rejection}")
+def _reason_of(workload: ReleasedWorkload) -> str:
+    """Return the `ReleaseReason` that the supervisor reports for the present spec, or ""."""
+    message = workload.entry.message
+    if workload.is_job or message.status.observedGeneration < message.metadata.generation:
+        return ""
+    condition = rollouts.release_condition(message)
+    return str(condition.reason) if condition else ""
 
 
-def _examine_job(
-    view: ClusterView, entry: CacheEntry[Job], start_errors: Mapping[str, float], now: float
-) -> WorkloadProgress:
-    job, pods = entry.message, _pods_of(view, entry.message.metadata.uid)
-    selector = f"batch.kubernetes.io/controller-uid={job.metadata.uid}"
-    if conditions.is_true(job.status.conditions, "Complete"):
-        return WorkloadProgress(is_ready=True, is_final=True)
-    if conditions.is_true(job.status.conditions, "Failed"):
-        failed = conditions.condition(job.status.conditions, "Failed")
-        crash = next(filter(None, map(status.pod_problem, pods)), "")
-        reason = crash if crash and failed.reason == "BackoffLimitExceeded" else failed.message
-        return WorkloadProgress(failure=reason or failed.reason, pods=selector)
-    # A running Job has its own deadline and retries, so only the pods that cannot start count.
-    pending = pod_checks.placed_pods(view, (pod for pod in pods if pod.status.phase == "Pending"))
-    health = pod_checks.examine(pending, start_errors, rollouts.DEFAULT_DEADLINE_S, 0.0, now)
-    return WorkloadProgress(failure=health.failure, start_errors=health.start_errors)
+def _deadline_s(workload: ReleasedWorkload) -> float:
+    if workload.is_job:
+        return rollouts.DEFAULT_DEADLINE_S
+    policy = rollouts.policy_of(workload.entry.message)
+    return policy.deadline_s if policy else workload.entry.message.spec.progressDeadlineSeconds
 
 
-def _examine_deployment(
-    view: ClusterView,
-    entry: CacheEntry[Deployment],
-    start_errors: Mapping[str, float],
-    since: float,
-    now: float,
-) -> WorkloadProgress:
-    deployment, observed = entry.message, entry.message.status
-    if error := configuration.record_of(deployment).error:
-        return WorkloadProgress(failure=error if now >= since + REJECTED_S else "")
-    lookup = partial(workloads.message_of, view, entry.key.namespace)
-    is_stale = observed.observedGeneration < deployment.metadata.generation
-    if is_stale or not configuration.is_current(deployment, lookup):
-        return WorkloadProgress()
-    owned = view.by_index("replicasets.apps", "owner", deployment.metadata.uid)
-    revisions: list[ReplicaSet] = sorted((each.message for each in owned), key=status.revision_of)
-    selector = revisions and f"{HASH_LABEL}={revisions[-1].metadata.labels.get(HASH_LABEL, '')}"
-    if failure := _reported_failure(deployment):
-        return WorkloadProgress(failure=failure, pods=selector or "")
-    wanted = deployment.spec.replicas
-    if observed.replicas == observed.updatedReplicas == observed.availableReplicas == wanted:
-        analysis = conditions.condition(observed.conditions, rollouts.ANALYSIS)
-        is_final = analysis is None or analysis.status == "False" or not wanted
-        return WorkloadProgress(is_ready=True, is_final=is_final)
-    policy = rollouts.policy_of(deployment)
-    phases = {record.phase for record in map(rollouts.record_of, revisions) if record}
-    is_supervised = policy is not None and rollouts.RevisionPhase.STABLE in phases
-    if is_supervised or not revisions or dependencies.is_waiting(deployment):
-        return WorkloadProgress()
-    # With no good revision to return to, the Deployment's controller checks nothing.
-    pods = pod_checks.placed_pods(view, _pods_of(view, revisions[-1].metadata.uid))
-    deadline_s = policy.deadline_s if policy else deployment.spec.progressDeadlineSeconds
-    health = pod_checks.examine(pods, start_errors, deadline_s, since, now)
-    return WorkloadProgress(False, False, health.failure, selector or "", health.start_errors)
+def _is_steady(deployment: CacheEntry, now: float) -> bool:
+    """Return whether a Deployment is available, and not just between two crashes."""
+    available = conditions.condition(deployment.message.status.conditions, "Available")
+    is_available = available is not None and available.status == "True"
+    return is_available and now >= available.lastTransitionTime.seconds + pod_states.RECOVERY_S
 
 
-def _reported_failure(deployment: Deployment) -> str:
-    if rolled_back := rollouts.true_condition(deployment, rollouts.ROLLED_BACK):
-        return str(rolled_back.message).removeprefix("rolled back: ")
-    progressing = readiness.condition(deployment.status.conditions, "Progressing")
-    if progressing is not None and progressing.reason == "ProgressDeadlineExceeded":
-        return str(progressing.message)
-    return ""
-
-
-def _pods_of(view: ClusterView, owner_uid: str) -> list[Pod]:
-    return [entry.message for entry in view.by_index("pods", "owner", owner_uid)]
+def _lost_first_page(workload: ReleasedWorkload) -> str:
+    """Return a sentence if the new pods lack the page that the last good ones had, or ""."""
+    stable, new = workload.stable, workload.revision
+    if stable is None or new is None or stable is new:
+        return ""
+    old_text, text = (
+        each.spec.template.metadata.annotations.get(first_request.FIRST_REQUEST, "")
+        for each in (stable, new)
+    )
+    record, request = rollouts.record_of(stable), first_request.parse(text)
+    code = first_request.newest_status(pod.message for pod in workload.pods)
+    if not (record and request and text == old_text and code == 404):
+        return ""
+    if not 200 <= record.first_status < 400:
+        return ""
+    return (
+        f"it answers GET {request.path.partition('?')[0]} with 404, and did with"
+        f" {record.first_status} before. If that is intended, name a health path (`--health-path`,"
+        " or `health_path` in a Compose file)"
+    )

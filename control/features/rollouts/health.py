@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from holdfast.api.objects import rollouts
+from holdfast.api.objects import release_marks, rollouts
 from holdfast.api.recovery_steps import RecoveryStep
 from holdfast.control.features.rollouts.reports import CANARY_PAUSED
 from holdfast.control.planning import workloads
@@ -43,6 +43,8 @@ def explain(entry: CacheEntry, diagnosis: Diagnosis) -> None:
             ),
             RecoveryStep("try the same template again", (f"holdfast rollout retry {target}",)),
         )
+    elif undecided := rollouts.release_condition(workload):
+        diagnosis.summary += f"; {undecided.message}"
     elif analysis := rollouts.true_condition(workload, rollouts.ANALYSIS):
         if analysis.reason != CANARY_PAUSED:
             diagnosis.summary += f"; {analysis.message}"
@@ -79,6 +81,8 @@ def _add_supervision(context: DiagnosisContext, entry: CacheEntry, diagnosis: Di
 def _rolls_back(cluster: ClusterView, entry: CacheEntry) -> bool:
     """Return whether the workload's controller will return to a good revision if this one fails."""
     if rollouts.policy_of(entry.message) is None:
+        return False
+    if release_marks.is_being_released(cluster, entry.message):
         return False
     history = revisions.revisions_of(cluster, entry)
     records = [rollouts.record_of(revision.message) for revision in history]

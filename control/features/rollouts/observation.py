@@ -49,6 +49,8 @@ class RolloutObservation:
         """When pods last had a reason outside their revision to be unready."""
         self.nodes: set[str] = set()
         """The nodes that have had a ready new pod."""
+        self.reported_at = 0.0
+        """When a failed analysis was first reported to the release that decides, or 0."""
         self._summary = (-SUMMARY_S, "")
 
     def summary(self, now: float) -> str:

@@ -6,6 +6,7 @@
 A step's share takes effect only once enough pods are ready for it, and its timer starts then. A
 revision whose requests fail the analysis loses its share at once, but fails only `CONFIRMATION_S`
 later, because the pods of a lost node cause errors before the node is known to be lost.
+During the release of an application, neither Failed nor Stable is reached (see `releases`).
 
 Pure module: no I/O, clock or randomness.
 """
@@ -55,6 +56,8 @@ class RolloutFacts(NamedTuple):
     """Whether a node of a new pod was lost around the time of `RevisionRecord.suspected_at`."""
     awaits_answers: bool = False
     """Whether the step or window must stay open until unanswered requests have ended."""
+    is_overruled: bool = False
+    """Whether the release that decides has been told of the failed analysis, and has gone on."""
 
 
 def canary_pods(record: RevisionRecord, facts: RolloutFacts) -> int:
@@ -104,11 +107,11 @@ def advance(record: RevisionRecord, facts: RolloutFacts) -> RevisionRecord:
     if facts.pod_failure:
         return _failed(facts.pod_failure)
     if record.suspected_at:
-        if facts.now < record.suspected_at + CONFIRMATION_S:
+        if not is_confirmed(record, facts.now):
             return record
-        if facts.is_node_lost:
+        if facts.is_node_lost or facts.is_overruled:
             return record._replace(suspected_at=0.0, message="", since=0.0)
-        return _failed(record.message)
+        return record if record.release else _failed(record.message)
     if facts.request_failure:
         return record._replace(suspected_at=facts.now, message=facts.request_failure)
     if facts.is_held:
@@ -121,7 +124,9 @@ def _progress(record: RevisionRecord, facts: RolloutFacts) -> RevisionRecord:
     is_due = due is not None and due <= facts.now and not facts.awaits_answers
     if record.phase is RevisionPhase.CANARY:
         if not is_canary(record, facts):
-            return RevisionRecord(RevisionPhase.REPLACING, before=record.before)
+            return RevisionRecord(
+                RevisionPhase.REPLACING, before=record.before, release=record.release
+            )
         if facts.new_ready < canary_pods(record, facts):
             return record
         if is_due:
@@ -132,9 +137,14 @@ def _progress(record: RevisionRecord, facts: RolloutFacts) -> RevisionRecord:
         if not facts.is_replaced:
             return record
         return record._replace(phase=RevisionPhase.OBSERVING, since=facts.now)
-    if is_due and not facts.has_unready_pod:
+    if is_due and not facts.has_unready_pod and not record.release:
         return RevisionRecord(RevisionPhase.STABLE)
     return record._replace(since=record.since or facts.now)
+
+
+def is_confirmed(record: RevisionRecord, now: float) -> bool:
+    """Return whether the revision has failed the analysis, and no lost node has explained that."""
+    return bool(record.suspected_at) and now >= record.suspected_at + CONFIRMATION_S
 
 
 def is_canary(record: RevisionRecord, facts: RolloutFacts) -> bool:

@@ -131,9 +131,7 @@ def examine(
             if crashes > (EARLY_RESTARTS_MAX if is_early else RESTARTS_MAX):
                 cause = f"{ended.reason or 'Error'}, exit code {ended.exitCode}"
                 text = f'container "{status.name}" restarted {crashes} times ({cause})'
-                return PodHealth(
-                    _with_cause(f"pod {name}: {text}", cause_of(pod)), None, first_seen
-                )
+                return PodHealth(with_cause(f"pod {name}: {text}", cause_of(pod)), None, first_seen)
         if readiness.pod_ready(pod):
             continue
         has_error = any(s.state.waiting.reason in START_ERRORS for s in _container_statuses(pod))
@@ -142,15 +140,25 @@ def examine(
         problem = found.cause if (found := status_problem(pod)) else ""
         if has_error and not has_ready_pod:
             deadlines.append((first_seen[uid] + START_ERROR_S, f"pod {name}: {problem}", pod))
-        text = f"pod {name} was not ready within {rollouts.format_duration(deadline_s)}"
-        started_at = max(counted_from, node_ready_at, _unready_since(pod), _resumed_at(pod, now))
-        deadlines.append((started_at + deadline_s, f"{text}: {problem}" if problem else text, pod))
+        started_at = max(counted_from, starting_since(PlacedPod(pod, node_ready_at), now))
+        deadlines.append((started_at + deadline_s, describe_late(pod, deadline_s), pod))
     if not deadlines:
         return PodHealth("", None, first_seen)
     due_at, failure, pod = min(deadlines, key=lambda deadline: deadline[:2])
     if due_at > now:
         return PodHealth("", due_at, first_seen)
-    return PodHealth(_with_cause(failure, cause_of(pod)), None, first_seen)
+    return PodHealth(with_cause(failure, cause_of(pod)), None, first_seen)
+
+
+def starting_since(placed: PlacedPod, now: float) -> float:
+    """Return since when an unready pod has had the chance to become ready."""
+    return max(placed.node_ready_at, _unready_since(placed.pod), _resumed_at(placed.pod, now))
+
+
+def describe_late(pod: core.Pod, deadline_s: float) -> str:
+    """Return a sentence about a pod that has missed its deadline."""
+    text = f"pod {pod.metadata.name} was not ready within {rollouts.format_duration(deadline_s)}"
+    return f"{text}: {problem.cause}" if (problem := status_problem(pod)) else text
 
 
 def reported_cause(view: ClusterView, pod: core.Pod) -> str:
@@ -158,7 +166,8 @@ def reported_cause(view: ClusterView, pod: core.Pod) -> str:
     return unready_cause(pod, event_history.events_for(view, pod.metadata.uid))
 
 
-def _with_cause(failure: str, cause: str) -> str:
+def with_cause(failure: str, cause: str) -> str:
+    """Return a failure with the result of `reported_cause`, in a length that fits a status."""
     return (f"{failure}; {cause}" if cause else failure)[:MESSAGE_CHARACTERS_MAX]
 
 

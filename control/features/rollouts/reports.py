@@ -9,10 +9,16 @@ from collections.abc import Collection
 
 from holdfast.api.objects import configuration, last_good, rollouts
 from holdfast.api.objects.events import EventInfo, EventSeverity
-from holdfast.api.objects.rollouts import RevisionPhase, RevisionRecord, RolloutPolicy
+from holdfast.api.objects.rollouts import (
+    ReleaseReason,
+    RevisionPhase,
+    RevisionRecord,
+    RolloutPolicy,
+)
 from holdfast.control.controllers.supervision import CANARY_STARTING, RolloutCondition
 from holdfast.control.features.rollouts import phases
 from holdfast.control.features.rollouts.phases import RolloutFacts
+from holdfast.control.features.rollouts.releases import OwningRelease
 
 CANARY_PAUSED = "CanaryPaused"
 """The reason of a canary step that lasts until it is promoted."""
@@ -44,6 +50,9 @@ def progress_condition(
     record: RevisionRecord, facts: RolloutFacts, summary: str
 ) -> RolloutCondition:
     """Return the condition of a rollout whose revision is being checked."""
+    if record.release and phases.is_confirmed(record, facts.now):
+        reason: str = ReleaseReason.REQUESTS_FAILED
+        return RolloutCondition(rollouts.ANALYSIS, "True", reason, record.message)
     if record.suspected_at:
         text = f"{record.message}; rolling back unless a lost node is the cause"
         return RolloutCondition(rollouts.ANALYSIS, "True", "Failing", text)
@@ -61,12 +70,39 @@ def progress_condition(
         is_manual = facts.policy.steps[record.step].duration_s is None
         reason = CANARY_PAUSED if is_manual else "CanaryStep"
         return RolloutCondition(rollouts.ANALYSIS, "True", reason, f"{step}: {summary}")
+    if record.release:
+        is_open = facts.awaits_answers or (phases.due_at(record, facts) or 0.0) > facts.now
+        reason = ReleaseReason.ANALYZING if is_open else ReleaseReason.RELEASING
+        return RolloutCondition(rollouts.ANALYSIS, "Unknown", reason, summary)
     if record.phase is RevisionPhase.OBSERVING:
         window = rollouts.format_duration(facts.policy.window_s)
         text = f"observing the new pods for {window}: {summary}"
         return RolloutCondition(rollouts.ANALYSIS, "True", "Observing", text)
     text = f"replacing the old pods: {summary}"
     return RolloutCondition(rollouts.ANALYSIS, "Unknown", "Replacing", text)
+
+
+def in_release(
+    own: RolloutCondition | None, record: RevisionRecord | None, release: OwningRelease
+) -> RolloutCondition:
+    """Return the condition during a release, given the one that the rollout has by itself.
+
+    Its status is not True while pods are only watched, because the release waits for their health.
+    """
+    if own is not None and own.type == rollouts.ROLLED_BACK:
+        return own
+    subject = f"release {release.number}"
+    reason: str = ReleaseReason.RELEASING
+    text = f"{subject} watches the new pods"
+    if release.has_failed:
+        reason, text = ReleaseReason.ROLLING_BACK, f"{subject} is being rolled back"
+    elif record is not None and record.is_promoted:
+        reason, text = ReleaseReason.PROMOTED, f"{subject} ends when its pods are ready"
+    elif own is not None and own.status == "True":
+        return own
+    elif own is not None and own.status == "Unknown":
+        reason, text = own.reason, f"{text}: {own.message}"
+    return RolloutCondition(rollouts.ANALYSIS, "Unknown", reason, text)
 
 
 def transition_event(
@@ -87,7 +123,8 @@ def transition_event(
         text = f"Revision {number} is at {_step_text(new, policy)}"
         return EventInfo(EventSeverity.NORMAL, "CanaryStep", text)
     if old.suspected_at and not new.suspected_at and old.phase is new.phase:
-        text = f"The errors of revision {number} are ignored, because one of its nodes was lost"
+        cause = "they have another cause" if new.release else "one of its nodes was lost"
+        text = f"The errors of revision {number} are ignored, because {cause}"
         return EventInfo(EventSeverity.NORMAL, "AnalysisRestarted", text)
     return None
 

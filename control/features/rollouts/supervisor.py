@@ -9,6 +9,8 @@ The stable revision is the last good one. Without one there is nothing to return
 is an ordinary one. If another template interrupts an undo, the undo's revision becomes the stable
 one at once, so that a failure cannot bring back what the user has undone.
 
+While the release of an application changes a Deployment, the supervisor only measures (I22).
+
 Pure module: no I/O, clock or randomness.
 """
 
@@ -19,9 +21,9 @@ from dataclasses import replace
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from holdfast.api import kinds
+from holdfast.api import kinds, multimaps
 from holdfast.api.event_correlator import RecordedEvent
-from holdfast.api.objects import dependencies, events, last_good, readiness, rollouts
+from holdfast.api.objects import dependencies, events, first_request, last_good, readiness, rollouts
 from holdfast.api.objects.rollouts import RevisionPhase, RevisionRecord, RolloutPolicy
 from holdfast.api.rollout import status
 from holdfast.control.controllers import history
@@ -34,7 +36,7 @@ from holdfast.control.controllers.reconcile import (
     WriteAction,
 )
 from holdfast.control.controllers.supervision import UNSUPERVISED, Supervision
-from holdfast.control.features.rollouts import phases, pod_checks, reports
+from holdfast.control.features.rollouts import phases, pod_checks, releases, reports
 from holdfast.control.features.rollouts.observation import WorkloadObservation
 from holdfast.control.features.rollouts.phases import RolloutFacts
 from holdfast.control.registry.intents import Intent
@@ -49,6 +51,8 @@ ATOMIC_WRITES_MAX = 100
 HANG_POLL_S = 2.0
 NODE_LOSS_S = 15.0
 """How long before a failed analysis the loss or return of a node still explains the errors."""
+REPORT_S = 10.0
+"""How long a failed analysis is shown to a release. If that goes on, the analysis starts again."""
 
 
 _WAITING = Supervision(is_waiting=True)
@@ -62,6 +66,7 @@ class RolloutSupervisor:
         self._observations: dict[ReconcileKey, WorkloadObservation] = {}
         self._by_series: dict[SeriesKey, ReconcileKey] = {}
         self._by_pod_owner: dict[str, ReconcileKey] = {}
+        self._released: dict[str, set[str]] = {}  # the workloads in a release, by namespace
 
     def supervise(self, view: ClusterView, workload: RevisionedWorkload, now: float) -> Supervision:
         """Advance the workload's rollout, and return what its controller must observe."""
@@ -69,9 +74,12 @@ class RolloutSupervisor:
         observation = self.forget(key)
         policy = rollouts.policy_of(workload.entry.message)
         if policy is None:
-            return _release(view, workload)
+            return _unsupervised(view, workload)
         observation = self._observations[key] = observation or WorkloadObservation()
-        supervision = _Review(view, workload, policy, observation, self._source, now).run()
+        review = _Review(view, workload, policy, observation, self._source, now)
+        supervision = review.run()
+        if review.release is not None:
+            self._released.setdefault(key.namespace, set()).add(key.name)
         self._by_series.update(dict.fromkeys(observation.histories, key))
         self._by_pod_owner.update(dict.fromkeys(observation.pod_owners, key))
         return supervision
@@ -79,6 +87,7 @@ class RolloutSupervisor:
     def forget(self, key: ReconcileKey) -> WorkloadObservation | None:
         """Drop and return what is remembered about a workload."""
         observation = self._observations.pop(key, None)
+        multimaps.discard(self._released, key.namespace, key.name)
         if observation is not None:
             for series in observation.histories:
                 if self._by_series.get(series) == key:
@@ -112,8 +121,15 @@ class RolloutSupervisor:
 
         return changed
 
+    def release_changed(self, _view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
+        """Return the workloads that wait for the decision of an application's release."""
+        old, new, namespace = update.old, update.new, update.entry.key.namespace
+        if old and new and old.message.status.phase == new.message.status.phase:
+            return ()
+        return [ReconcileKey(namespace, name) for name in sorted(self._released.get(namespace, ()))]
 
-def _release(view: ClusterView, workload: RevisionedWorkload) -> Supervision:
+
+def _unsupervised(view: ClusterView, workload: RevisionedWorkload) -> Supervision:
     """Remove the records of a workload that is no longer supervised."""
     writes = [
         write
@@ -165,6 +181,8 @@ class _Review:
         self._records = {old: rollouts.record_of(old.message) for old in workload.revisions}
         self._is_waiting = dependencies.is_waiting(self._message)
         self._is_held = self._is_waiting or getattr(self._message.spec, "paused", False)
+        is_recorded = any(record and record.release for record in self._records.values())
+        self.release = releases.release_of(view, self._message, is_recorded=is_recorded)
         self._stable = self._find_stable()
         self._outdated = _outdated_pods(view, workload, self._stable)
 
@@ -184,7 +202,15 @@ class _Review:
         self._observation.is_stable_affected = bool(self._outdated)
         stored = self._records[new] if new else None
         action = rollouts.action_of(self._message)
-        record, supervision, percent = self._review_new(stored, action)
+        if (release := self.release) is None:
+            own = stored and stored._replace(release="", is_promoted=False)
+            record, supervision, percent = self._review_new(own, action)
+        else:
+            record, supervision, percent = self._review_released(stored, action, release)
+            condition = reports.in_release(supervision.condition, record, release)
+            supervision = supervision._replace(condition=condition if release.is_open else None)
+            if action is rollouts.RolloutAction.ABORT and release.is_open:
+                action = action if release.has_failed else None  # The release has yet to read it.
         writes = self._new_revision_writes(stored, record, percent)
         writes += self._old_revision_writes(record)
         # A retry stays requested until the status stops reporting the failure, so that
@@ -211,7 +237,17 @@ class _Review:
 
     def _has_failed(self, revision: CacheEntry) -> bool:
         record = self._records[revision]
-        return record is not None and record.phase is RevisionPhase.FAILED
+        return record is not None and (
+            record.phase is RevisionPhase.FAILED or self._is_taken_back(revision)
+        )
+
+    def _is_taken_back(self, revision: CacheEntry) -> bool:
+        """Return whether a release has rolled a revision out, has failed, and has replaced it."""
+        record, release = self._records[revision], self.release
+        if record is None or release is None or revision is self._workload.new:
+            return False
+        is_undecided = record.phase is not RevisionPhase.STABLE
+        return release.has_failed and bool(record.release) and is_undecided
 
     def _is_sound_undo(self, revision: CacheEntry) -> bool:
         record = self._records[revision]
@@ -242,7 +278,7 @@ class _Review:
         if new is None:
             return None, self._before_start(), None
         if new is stable:
-            return stored, self._on_stable(stored), None
+            return stored and self._with_first_status(new, stored), self._on_stable(stored), None
         if stable is None:
             is_good = self._facts(new).is_replaced
             return RevisionRecord(RevisionPhase.STABLE) if is_good else None, ordinary, None
@@ -262,6 +298,41 @@ class _Review:
         if record.phase is RevisionPhase.FAILED:
             return record, self._on_stable(record)._replace(new_pods=0), self._withdrawn_share(new)
         return phases.advance(record, self._facts(new)), ordinary, None
+
+    def _review_released(
+        self,
+        stored: RevisionRecord | None,
+        action: rollouts.RolloutAction | None,
+        release: releases.OwningRelease,
+    ) -> tuple[RevisionRecord | None, Supervision, int | None]:
+        """Like `_review_new`, for a workload about which a release decides."""
+        new, stable, rollout = self._workload.new, self._stable, self._observation.rollout
+        ordinary = Supervision(stable=stable)
+        if new is None:
+            return None, self._before_start(), None
+        if not release.is_open:
+            summary = rollout.analysis.summary(rollout.before) if rollout else ""
+            is_good = not release.has_failed and self._facts(new).is_replaced
+            return releases.settle(stored, summary, is_good=is_good), ordinary, None
+        record = releases.join(stored, release)
+        if action is not None and not release.has_failed:
+            has_steps = stable is not None and bool(self._policy.steps)
+            record = releases.perform(record, action, has_steps=has_steps)
+        if stable is not None and record.phase in phases.CHECKED and not self._is_waiting:
+            return self._check(new, record, may_advance=not release.has_failed)
+        self._observation.rollout = None
+        if new is stable:
+            return record, self._on_stable(None), None
+        if stable is not None and record.phase is RevisionPhase.FAILED:
+            return record, self._on_stable(record)._replace(new_pods=0), self._withdrawn_share(new)
+        return record, self._before_start() if self._is_waiting else ordinary, None
+
+    def _with_first_status(self, stable: CacheEntry, record: RevisionRecord) -> RevisionRecord:
+        """Keep what the next release compares its pods with, when these may have stopped."""
+        if first_request.FIRST_REQUEST not in self._message.spec.template.metadata.annotations:
+            return record
+        code = first_request.newest_status(self._ready(stable))
+        return record._replace(first_status=code or record.first_status)
 
     def _on_stable(self, record: RevisionRecord | None) -> Supervision:
         """Return the instructions once a rollout has ended, and the stable revision is to run."""
@@ -332,7 +403,7 @@ class _Review:
         )
         if is_excused:
             rollout.excused_at = now
-        pods = () if is_excused else self._placed[new.key.name]
+        pods = () if is_excused or record.release else self._placed[new.key.name]
         restarts = pod_checks.excused_restarts(self._placed[new.key.name], rollout.excused_restarts)
         rollout.excused_restarts = restarts
         examined = pod_checks.examine(
@@ -352,6 +423,7 @@ class _Review:
             pod_failure=examined.failure,
             request_failure=rollout.analysis.failure or hangs.failure,
             awaits_answers=hangs.must_wait,
+            is_overruled=0 < rollout.reported_at <= now - REPORT_S,
             is_doubtful=rollout.analysis.is_doubtful,
             is_node_lost=bool(record.suspected_at)
             and pod_checks.has_node_changed(self._view, nodes, record.suspected_at - NODE_LOSS_S),
@@ -369,6 +441,9 @@ class _Review:
         if after.suspected_at or after.phase is RevisionPhase.FAILED:
             percent = self._withdrawn_share(new)
         poll_at = now + HANG_POLL_S if hangs.must_wait else None
+        if after.release and phases.is_confirmed(after, now):
+            rollout.reported_at = rollout.reported_at or now
+            poll_at = rollout.reported_at + REPORT_S
         deadlines = (examined.due_at, poll_at, phases.due_at(after, facts))
         supervision = Supervision(
             stable=self._stable,
@@ -414,17 +489,27 @@ class _Review:
                     number = self._undo_number(old)
             elif record is None:
                 continue
+            elif self.release is not None and self._is_taken_back(old):
+                record = releases.taken_back(self.release)
+                if rollouts.CANARY_TRAFFIC in old.message.metadata.annotations:
+                    percent = self._withdrawn_share(old)
             elif record.phase in good_phases or self._is_sound_undo(old):
                 record = RevisionRecord(RevisionPhase.RETIRED)
             else:
                 if rollouts.CANARY_TRAFFIC in old.message.metadata.annotations:
                     percent = self._withdrawn_share(old)
-                if self._has_failed(old) or percent is not None:
+                if self._has_failed(old) or percent is not None or self._release_of(old):
                     record = record._replace(superseded=True)
                 else:
                     record = None
+            record = record and record._replace(release=self._release_of(old), is_promoted=False)
             writes += annotate(old, record, percent, number)
         return writes
+
+    def _release_of(self, old: CacheEntry) -> str:
+        """Return the release that an old revision must name, until the new one exists and does."""
+        record = self._records[old]
+        return record.release if record and self.release and not self._workload.new else ""
 
     def _undo_number(self, stable: CacheEntry) -> int:
         """Return a new number for the stable revision, or 0 if it needs none.
