@@ -49,8 +49,10 @@ FEATURES = (
     "rewinds",
 )
 """The features, in the order in which they register."""
+SUBFEATURES = {"compose": "applications"}
+"""The features that are part of another one. For `DEPENDENCIES`, they count as that one."""
 DEPENDENCIES = {
-    "applications": ("backups", "compose", "gateway", "images", "rollouts"),
+    "applications": ("backups", "gateway", "images", "rollouts"),
     "backups": (
         "alerts",
         "federation",
@@ -62,7 +64,6 @@ DEPENDENCIES = {
         "volumes",
     ),
     "builtin_objects": ("backups", "federation", "volumes"),
-    "compose": ("backups", "gateway", "images"),
     "configuration": ("rollouts",),
     "enrollment": ("storagepool", "volumes"),
     "federation": ("gateway", "objectives"),

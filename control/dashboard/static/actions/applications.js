@@ -41,7 +41,9 @@ export const warningsOf = (target) =>
 export function released(target, { isChanged, release, warnings }) {
   lastWarnings.value = { path: pathOf(target), warnings };
   if (!isChanged) return "Nothing needs to change.";
-  return release ? `Release ${release} has started.` : "The release starts when its images have been pulled.";
+  return release
+    ? `Release ${release} has started.`
+    : "The release starts when its images have been pulled.";
 }
 
 /** Return the flags that select an application in `holdfast app`. @param {Target} target */
@@ -70,7 +72,9 @@ export function UndoReleaseDialog({ target, summary, history, number, onClose })
   const run = async () =>
     released(
       target,
-      await request({ action: { verb: "undo-release", ...target, number: chosen, allowDetach, variables } }),
+      await request({
+        action: { verb: "undo-release", ...target, number: chosen, allowDetach, variables },
+      }),
     );
   return html`
     <${Confirmation} danger title="Undo a release of ${target.name}" verb=${chosen ? `Return to release ${chosen}` : "Undo"}

@@ -9,7 +9,13 @@ import {
   flagsOf,
   warningsOf,
 } from "../actions/applications.js";
-import { APPLICATION_KINDS, mayReadReleases, mayReadVariables, mayRelease, mayRemoveApplications } from "../client/applications.js";
+import {
+  APPLICATION_KINDS,
+  mayReadReleases,
+  mayReadVariables,
+  mayRelease,
+  mayRemoveApplications,
+} from "../client/applications.js";
 import { INGRESSES } from "../client/discovery.js";
 import { useCall, useListing, useLive } from "../client/hooks.js";
 import { may } from "../client/rights.js";
