@@ -36,6 +36,8 @@ IMAGE_DIGEST_ANNOTATION = "compose.holdfast.dev/image-digest"
 HTTP_PORT_NAME = "http"
 PUSHED_IMAGE_PREFIX = f"{STORED_IMAGES}compose/"
 BUILT_IMAGE_PREFIX = "localhost/compose/"
+SEEDED_PATH = "files"
+"""Where a seed has the files of a folder, and where its volume gets them."""
 NAME_MAX = 52
 """The longest object name, which leaves room for the suffixes of pods and ReplicaSets."""
 TOOLS_IMAGE = "localhost/holdfast-demo:1"
@@ -115,6 +117,11 @@ def redirects_ingress(ingress: str) -> str:
 def anonymous_volume(project: str, service: str, path: str) -> str:
     """Return the name of the volume that a service of a project has for itself at a path."""
     return object_name(project, service, digest(path))
+
+
+def folder_volume(project: str, folder: str, *, is_seeded: bool) -> str:
+    """Return the name of a folder's volume. Only one without a seed has the files at its top."""
+    return object_name(project, "folder" if is_seeded else "bind", folder)
 
 
 def host_volume(path: str) -> str:

@@ -255,6 +255,9 @@ def _volume(volume: api.ApplicationVolume, path: str, errors: FieldErrors) -> No
         _parsed(f"{path}.size", volume.size, _check_size, errors)
     if (volume.size or volume.shared) and (volume.external or not descriptions.is_claim(volume)):
         errors.forbidden(path, "only a claim of the application can have size or shared")
+    if volume.seed and (volume.external or not descriptions.is_claim(volume)):
+        errors.forbidden(f"{path}.seed", "only a claim of the application can have one")
+    errors.rule(f"{path}.folder", volume.folder, name_rules.relative_path(volume.folder))
 
 
 def _check_size(text: str) -> None:

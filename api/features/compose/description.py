@@ -19,7 +19,7 @@ from holdfast.api.features.applications.descriptions import (
     Description,
     ServiceMode,
 )
-from holdfast.api.features.compose import extension, mounts, networking, processes, support
+from holdfast.api.features.compose import binds, extension, mounts, networking, processes, support
 from holdfast.api.features.compose.errors import invalid_keys
 from holdfast.api.features.compose.loader import ProjectFiles
 from holdfast.api.features.compose.procfiles import RELEASE, WEB
@@ -59,11 +59,11 @@ def describe_project(
     reading.services = sorted(proxy.leave_out(reading, with_pod_mates(project, selected)))
     support.report_ignored_keys(reading, project.subset(reading.services))
     support.report_remarks(reading)
-    services = []
+    services, bind_mounts = [], binds.BindMounts(reading)
     for name in reading.services:
         spec, own = reading.spec.services.add(name=name), values.services.add(name=name)
         services.append(ServiceReading(reading, name, project.services[name], spec, own))
-        _describe_service(services[-1])
+        _describe_service(services[-1], bind_mounts)
     labels.describe(reading, services)
     if reading.errors:
         raise invalid_keys(project.source, reading.errors)
@@ -88,14 +88,14 @@ def is_job(project: ComposeProject, name: str) -> bool:
     )
 
 
-def _describe_service(service: ServiceReading) -> None:
+def _describe_service(service: ServiceReading, bind_mounts: binds.BindMounts) -> None:
     reading, name, model, spec = service.reading, service.name, service.model, service.spec
     reading.take_name(f"services.{name}", ("Service", names.object_name(name)))
     _check_guest(service)
     extension.check(reading.project, name, is_job=is_job(reading.project, name))
     processes.describe(service)
     networking.describe(service)
-    mounts.describe(service)
+    mounts.describe(service, bind_mounts)
     _describe_lifetime(service)
     _describe_update(service)
     _describe_dependencies(service)

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol
 
@@ -19,6 +19,7 @@ from holdfast.api.features.applications.validation import SERVICES_MAX
 from holdfast.api.features.compose import documents, projects, schema, variables
 from holdfast.api.features.compose.documents import ComposeDocument
 from holdfast.api.features.compose.errors import invalid, located
+from holdfast.api.features.compose.folders import FolderScan
 from holdfast.api.features.compose.projects import ComposeProject
 from holdfast.api.features.compose.remarks import LoadRemarks
 from holdfast.api.features.compose.short_forms import CutCommand
@@ -37,6 +38,8 @@ FILES_MAX = 256
 """The limit on the Compose files that one project reads."""
 COPY_BYTES_MAX = 160 << 10
 """The limit on the files in one ConfigMap or Secret, which must fit its last-applied annotation."""
+COPY_ENTRIES_MAX = 200
+"""The limit on their number, with their directories."""
 _REMOTE = re.compile(r"\w+://|git@|github\.com/")
 _PROCESS_PATH = re.compile(r"services\.(.+?)\.(?:command|entrypoint|environment(?:\.(.+)|(\[)))")
 
@@ -61,6 +64,22 @@ class ProjectFiles(Protocol):
         """Return the files below `path` by relative path, or the file itself under the key "".
 
         A missing path has no files. None means that the contents are too large or cannot be copied.
+        """
+
+    def scan(
+        self,
+        path: str,
+        project: str,
+        private: Collection[str] = (),
+        skipped: Collection[str] = (),
+        *,
+        follows_links: bool = True,
+    ) -> FolderScan:
+        """Return what is at or below a path in the directory `project`, without `.git`.
+
+        It leaves out the `private` files below it, and the `skipped` paths, which are relative to
+        it. Only a link in `path` itself is followed, and never out of the project. Raises
+        ValueError with the rest of a sentence about the path, also if it exceeds a limit.
         """
 
 
@@ -135,6 +154,12 @@ def load(options: LoadOptions, files: ProjectFiles, warn: Callable[[str], None])
         for key in ("entrypoint", "command")
         if isinstance(settings.get(key), CutCommand)
     ]
+    loader.remarks.writable_mounts = {
+        (service, mount.get("target", ""))
+        for service, settings in model["services"].items()
+        for mount in settings.get("volumes", ())
+        if mount.get("read_only") is False
+    }
     with located(source):
         model = projects.normalize(model, name)
     active = frozenset(profile.strip() for profile in profiles)

@@ -5,15 +5,22 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Mapping, Sequence
 from dataclasses import dataclass, field
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
+from holdfast.api.messages import remove_where
 
 if TYPE_CHECKING:
-    from holdfast.api.applications.v1.applications_pb2 import ApplicationService, ServiceValues
+    from holdfast.api.applications.v1.applications_pb2 import (
+        ApplicationService,
+        ApplicationVolume,
+        ServiceMount,
+        ServiceValues,
+    )
+    from holdfast.api.features.compose.folders import PackedFolder
     from holdfast.api.features.compose.loader import ProjectFiles
     from holdfast.api.features.compose.projects import ComposeProject
 
@@ -46,8 +53,14 @@ class DescribeOptions(NamedTuple):
     """Whether the nodes see this machine's files, so that bind mounts need no copies."""
     claims: Container[str] = ()
     """The claims that the project has. One that has replaced a bind mount stays."""
-    host_paths: Container[str] = ()
-    """The node's paths that stay mounted, although a new bind mount of them would be copied."""
+    host_paths: Mapping[str, bool] = MappingProxyType({})
+    """The node's paths that its workloads write to, and whether one of these has pods."""
+    leaves_nodes: bool = False
+    """Whether the owner has agreed that folders which were paths of a node no longer are."""
+    pack: Callable[[PackedFolder], str] | None = None
+    """Returns the name of the image that the client will make. `convert` can make none."""
+    private_files: Collection[str] = ()
+    """The env files and kubeconfigs that the command has read, which no folder takes along."""
     nodes: Mapping[str, Sequence[str]] = MappingProxyType({})
     """The nodes that have the files of a service, for those that cannot run on any other."""
 
@@ -84,6 +97,13 @@ class ProjectReading:
             reason = f'it and {other} both become the {name[0]} "{name[1]}"; rename one of them'
             self.refuse(origin, reason)
 
+    def add_volume(self, origin: str, volume: ApplicationVolume) -> str:
+        """Add a volume, unless the key `origin` has added it before, and return its name."""
+        self.take_name(origin, ("volume", volume.name))
+        if all(other.name != volume.name for other in self.spec.volumes):
+            self.spec.volumes.append(volume)
+        return volume.name
+
 
 class ServiceReading(NamedTuple):
     """The description of one service, while it is filled in."""
@@ -94,6 +114,14 @@ class ServiceReading(NamedTuple):
     """The service in the Compose file."""
     spec: ApplicationService
     values: ServiceValues
+
+    def add_mount(self, mount: ServiceMount) -> None:
+        """Add a mount, in place of an earlier one at its path."""
+        mounts = self.spec.mounts
+        if any(other.path == mount.path and other != mount for other in mounts):
+            self.warn("volumes", f"{mount.path} has several mounts, and only one of them is used")
+        remove_where(mounts, lambda other: other.path == mount.path)
+        mounts.append(mount)
 
     def warn(self, key: str, reason: str) -> None:
         """Record that a key of this service is not honored as written."""

@@ -26,3 +26,5 @@ class LoadRemarks:
     """The secret variable that was not set, by the service whose command refers to it."""
     missing_files: dict[str, str] = field(default_factory=dict)
     """An optional env file that does not exist, by the service that names it."""
+    writable_mounts: set[tuple[str, str]] = field(default_factory=set)
+    """The service and the target of each mount that says `rw` or `read_only: false`."""

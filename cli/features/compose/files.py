@@ -2,23 +2,30 @@
 
 from __future__ import annotations
 
+import hashlib
 import os
+import posixpath
 import stat
 import sys
+from collections.abc import Collection, Iterator
 from pathlib import Path
+from typing import BinaryIO
 
+from holdfast.api.escapes import printable
+from holdfast.api.features.compose import folders
 from holdfast.api.features.compose.errors import invalid
-from holdfast.api.features.compose.loader import COPY_BYTES_MAX, STDIN, BoundFile
+from holdfast.api.features.compose.folders import FolderEntry, FolderScan
+from holdfast.api.features.compose.loader import COPY_BYTES_MAX, COPY_ENTRIES_MAX, STDIN, BoundFile
 
 FILE_BYTES_MAX = 1 << 20
-SNAPSHOT_ENTRIES_MAX = 200
 
 
 class LocalFiles:
-    """A `ProjectFiles` that reads real files."""
+    """A `ProjectFiles` that reads real files. It scans each folder only once."""
 
     def __init__(self) -> None:
         self._read: list[Path] = []
+        self._scans: dict[object, FolderScan] = {}
 
     def env_files(self) -> list[Path]:
         """Return the files that were read and are not Compose files. Call it after loading."""
@@ -48,26 +55,96 @@ class LocalFiles:
 
         Symbolic links are not followed, because they could copy any file into the cluster.
         """
-        root = Path(path)
         files: dict[str, BoundFile] = {}
-        pending, entries, size_bytes = [root], 0, 0
         try:
-            while pending:
-                entry = pending.pop()
-                status = entry.lstat()
-                entries, is_directory = entries + 1, stat.S_ISDIR(status.st_mode)
-                size_bytes += 0 if is_directory else status.st_size
-                if entries > SNAPSHOT_ENTRIES_MAX or size_bytes > COPY_BYTES_MAX:
+            for name, status in _walk(path, (), COPY_ENTRIES_MAX, COPY_BYTES_MAX):
+                if stat.S_ISREG(status.st_mode):
+                    data = Path(path, name).read_bytes()
+                    files[name] = BoundFile(data, bool(status.st_mode & stat.S_IXUSR))
+                elif not stat.S_ISDIR(status.st_mode):
                     return None
-                if is_directory:
-                    pending += [child for child in entry.iterdir() if child.name != ".git"]
-                elif stat.S_ISREG(status.st_mode):
-                    name = "" if entry == root else str(entry.relative_to(root))
-                    files[name] = BoundFile(entry.read_bytes(), bool(status.st_mode & 0o100))
-                else:
-                    return None
-        except FileNotFoundError:
-            return {} if entries == 0 else None
         except (OSError, ValueError):
             return None
         return files
+
+    def scan(
+        self,
+        path: str,
+        project: str,
+        private: Collection[str] = (),
+        skipped: Collection[str] = (),
+        *,
+        follows_links: bool = True,
+    ) -> FolderScan:
+        """Return what is at or below a path, as `ProjectFiles.scan` describes."""
+        real, top = Path(os.path.realpath(path)), Path(os.path.realpath(project))
+        if not real.is_relative_to(top):
+            raise ValueError(f"is a link out of the project; for the node's own path, write {real}")
+        if not follows_links and real != top / os.path.relpath(path, project):
+            raise ValueError(f"is a link; a writable mount must name ./{real.relative_to(top)}")
+        key = real, (*private,), (*skipped,)
+        if key not in self._scans:
+            try:
+                self._scans[key] = _scan(real, top, private, skipped)
+            except OSError as error:
+                name = printable(str(error.filename or path))
+                raise ValueError(f"cannot be read: {name}: {error.strerror}") from None
+        return self._scans[key]
+
+
+def open_regular(path: Path) -> BinaryIO:
+    """Open a file that was found to be regular, whatever has replaced it since. Raises OSError."""
+    return os.fdopen(os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK), "rb")
+
+
+def _scan(
+    root: Path, project: Path, private: Collection[str], skipped: Collection[str]
+) -> FolderScan:
+    hidden = {_identity(Path(each).stat()) for each in private if Path(each).is_file()}
+    holders = {0, os.getuid(), project.stat().st_uid}
+    entries, left_out = [], []
+    # The limits are checked before anything is read.
+    for name, status in [*_walk(str(root), skipped, folders.ENTRIES_MAX, folders.BYTES_MAX)]:
+        mode, content, size_bytes = status.st_mode, "", 0
+        if name and _identity(status) in hidden:
+            left_out.append(name)
+            continue
+        if Path(name).name.startswith(".wh."):
+            raise ValueError(f"has {printable(name)}, whose name an image cannot hold")
+        if stat.S_ISREG(mode):
+            with open_regular(root / name) as file:
+                content, size_bytes = hashlib.file_digest(file, "sha256").hexdigest(), file.tell()
+        elif stat.S_ISLNK(mode):
+            content = os.readlink(root / name)  # noqa: PTH115
+        elif not stat.S_ISDIR(mode):
+            if name:  # A socket or a pipe is of no use without its program.
+                continue
+            raise ValueError("is neither a file nor a folder")
+        owner = (0, 0) if status.st_uid in holders else (status.st_uid, status.st_gid)
+        mode &= ~(stat.S_ISUID | stat.S_ISGID)
+        entries.append(FolderEntry(name, mode, content, size_bytes, int(status.st_mtime), owner))
+    return FolderScan(sorted(entries), sorted(left_out))
+
+
+def _identity(status: os.stat_result) -> tuple[int, int]:
+    return status.st_dev, status.st_ino
+
+
+def _walk(
+    root: str, skipped: Collection[str], entries_max: int, bytes_max: int
+) -> Iterator[tuple[str, os.stat_result]]:
+    """Yield the relative paths at or below `root`, if that exists. Raises OSError or ValueError."""
+    pending, entries, size_bytes = [""] if os.path.lexists(root) else [], 0, 0
+    while pending:
+        name = pending.pop()
+        status = Path(root, name).lstat()
+        entries += 1
+        size_bytes += status.st_size if stat.S_ISREG(status.st_mode) else 0
+        if entries > entries_max or size_bytes > bytes_max:
+            limit = f"{entries_max:,} files" if entries > entries_max else f"{bytes_max >> 30} GiB"
+            raise ValueError(f"has more than {limit}; copy it into a named volume instead")
+        yield name, status
+        if stat.S_ISDIR(status.st_mode):
+            children = (each.name for each in Path(root, name).iterdir() if each.name != ".git")
+            paths = (posixpath.join(name, each) for each in children)
+            pending += (each for each in paths if each not in skipped)

@@ -17,11 +17,11 @@ if TYPE_CHECKING:
     from holdfast.api.features.applications.observation import ObservedApplication
 
 
-def mounted(observed: ObservedApplication) -> set[str]:
-    """Return the paths of nodes that an application's workloads mount."""
-    specs = (objects.template_of(tree).get("spec", {}) for tree in observed.live.values())
-    volumes = (volume for spec in specs for volume in spec.get("volumes", ()))
-    return {volume["hostPath"]["path"] for volume in volumes if "hostPath" in volume}
+def written(observed: ObservedApplication) -> dict[str, bool]:
+    """Return the paths of nodes that an application writes to, and whether pods do so now."""
+    trees = observed.live.values()
+    in_use = _written_paths(filter(objects.has_pods, trees))
+    return {str(path): path in in_use for path in _written_paths(trees)}
 
 
 async def check_single_writer(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -30,6 +31,7 @@ from holdfast.cli.features.backups import team_backups
 from holdfast.cli.features.compose import builds, host_paths, lifecycle, status
 from holdfast.cli.features.compose.bind_nodes import BindNodes
 from holdfast.cli.features.compose.files import LocalFiles
+from holdfast.cli.features.compose.folder_images import FolderImages
 from holdfast.cli.progress import StatusLine
 
 if TYPE_CHECKING:
@@ -90,12 +92,13 @@ class ProjectSource:
         """The services in the files that this release leaves as they are."""
         self._project, self._options, self._warn = project, options, warn
         self._nodes = nodes  # Empty if the user may not list them.
+        self._files, self._folders = LocalFiles(), FolderImages()
         self._built: dict[str, BuiltImage] = {}
         self._bind_nodes: Mapping[str, Sequence[str]] | None = None
 
     def describe(self, state: DeployedState) -> tuple[Description, list[str]]:
         """Return the description and the warnings. Raises ApiError."""
-        return describe_project(self._project, LocalFiles(), self._describe_options(state))
+        return describe_project(self._project, self._files, self._describe_options(state))
 
     async def build(self, state: DeployedState) -> None:
         """Check the bind mounts, build the images that are needed, and choose the nodes."""
@@ -116,6 +119,9 @@ class ProjectSource:
             await self._create_namespace()
         if missing:
             await self._build(program, missing, builds.deployed(self._project, _running(state)))
+        await self._folders.store(
+            application, spec, _running(state), self._options.report_push, self._nodes
+        )
         if not is_dry_run:
             self._bind_nodes = await self._choose_nodes(spec, state)
 
@@ -133,7 +139,10 @@ class ProjectSource:
             rolls_back=options.is_deploy or has_command,
             shares_files=self._shares_files(),
             claims=() if options.bind_mounts == "host" else claims,
-            host_paths=() if options.bind_mounts == "copy" else host_paths.mounted(state.observed),
+            host_paths=host_paths.written(state.observed),
+            leaves_nodes=options.bind_mounts == "copy",
+            pack=self._folders.name,
+            private_files=[os.path.abspath(path) for path in options.private_files],  # noqa: PTH100
             nodes=nodes,
         )
 
@@ -198,7 +207,7 @@ class ProjectSource:
         """Return whether to mount this machine's paths, which needs all nodes to run on it."""
         if self._options.bind_mounts != "auto":
             return self._options.bind_mounts == "host"
-        return self._is_one_machine()
+        return not self._options.is_deploy and self._is_one_machine()
 
     def _is_one_machine(self) -> bool:
         return 0 < len(self._nodes) == len(self._local_nodes())
@@ -221,11 +230,11 @@ class ProjectSource:
         if self.left_out:  # A service that is not selected may start later, and share their files.
             everything = self._describe_options(state)._replace(services=[*self._project.services])
             with contextlib.suppress(ApiError):
-                spec = describe_project(self._project, LocalFiles(), everything)[0].spec
+                spec = describe_project(self._project, self._files, everything)[0].spec
         groups = placement.find_groups(spec, compilation.facts_of(state.observed, None))
         requested, is_one_machine = (
             self._options.bind_nodes,
-            self._shares_files() and self._is_one_machine(),
+            self._options.bind_mounts != "copy" and self._is_one_machine(),
         )
         chooser = BindNodes(self.application, spec, requested, self._local_nodes(), is_one_machine)
         chosen = await chooser.choose([each for each in groups if each.services & described])

@@ -1,4 +1,4 @@
-"""Compile what a service mounts: its claims and files, and how an image fills an empty volume.
+"""Compile what a service mounts: its claims and files, and what fills a new volume.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -80,6 +80,28 @@ while [ $# -gt 0 ]; do
   done
 done
 """
+# The arguments are triples of a seed's files, their place in the volume, and whether the service
+# writes there. They appear there in one step, so several pods may try at once, and files that a
+# program deletes never come back. The first writer that is not root becomes their owner.
+_SEED_SCRIPT = """set -e
+while [ $# -gt 0 ]; do
+  from=$1 to=$2 top=${2%/*} writes=$3; shift 3
+  if [ ! -e "$to" ]; then
+    draft=`$TOOLS mktemp -d "$top/.seeding-XXXXXX"`
+    publish="ln"; [ -f "$from" ] || publish="mv -T"
+    $TOOLS cp -a "$from" "$draft/new" && $TOOLS sync -f "$draft" &&
+      $TOOLS $publish "$draft/new" "$to" || [ -e "$to" ] || { $TOOLS rm -rf "$draft"; exit 1; }
+  fi
+  $TOOLS rm -rf "$top"/.seeding-* 2>/dev/null || true
+  [ "$writes" = rw ] && [ ! -e "$top/.owned" ] || continue
+  owner=`$TOOLS cat "${TOOLS%/*}/owner"`
+  [ "${owner%:*}" != 0 ] || continue
+  (cd "${from%/*}" && $TOOLS find "${from##*/}" -print0) |
+    (cd "$top" && $TOOLS xargs -0 $TOOLS chown -h "$owner" 2>/dev/null) || true
+  : >"$top/.owned"
+done
+"""
+_OWNER_SCRIPT = 'echo "`$TOOLS id -u`:`$TOOLS id -g`" >"${TOOLS%/*}/owner"'
 
 
 def compile_mounts(pod: PodDraft) -> None:
@@ -91,14 +113,15 @@ def compile_mounts(pod: PodDraft) -> None:
             filled.append(volume_mount)
         if mount.volume or _is_copy(mount) or _is_filled(pod.compilation, mount):
             tools_index = len(pod.spec.volumes)
-    tools_image = pod.compilation.facts.tools_image
-    if tools_image and (filled or pod.needs_tools):
+    tools_image, seeding = pod.compilation.facts.tools_image, _seeding_containers(pod)
+    if tools_image and (filled or seeding or pod.needs_tools):
         pod.spec.initContainers.append(tools_container(tools_image))
         # Another place in the list would make the template differ from that of running pods.
         tools = core.VolumeSource(emptyDir=core.EmptyDirVolumeSource())
         pod.spec.volumes.insert(tools_index, core.Volume(name=_TOOLS, volumeSource=tools))
     if pod.needs_tools:
         pod.container.volumeMounts.add(name=_TOOLS, mountPath=TOOLS_DIRECTORY, readOnly=True)
+    pod.spec.initContainers.extend(seeding)
     if filled:
         pod.spec.initContainers.append(_filling_container(pod, filled))
     if pod.container.HasField("resources"):  # A quota may require them of all containers.
@@ -109,7 +132,9 @@ def compile_mounts(pod: PodDraft) -> None:
 def colocate_claims(compilation: Compilation) -> None:
     """Annotate each claim of a group of several services with the group's claims."""
     for group in placement.find_groups(compilation.spec, compilation.facts):
-        for name in group.claims if len(group.services) > 1 else ():
+        if len(group.services) == 1:
+            continue
+        for name in group.claims:
             if claim := compilation.objects.get((names.CLAIM, name)):
                 claim.metadata.annotations[colocation.ANNOTATION] = ",".join(sorted(group.claims))
 
@@ -137,18 +162,23 @@ def _mount(pod: PodDraft, mount: ServiceMount) -> core.VolumeMount:
         source = core.VolumeSource(emptyDir=mount.scratch)
     else:
         source = mount.source
-    # A pod may name a claim only once, but each emptyDir is a volume of its own.
-    identity = mount.path if source.HasField("emptyDir") else json.dumps(codec.to_json(source))
-    name = f"v-{names.digest(identity)}"
-    if all(volume.name != name for volume in pod.spec.volumes):
-        pod.spec.volumes.add(name=name, volumeSource=source)
     return pod.container.volumeMounts.add(
-        name=name,
+        name=_add_volume(pod, source, mount.path),
         mountPath=mount.path,
         readOnly=mount.readOnly or bool(mount.files) or None,
         subPath=sub_path or None,
         mountPropagation=mount.propagation or None,
     )
+
+
+def _add_volume(pod: PodDraft, source: core.VolumeSource, path: str = "") -> str:
+    """Give a pod a volume, unless it has it already, and return its name."""
+    # A pod may name a claim only once, but each emptyDir is a volume of its own.
+    identity = path if source.HasField("emptyDir") else json.dumps(codec.to_json(source))
+    name = f"v-{names.digest(identity)}"
+    if all(volume.name != name for volume in pod.spec.volumes):
+        pod.spec.volumes.add(name=name, volumeSource=source)
+    return name
 
 
 def _volume_source(compilation: Compilation, volume: ApplicationVolume) -> core.VolumeSource:
@@ -242,7 +272,8 @@ def _is_filled(compilation: Compilation, mount: ServiceMount) -> bool:
     if mount.noCopy:
         return False
     if mount.volume:
-        return descriptions.is_claim(compilation.volumes[mount.volume])
+        volume = compilation.volumes[mount.volume]
+        return descriptions.is_claim(volume) and not volume.seed
     return mount.HasField("scratch") and not mount.scratch.medium
 
 
@@ -265,6 +296,46 @@ def _filling_container(pod: PodDraft, mounts: Sequence[core.VolumeMount]) -> cor
         container.env.add(name="TOOLS", value=BUSYBOX)
         container.volumeMounts.add(name=_TOOLS, mountPath=TOOLS_DIRECTORY)
     return container
+
+
+def _seeding_containers(pod: PodDraft) -> list[core.Container]:
+    """Return what gives each of a service's volumes the files of its seed, if it has one."""
+    compilation, writes = pod.compilation, dict[str, bool]()
+    for mount in pod.service.mounts:
+        if mount.volume and compilation.volumes[mount.volume].seed:
+            writes[mount.volume] = writes.get(mount.volume, False) or not mount.readOnly
+    if not writes:
+        return []
+    tools = core.Container(
+        imagePullPolicy="IfNotPresent",
+        env=[core.EnvVar(name="TOOLS", value=BUSYBOX)],
+        volumeMounts=[core.VolumeMount(name=_TOOLS, mountPath=TOOLS_DIRECTORY)],
+    )
+    seeder = core.Container(
+        name="compose-folders",
+        image=compilation.facts.tools_image,
+        command=[BUSYBOX, "sh", "-c", _SEED_SCRIPT, "sh"],
+        securityContext=core.SecurityContext(runAsUser=0, runAsGroup=0),
+    )
+    seeder.MergeFrom(tools)
+    for index, (name, is_writer) in enumerate(writes.items()):
+        volume = compilation.volumes[name]
+        seed = core.VolumeSource(image=core.ImageVolumeSource(reference=volume.seed))
+        for kind, source in (("seeds", seed), ("volumes", _volume_source(compilation, volume))):
+            path = f"/.compose/{kind}/{index}"
+            seeder.volumeMounts.add(name=_add_volume(pod, source), mountPath=path)
+            seeder.command.append(f"{path}/{names.SEEDED_PATH}")
+        seeder.command.append("rw" if is_writer else "ro")
+    if not any(writes.values()):
+        return [seeder]
+    # Only the runtime knows for certain as whom the service's image runs.
+    asker = core.Container(name="compose-user", image=pod.container.image)
+    asker.MergeFrom(tools)
+    asker.command.extend((BUSYBOX, "sh", "-c", _OWNER_SCRIPT))
+    asker.imagePullPolicy = pod.container.imagePullPolicy
+    if pod.container.HasField("securityContext"):
+        asker.securityContext.CopyFrom(pod.container.securityContext)
+    return [asker, seeder]
 
 
 def _has_rivals(pod: PodDraft) -> bool:
