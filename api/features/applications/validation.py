@@ -247,6 +247,8 @@ def _volume(volume: api.ApplicationVolume, path: str, errors: FieldErrors) -> No
     errors.one_of(f"{path}.origin", volume.origin, tuple(VolumeOrigin))
     if volume.external + volume.HasField("hostPath") + volume.HasField("nfs") > 1:
         errors.forbidden(path, "may have only one of external, hostPath and nfs")
+    for item_path, name in _items(f"{path}.colocateWith", volume.colocateWith, errors):
+        errors.name(item_path, name, name_rules.subdomain(name))
     if volume.HasField("hostPath"):
         volumes.host_path(volume.hostPath, f"{path}.hostPath", errors)
     if volume.HasField("nfs"):

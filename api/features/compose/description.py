@@ -245,6 +245,8 @@ class SiteFlags(NamedTuple):
     more_hosts: Sequence[str] = ()
     redirects: Sequence[str] = ()
     """Hosts that redirect to the site, in addition to those that already do."""
+    edited_hosts: Sequence[str] = ()
+    """Hosts that only an edit of the site's Ingress serves."""
     issuer: str | None = None
     port: int | None = None
     health_path: str | None = None
@@ -300,7 +302,7 @@ def describe_site(flags: SiteFlags, previous: Description | None) -> tuple[Descr
     if flags.variables is not None:
         _set_variables(description, flags.variables)
     served = descriptions.hosts_of(previous, flags.name).hosts if previous else ()
-    warnings += _set_hosts(web.http, flags, served)
+    warnings += _set_hosts(web.http, flags, [*dict.fromkeys((*served, *flags.edited_hosts))])
     for service in spec.services:
         _set_image(service, flags)
     _add_volumes(spec, flags)

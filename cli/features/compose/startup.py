@@ -98,7 +98,15 @@ class ProjectSource:
 
     def describe(self, state: DeployedState) -> tuple[Description, list[str]]:
         """Return the description and the warnings. Raises ApiError."""
-        return describe_project(self._project, self._files, self._describe_options(state))
+        options = self._describe_options(state)
+        description, warnings = describe_project(self._project, self._files, options)
+        if self.left_out:
+            whole = self._with_left_out(description.spec, state)
+            groups = placement.find_groups(whole, compilation.facts_of(state.observed, None))
+            peers = {name: g.claims for g in groups if len(g.services) > 1 for name in g.claims}
+            for volume in description.spec.volumes:
+                volume.colocateWith.extend(sorted(peers.get(volume.name, ())))
+        return description, warnings
 
     async def build(self, state: DeployedState) -> None:
         """Check the bind mounts, build the images that are needed, and choose the nodes."""
@@ -222,15 +230,20 @@ class ProjectSource:
             hint = "name the node that has the files with --bind-node"
             raise invalid(key, f'there is no node "{nodes[0]}"; {hint}')
 
+    def _with_left_out(self, spec: ApplicationSpec, state: DeployedState) -> ApplicationSpec:
+        """A service that is not selected may start later, and share the files of those that are."""
+        if self.left_out:
+            everything = self._describe_options(state)._replace(services=[*self._project.services])
+            with contextlib.suppress(ApiError):
+                return describe_project(self._project, self._files, everything)[0].spec
+        return spec
+
     async def _choose_nodes(
         self, spec: ApplicationSpec, state: DeployedState
     ) -> dict[str, Sequence[str]]:
         """Return the nodes of the services that bind mounts tie to some."""
         described = {service.name for service in spec.services}
-        if self.left_out:  # A service that is not selected may start later, and share their files.
-            everything = self._describe_options(state)._replace(services=[*self._project.services])
-            with contextlib.suppress(ApiError):
-                spec = describe_project(self._project, self._files, everything)[0].spec
+        spec = self._with_left_out(spec, state)
         groups = placement.find_groups(spec, compilation.facts_of(state.observed, None))
         requested, is_one_machine = (
             self._options.bind_nodes,

@@ -132,11 +132,13 @@ def compile_mounts(pod: PodDraft) -> None:
 def colocate_claims(compilation: Compilation) -> None:
     """Annotate each claim of a group of several services with the group's claims."""
     for group in placement.find_groups(compilation.spec, compilation.facts):
-        if len(group.services) == 1:
+        later = {peer for name in group.claims for peer in compilation.volumes[name].colocateWith}
+        if len(group.services) == 1 and not later:
             continue
         for name in group.claims:
             if claim := compilation.objects.get((names.CLAIM, name)):
-                claim.metadata.annotations[colocation.ANNOTATION] = ",".join(sorted(group.claims))
+                peers = sorted(group.claims | later)
+                claim.metadata.annotations[colocation.ANNOTATION] = ",".join(peers)
 
 
 def tools_container(image: str) -> core.Container:
