@@ -29,16 +29,14 @@ from holdfast.api.escapes import printable
 from holdfast.api.features.applications import descriptions, names
 from holdfast.api.features.applications.descriptions import VolumeOrigin
 from holdfast.api.features.applications.names import SEEDED_PATH
-from holdfast.api.features.compose import folders, support
+from holdfast.api.features.compose import folders
 from holdfast.api.features.compose.folders import FolderEntry, FolderScan, PackedFolder
 from holdfast.api.features.compose.loader import COPY_BYTES_MAX, COPY_ENTRIES_MAX
-from holdfast.api.outside_programs import RUNTIME_SOCKETS
 
 if TYPE_CHECKING:
     from holdfast.api.features.compose.projects import ComposeProject
     from holdfast.api.features.compose.reading import ProjectReading, ServiceReading, Tree
 
-_ENGINE_SOCKETS = ("docker.sock", "docker.sock.raw", "podman.sock", *RUNTIME_SOCKETS)
 _PRIVATE_PATH = re.compile(r"\.(env|key)\b|secret|passw|credential|token", re.IGNORECASE)
 _PROPAGATIONS = {"shared": "Bidirectional", "slave": "HostToContainer"}
 _NAMED_MAX = 5
@@ -61,11 +59,6 @@ class BindMount(NamedTuple):
     def creates(self) -> bool:
         """Whether a missing source stands for an empty directory."""
         return bool(self.settings.get("create_host_path", True))
-
-
-def is_engine_socket(path: str) -> bool:
-    """Return whether a path is the socket of Docker or of another container engine."""
-    return posixpath.basename(posixpath.normpath(path)) in _ENGINE_SOCKETS
 
 
 def bind_of(project: ComposeProject, service: str, mount: Tree) -> BindMount | None:
@@ -119,9 +112,7 @@ class BindMounts:
     def describe(self, service: ServiceReading, bind: BindMount) -> None:
         """Add a mount to a service, with the volume or the files that it refers to."""
         options, source = self._options, bind.source
-        if is_engine_socket(source):
-            service.refuse("volumes", f"{source} {support.DOCKER_SOCKET}")
-        elif bind.folder is None:
+        if bind.folder is None:
             if not options.shares_files:
                 reason = f"is outside the project, so the node's own {source} is mounted"
                 service.warn("volumes", f"{source} {reason}")

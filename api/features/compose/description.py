@@ -267,6 +267,19 @@ class SiteFlags(NamedTuple):
     namespace: str = ""
     """For the commands that warnings suggest."""
 
+    @property
+    def omitted(self) -> list[str]:
+        """The value of `ReleaseOptions.keptSettings`."""
+        given = {
+            "variables": self.variables,
+            "hosts": self.host or self.more_hosts or self.redirects or None,
+            "issuer": self.issuer,
+            "port": self.port,
+            "healthPath": self.health_path,
+            "replicas": self.replicas,
+        }
+        return [name for name, value in given.items() if value is None]
+
 
 def describe_site(flags: SiteFlags, previous: Description | None) -> tuple[Description, list[str]]:
     """Return a site's description and the warnings. Raises ApiError. A new site needs a host.

@@ -13,15 +13,17 @@ from holdfast.api.applications.v1.applications_pb2 import ApplicationVolume, Ser
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.features.applications import descriptions, names
 from holdfast.api.features.applications.descriptions import VolumeOrigin
-from holdfast.api.features.compose import binds, short_forms
+from holdfast.api.features.compose import binds, short_forms, support
 from holdfast.api.features.compose.errors import located
 from holdfast.api.features.compose.loader import COPY_BYTES_MAX
 from holdfast.api.features.compose.schema import EXTENSION
+from holdfast.api.outside_programs import RUNTIME_SOCKETS
 
 if TYPE_CHECKING:
     from holdfast.api.features.compose.reading import ProjectReading, ServiceReading, Tree
 
 _SHARED_MEMORY = "/dev/shm"  # noqa: S108
+_ENGINE_SOCKETS = ("docker.sock", "docker.sock.raw", "podman.sock", *RUNTIME_SOCKETS)
 _OTHER_STORAGE = (
     "this storage cannot be mounted, so its files would go elsewhere. Mount it on the node and use"
     " a bind mount, or create a claim for it and declare the volume as external"
@@ -33,10 +35,12 @@ def describe(service: ServiceReading, bind_mounts: binds.BindMounts) -> None:
     for mount in service.model.get("volumes", ()):
         if not posixpath.isabs(target := mount["target"]):
             service.refuse("volumes", f'the target "{target}" must be an absolute path')
-        elif bind := binds.bind_of(service.reading.project, service.name, mount):
-            bind_mounts.describe(service, bind)
-        else:
+        elif (bind := binds.bind_of(service.reading.project, service.name, mount)) is None:
             _describe_entry(service, mount)
+        elif is_engine_socket(bind.source):
+            service.refuse("volumes", f"{bind.source} {support.DOCKER_SOCKET}")
+        else:
+            bind_mounts.describe(service, bind)
     for entry in filter(None, service.model.get("tmpfs", ())):
         _mount_tmpfs(service, entry)
     if "shm_size" in service.model:
@@ -44,6 +48,11 @@ def describe(service: ServiceReading, bind_mounts: binds.BindMounts) -> None:
     for section in ("secrets", "configs"):
         for mount in service.model.get(section, ()):
             _mount_file(service, section, mount)
+
+
+def is_engine_socket(path: str) -> bool:
+    """Return whether a path is the socket of Docker or of another container engine."""
+    return posixpath.basename(posixpath.normpath(path)) in _ENGINE_SOCKETS
 
 
 def content_of(reading: ProjectReading, declared: Tree) -> bytes:

@@ -10,7 +10,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from holdfast.api.features.compose import binds, short_forms
+from holdfast.api.features.compose import mounts, short_forms
 from holdfast.api.features.compose.errors import invalid
 from holdfast.api.features.compose.reading import ProjectReading, Tree
 from holdfast.api.features.compose.traefik import files
@@ -127,7 +127,7 @@ def _flags(service: Tree) -> dict[str, str]:
 def is_replaced(service: Tree) -> bool:
     """Return whether a service is a Traefik that reads its routes from Docker's socket."""
     sources = (mount.get("source", "") for mount in service.get("volumes", ()))
-    return _is_traefik(service) and any(map(binds.is_engine_socket, sources))
+    return _is_traefik(service) and any(map(mounts.is_engine_socket, sources))
 
 
 def leave_out(reading: ProjectReading, selected: Sequence[str]) -> list[str]:
