@@ -259,7 +259,8 @@ class _Follower:
         self._release, self._others = current, [each for each in releases if each is not current]
         if uid == self._own.metadata.uid:
             self._own = current
-            for warning in current.status.warnings:
+            # They are about a description, which the author of a copy has not written.
+            for warning in () if current.spec.options.adopts else current.status.warnings:
                 self._note_once(f"Warning: {warning}")
         await self._announce_steps()
         if current.status.phase == ReleasePhase.UNCHANGED:
@@ -291,7 +292,10 @@ class _Follower:
             # A step in which a service has failed was written, even if that was never seen.
             written = status.failedStep + bool(status.failedService)
         else:
-            written = status.step + records.is_written(self._release)
+            # A backup's step may have no objects, and begins when the backup has a name.
+            is_backup = bool(steps) and steps[status.step].purpose == StepPurpose.BACKUP
+            has_begun = bool(status.backup) if is_backup else records.is_written(self._release)
+            written = status.step + has_begun
         while self._announced < min(written, len(steps)):
             self._pending = {}
             with tolerating(*TRANSIENT):

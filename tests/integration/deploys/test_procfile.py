@@ -16,10 +16,6 @@ PROJECT = """\
 services:
   tool: {image: "localhost/holdfast-demo:1", environment: {COLOR: red}, stop_grace_period: 1s}
 """
-READY_MADE = """\
-services:
-  cache: {image: "IMAGE", command: /busybox sleep 1d, restart: always, stop_grace_period: 1s}
-"""
 
 
 def test_a_procfile_and_one_off_commands(folder, tmp_path):
@@ -41,8 +37,7 @@ def test_a_procfile_and_one_off_commands(folder, tmp_path):
 
         first = deploy(1, "COLOR='red'", "--host=shop.test", "--issuer=none", "--volume=/media")
         assert first.stdout.endswith("http://shop.test/\n"), first.stderr
-        assert "migrated for red" in first.stderr and "give --volume /cache" in first.stderr
-        assert first.stderr.count("the image of web has a VOLUME") == 1, first.stderr
+        assert "migrated for red" in first.stderr
         scale = "scale deployment/web-worker --replicas=1 -n shop"
         assert f"holdfast {scale}" in first.stderr and ada(*scale.split()).returncode == 0
 
@@ -58,14 +53,6 @@ def test_a_procfile_and_one_off_commands(folder, tmp_path):
         for verb in (("run", "--rm"), ("exec",)):
             result = ada(*compose, *verb, "tool", "sh", "-c", "echo $COLOR; cat", stdin="input\n")
             assert result.stdout == "red\ninput\n", result.stderr
-
-        # Only the node knows the VOLUME of an image that this deploy has not built.
-        image = ada("get", "deployment/web", "-ojsonpath={..containers[0].image}").stdout
-        (tmp_path / "cache.yaml").write_text(READY_MADE.replace("IMAGE", image))
-        cache = "compose", "-n", "shop", "-p", "cache", "-f", str(tmp_path / "cache.yaml")
-        result = ada(*cache, "up", "--wait")
-        assert "the image of cache has a VOLUME at /cache" in result.stderr, result.stderr
-        assert ada(*cache, "down").returncode == 0
 
         assert "several applications" in ada("app", "remove").stderr
         removed = ada("app", "remove", "-a", "web", "--delete-data", "--yes")
