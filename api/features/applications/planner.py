@@ -477,6 +477,8 @@ class _Planner:
 
     def _is_watched(self, replaced: set[ObjectName]) -> bool:
         """Like Docker, `compose up` leaves a failing service as it is, unless it is told not to."""
+        if self._options.adopts:  # It starts no pod, and has nothing to return to.
+            return False
         asked = (each for each in self._spec.services if each.update.rollback)
         is_asked = any(descriptions.workload_of(self._spec, each) in replaced for each in asked)
         return not self._options.unwatched or self._has_command() or is_asked
