@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from holdfast.api.features.applications.observation import ObservedApplication
 
 
-def refusal(problems: Iterable[str]) -> ApiError:
+def error_of(problems: Iterable[str]) -> ApiError:
     """Return one error with all that must change."""
     lines = [*dict.fromkeys(problems)]
     heading = [f"{len(lines)} things must change first:"] if len(lines) > 1 else []
@@ -188,3 +188,6 @@ def _describe_unset(name: str) -> str:
 
 def _data_of(secret: Tree | None) -> dict[str, bytes]:
     return {name: base64.b64decode(text) for name, text in (secret or {}).get("data", {}).items()}
+
+
+refusal = error_of

@@ -169,7 +169,7 @@ class _Planner:
         trees = {key: tree for key, tree in result.items() if tree is not None}
         replaced = {key for key in wanted if self._replaces_pods(wanted[key], wanted)}
         if problems := [*self._problems(wanted, trees, replaced, has_served=not is_first)]:
-            raise guards.refusal(problems)
+            raise guards.error_of(problems)
         self._warnings += self._shadowed_variables(wanted, trees)
 
         everything = self._complete(wanted, reversal, awaits_all=is_retry)
@@ -204,7 +204,7 @@ class _Planner:
         sources = [each for each in (self._previous, self._basis.target) if each is not None]
         described = compilation.describe_objects(self._description, sources, facts)
         if errors := [*self._volumes.errors, *described.errors]:
-            raise guards.refusal(errors)
+            raise guards.error_of(errors)
         if self._is_description:
             self._warnings += described.warnings
         for service in self._spec.services:
@@ -333,8 +333,10 @@ class _Planner:
 
     def _with_overrides(self, described: RecordedObject, after: Tree) -> Tree:
         """Let the variables that this release sets or unsets replace the edits of them."""
+        if self._is_description:
+            return after
         key = after["kind"], after["metadata"]["name"]
-        for variable in () if self._is_description else self._request.overrides.variables:
+        for variable in self._request.overrides.variables:
             if key == variables_key(self._spec, variable.service):
                 data = (
                     after.get("data", {})

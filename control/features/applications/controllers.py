@@ -44,7 +44,7 @@ if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry, CacheUpdate
     from holdfast.control.sessions.request_metrics import FinishedRequests
 
-UPKEEP_RETRY_S = 30.0
+MAINTENANCE_RETRY_S = 30.0
 """How long a rejected write that no release waits for rests, so that it delays no release."""
 _DEPLOYMENTS, _INGRESSES = "deployments.apps", "ingresses.networking.k8s.io"
 
@@ -53,7 +53,7 @@ _Owner = tuple[str, tuple[str, str]]
 
 
 @dataclass(slots=True)
-class _UpkeepMemory:
+class _MaintenanceMemory:
     """The rejected writes of an Application itself, and of the clean-up."""
 
     retry_at: dict[str, float] = field(default_factory=dict)  # by task
@@ -70,7 +70,7 @@ class ReleaseController:
         self._evaluator = ReleaseEvaluator()
         self._preparations: dict[str, PreparationMemory] = {}  # by the release's uid
         self._executions: dict[str, ExecutionMemory] = {}
-        self._upkeep: dict[ReconcileKey, _UpkeepMemory] = {}
+        self._maintenance: dict[ReconcileKey, _MaintenanceMemory] = {}
         self._unfinished: dict[str, set[tuple[str, str]]] = {}  # application and uid by namespace
         self._secrets: dict[ReconcileKey, set[str]] = {}
         self._applications: dict[_Owner, str] = {}
@@ -158,13 +158,13 @@ class ReleaseController:
         if application is not None and retention.is_being_removed(application.message):
             return self._finalize(view, application, releases)
         if not accepts_new_objects(view, key.namespace):
-            self._upkeep.pop(key, None)
+            self._maintenance.pop(key, None)
             return NOTHING
         decision = self._advance(view, releases, now)
         if decision.actions or decision.deferred or decision.calls:
             return decision
-        upkeep = self._keep_up(view, key, releases, now)
-        return Decision(upkeep.actions, _earliest(decision.requeue_at, upkeep.requeue_at))
+        maintenance = self._maintain(view, key, releases, now)
+        return Decision(maintenance.actions, _earliest(decision.requeue_at, maintenance.requeue_at))
 
     def _advance(
         self, view: ClusterView, releases: Sequence[CacheEntry[ApplicationRelease]], now: float
@@ -193,7 +193,7 @@ class ReleaseController:
         following = Preparation(view, queue[0], history, prepared, now).run()
         return replace(following, requeue_at=_earliest(decision.requeue_at, following.requeue_at))
 
-    def _keep_up(
+    def _maintain(
         self,
         view: ClusterView,
         key: ReconcileKey,
@@ -201,7 +201,7 @@ class ReleaseController:
         now: float,
     ) -> Decision:
         """Return the writes that no release waits for."""
-        memory = self._upkeep.pop(key, None) or _UpkeepMemory()
+        memory = self._maintenance.pop(key, None) or _MaintenanceMemory()
         memory.retry_at = {task: at for task, at in memory.retry_at.items() if at > now}
         doomed, expires_at = retention.expired(view, entries, self._secrets_of(view, key), now)
         tasks = {"deletion": [*map(Intent.deletion_of, doomed[: WRITES_MAX - 1])]}
@@ -221,11 +221,11 @@ class ReleaseController:
             tasks.update([*due][:1])
 
         def note_rejection(task: str, message: str) -> None:
-            self._upkeep[key] = memory
-            memory.retry_at[task], memory.rejections[task] = now + UPKEEP_RETRY_S, message
+            self._maintenance[key] = memory
+            memory.retry_at[task], memory.rejections[task] = now + MAINTENANCE_RETRY_S, message
 
         if memory.retry_at:
-            self._upkeep[key] = memory
+            self._maintenance[key] = memory
         actions = [
             WriteAction(intent, on_failure=partial(note_rejection, task))
             for task, intents in tasks.items()

@@ -50,6 +50,7 @@ from holdfast.control.features.applications import (
 from holdfast.control.features.applications.authorship import CONTROLLER
 from holdfast.control.features.applications.release_writes import POLL_S, set_message, with_phase
 from holdfast.control.features.backups import team_rules
+from holdfast.control.planning.diagnosis.context import load_rules
 from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.store.commands import ATOMIC_BYTES_MAX, ATOMIC_WRITES_MAX
 
@@ -141,6 +142,7 @@ class Execution:
         secrets = surroundings.secrets_of(self._view, self._namespace, self._status.recordSecrets)
 
         def load() -> Decision:
+            load_rules()  # The evaluator needs them, and their import takes too long for the loop.
             try:
                 with release_writes.as_api_error():
                     record = records.load(self._release, secrets)
@@ -264,17 +266,11 @@ class Execution:
             size_bytes += 2 * intent.message.ByteSize() if intent and intent.message else 0
             if size_bytes > ATOMIC_BYTES_MAX * 0.9 and intents:
                 break
-            intents += [intent] if intent else []
+            if intent is not None:
+                intents.append(
+                    release_writes.owned_by(self._release, intent) if is_owned else intent
+                )
             status.written += 1
-        meta = self._release.metadata
-        for intent in intents if is_owned else ():
-            intent.message.metadata.ownerReferences.add(
-                apiVersion="holdfast.dev/v1",
-                kind=release_writes.RELEASE_KIND,
-                name=meta.name,
-                uid=meta.uid,
-                controller=True,
-            )
         if len(intents) > 1 or size_bytes <= ATOMIC_BYTES_MAX * 0.9:
             return self._commit(intents, status)
         # It is too large for an atomic commit, so it must not lose a race while the status wins.
@@ -295,7 +291,8 @@ class Execution:
         is_watched = status.phase == ReleasePhase.WATCHING
         if result.is_ready and self._record.is_watched and not is_watched:
             return self._progress(with_phase(status, ReleasePhase.WATCHING, self._now, ""))
-        ends_at = self._since + self._window_s(step.awaited) if is_watched else 0.0
+        is_timed = is_watched and not result.is_promoted
+        ends_at = self._since + self._window_s(step.awaited) if is_timed else 0.0
         if result.is_ready and self._now >= ends_at and not result.must_wait:
             return self._progress(with_phase(status, ReleasePhase.SUCCEEDED, self._now, ""))
         if self._now >= max(ends_at, self._since) + self._limit_s(step.awaited):

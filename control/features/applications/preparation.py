@@ -169,7 +169,7 @@ class Preparation:
     def _resolve(self, draft: _Draft) -> Decision:
         found = draft.resolver.advance(self._view, self._now)
         if found.errors:
-            raise guards.refusal(found.errors)
+            raise guards.error_of(found.errors)
         if (images := found.images) is None:
             status = copy_of(self._release.status)
             release_writes.set_message(status, found.waiting)

@@ -134,6 +134,19 @@ def intent_of(
     return None if updated is None else Intent.update_of(entry, updated)
 
 
+def owned_by(release: ApplicationRelease, creation: Intent) -> Intent:
+    """Let the object of a release command go with its release, and return the same intent."""
+    meta = release.metadata
+    creation.message.metadata.ownerReferences.add(
+        apiVersion="holdfast.dev/v1",
+        kind=RELEASE_KIND,
+        name=meta.name,
+        uid=meta.uid,
+        controller=True,
+    )
+    return creation
+
+
 @contextmanager
 def as_api_error() -> Iterator[None]:
     """Turn a fault of the planner into an error of its release, which would otherwise never end.
