@@ -196,7 +196,24 @@ class ApplicationClient:
 
     async def check_changeable(self) -> None:
         """Raise ApiError if the cluster takes no releases yet, because its upgrade is not over."""
-        await _check_upgraded(self.client, self.namespace)
+        client, namespace = self.client, self.namespace
+        try:
+            await client.list(APPLICATIONS, namespace, limit=1)
+        except ApiError as error:
+            if error.reason is not Reason.NOT_FOUND:
+                raise
+            message = (
+                "this cluster cannot change applications yet: upgrade all control nodes to this"
+                " release, and run `holdfast upgrade finish`"
+            )
+            raise ApiError(Reason.BAD_REQUEST, message) from None
+        # Only the server knows whether its migration is over, and it says so to any request.
+        if await may_create(client, RELEASES, namespace):
+            probe = ApplicationRelease()
+            probe.metadata.generateName = "check-"
+            probe.spec.application = probe.spec.description.name = f"check-{secrets.token_hex(5)}"
+            with tolerating(Reason.NOT_FOUND):
+                await client.create(RELEASES, probe, namespace, dry_run=True)
 
     async def submit(self, request: ReleaseRequest, *, dry_run: bool = False) -> ApplicationRelease:
         """Put a release into the application's queue, and return it."""
@@ -327,8 +344,8 @@ def _among(
 
 
 async def _stored(client: Client, namespace: str) -> list[Application]:
-    """A control node that is not upgraded yet lacks the kind."""
-    with tolerating(Reason.NOT_FOUND):
+    """A control node may lack the kind until it is upgraded, and so may a custom role."""
+    with tolerating(Reason.NOT_FOUND, Reason.FORBIDDEN):
         return (await client.list(APPLICATIONS, namespace)).objects
     return []
 
@@ -352,26 +369,6 @@ async def _labelled_owners(client: Client, namespace: str) -> set[tuple[str, tup
         for metadata in listing
         if (owner := application_in(metadata.labels)) is not None
     }
-
-
-async def _check_upgraded(client: Client, namespace: str) -> None:
-    try:
-        await client.list(APPLICATIONS, namespace, limit=1)
-    except ApiError as error:
-        if error.reason is not Reason.NOT_FOUND:
-            raise
-        message = (
-            "this cluster cannot change applications yet: upgrade all control nodes to this"
-            " release, and run `holdfast upgrade finish`"
-        )
-        raise ApiError(Reason.BAD_REQUEST, message) from None
-    # Only the server knows whether its migration is over, and it says so to any request.
-    if await may_create(client, RELEASES, namespace):
-        probe = ApplicationRelease()
-        probe.metadata.generateName = "check-"
-        probe.spec.application = probe.spec.description.name = f"check-{secrets.token_hex(5)}"
-        with tolerating(Reason.NOT_FOUND):
-            await client.create(RELEASES, probe, namespace, dry_run=True)
 
 
 async def _has_pool(client: Client) -> bool:

@@ -285,6 +285,10 @@ class _SiteSource:
         if not site.image:
             running = previous and descriptions.service_of(previous.spec, site.name).image
             site = site._replace(image=running or "unbuilt")
+        if previous is not None:
+            live = objects.hosts_of(state.observed.live.get(("Ingress", site.name)))
+            described = descriptions.hosts_of(previous, site.name).hosts
+            site = site._replace(edited_hosts=[host for host in live if host not in described])
         if self.env_text is not None:
             stored = state.observed.stored_variables(self.application.identity, site.name)
             with located(str(self.options.env_file)):
