@@ -163,8 +163,9 @@ class Shop:
     async def deploy_site(self, image: str, options: Any = None, **flags: Any) -> str:
         """Release "shop" as a site. `flags` are fields of `SiteFlags`."""
         previous = self.record and self.record.description
-        description, _ = describe_site(SiteFlags(NAME, image, **flags), previous)
-        return await self.deploy(description, **(options or {}))
+        site = SiteFlags(NAME, image, **flags)
+        description, _ = describe_site(site, previous)
+        return await self.deploy(description, keptSettings=site.omitted, **(options or {}))
 
     async def set(
         self,

@@ -19,6 +19,7 @@ from holdfast.api.applications.v1.applications_pb2 import (
     ApplicationSpec,
     ApplicationValues,
     HostOverride,
+    ServiceValues,
     VariableOverride,
 )
 from holdfast.api.errors import ApiError, Reason
@@ -37,6 +38,12 @@ def editable(description: Description) -> Description:
     """Return a copy of a description that the caller may modify."""
     spec, values, current = description
     return Description(copy_of(spec), copy_of(values), copy_of(current))
+
+
+def own_values(description: Description, service: str) -> ServiceValues:
+    """Return the values of a service in a copy of a description, for a change in place."""
+    found = (each for each in description.values.services if each.name == service)
+    return next(found, None) or description.values.services.add(name=service)
 
 
 def code_of(spec: ApplicationSpec, service: ApplicationService) -> str:
@@ -211,9 +218,7 @@ def set_variable(description: Description, service: str, name: str, value: bytes
     description.overrides.variables.add(service=service, name=name, removed=value is None)
     description.overrides.variables.sort(key=lambda each: (each.service, each.name))
     if value is not None:
-        found = (each for each in description.values.services if each.name == service)
-        own = next(found, None) or description.values.services.add(name=service)
-        own.overrides.update({name: value})
+        own_values(description, service).overrides.update({name: value})
 
 
 def clear_variable(description: Description, service: str, name: str) -> None:

@@ -12,6 +12,8 @@ import re
 from collections.abc import Container, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
+from google.protobuf.field_mask_pb2 import FieldMask
+
 from holdfast.api import phrases
 from holdfast.api.applications.v1.applications_pb2 import (
     ApplicationOverrides,
@@ -154,6 +156,8 @@ def _described(
     result.values.services.extend(each for each in values.services if each.name in selected)
     for own in result.values.services:
         own.ClearField("overrides")
+    if result.spec.layout == descriptions.SITE and result.spec.name in selected & earlier.keys():
+        _keep_settings(result, previous, options.keptSettings)
 
     # An orphan that no longer runs would only count as a second writer of its volumes.
     orphans = [
@@ -183,6 +187,30 @@ def _described(
         or descriptions.workload_of(description.spec, service) not in observed.own
     ]
     return NextDescription(description, warnings, unresolved)
+
+
+def _keep_settings(site: Description, previous: Description, kept: Container[str]) -> None:
+    """Give a copy of a site's description the settings that its author has not named."""
+    name = site.spec.name
+    web, old = (
+        descriptions.service_of(site.spec, name),
+        descriptions.service_of(previous.spec, name),
+    )
+    for setting, fields, target, source in (
+        ("variables", ("variables",), web, old),
+        ("replicas", ("replicas",), web, old),
+        ("hosts", ("hosts", "redirects"), web.http, old.http),
+        *((field, (field,), web.http, old.http) for field in ("issuer", "port", "healthPath")),
+    ):
+        if setting in kept:
+            FieldMask(paths=fields).MergeMessage(source, target, replace_repeated_field=True)
+            for field in {*fields} - {each.name for each, _ in source.ListFields()}:
+                target.ClearField(field)
+    if "variables" in kept:
+        own, earlier = overrides.own_values(site, name), descriptions.values_of(previous, name)
+        own.variables.clear()
+        own.variables.update(earlier.variables)
+        own.references.update({**earlier.references, **own.references})
 
 
 def _with_history(
@@ -330,9 +358,7 @@ def with_kept_images(
         words = (*newer.entrypoint, *newer.command)
         used = {name for word in words for name in templates.names_in(word)}
         references = descriptions.values_of(failed, newer.name).references
-        if all(each.name != service.name for each in result.values.services):
-            result.values.services.add(name=service.name)
-        own = descriptions.values_of(result, service.name).references
+        own = overrides.own_values(result, service.name).references
         own.update({name: references[name] for name in used & references.keys() - own.keys()})
     return _canonical(result)
 

@@ -191,6 +191,21 @@ async def test_releases_that_wait_run_in_the_order_of_their_creation(shop):
     assert shop.running == ["app:8 red"] * 3
 
 
+async def test_a_sites_deploy_that_has_waited_keeps_the_settings_of_the_one_before_it():
+    shop = await Shop.create()
+    await shop.deploy_site("app:1", host="shop.test", issuer="none", variables={"COLOR": b"red"})
+    waits = {"settles": False, "allowHostRemoval": True}
+    await shop.deploy_site("app:2", waits, host="new.test", port=81, variables={"COLOR": b"blue"})
+    await shop.deploy_site("app:3")
+    assert (await shop.finish()).phase == SUCCEEDED
+    (web,), (pod,) = shop.application.spec.services, shop.pods()
+    assert (web.http.hosts, web.http.port, shop.version_of(pod.spec)) == (
+        ["new.test"],
+        81,
+        "app:3 blue",
+    )
+
+
 async def test_the_queue_has_a_limit(shop):
     for _ in range(records.UNFINISHED_MAX):
         await shop.deploy(services(), settles=False)
