@@ -41,7 +41,9 @@ async def deploy(viewer: DashboardViewer, fields: JsonFields, send: Send) -> Non
         await _check_unused(application)
         previous = await operations.latest_description(application)
         description, remarks = await asyncio.to_thread(describe_site, site, previous)
-        options = ReleaseOptions(allowHostRemoval=True, forceReplicas=True)
+        options = ReleaseOptions(
+            allowHostRemoval=True, forceReplicas=True, keptSettings=site.omitted
+        )
         with blaming("namespace", Reason.NOT_FOUND):
             reply = await requests.release(
                 viewer,
