@@ -6,6 +6,7 @@ import math
 
 import pytest
 
+from holdfast.api.objects.first_request import ANSWERED as ANSWER_CONDITION
 from holdfast.api.objects.first_request import FIRST_REQUEST
 from holdfast.node.machine import events
 from holdfast.node.machine.events import ProbeKind
@@ -34,6 +35,13 @@ def test_the_request_comes_between_the_startup_and_the_readiness_probe():
     driver.send(probe_finished(ProbeKind.READINESS, True, ""))
     assert driver.condition("Ready").status == "True"
     assert driver.wait() == ["probe main Readiness"]
+
+
+def test_the_status_of_the_answer_is_reported():
+    driver = PodDriver(site())
+    driver.run()
+    driver.send(ANSWERED._replace(http_status=404))
+    assert driver.condition(ANSWER_CONDITION).reason == "Status404"
 
 
 def test_each_start_needs_one_answer():
