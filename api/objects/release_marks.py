@@ -24,10 +24,16 @@ UNFINISHED_PHASES = ("", "Queued", "Resolving", "Releasing", "Watching", "Rollin
 
 
 def is_being_released(view: ObjectView, workload: ApiObject) -> bool:
-    """Return whether an unfinished release has written the workload.
+    """Return whether an unfinished release has written the workload, or has taken it over.
 
     A release writes its objects together, so there is no need to wait for the rest of them.
     """
-    name = workload.metadata.annotations.get(RELEASE)
-    entry = view.get(RELEASES, workload.metadata.namespace, name) if name else None
-    return entry is not None and entry.message.status.phase in UNFINISHED_PHASES
+    namespace, name = workload.metadata.namespace, workload.metadata.annotations.get(RELEASE)
+    if (entry := view.get(RELEASES, namespace, name) if name else None) is None:
+        return False
+    release = entry.message
+    if release.status.phase == "Superseded":
+        others = (each.message for each in view.list(RELEASES, namespace))
+        own = (each for each in others if each.spec.application == entry.message.spec.application)
+        release = max(own, key=lambda each: each.status.number)
+    return release.status.phase in UNFINISHED_PHASES

@@ -63,8 +63,11 @@ def assign(
         missing = [path for path in declared if _needs_volume(service, path) and path not in edited]
         if descriptions.replicas_of(service) > 1 and spec.layout != SITE:
             # In Docker each replica has a volume of its own, which a Deployment cannot offer.
+            # Only a service that already runs without one has nothing more to lose.
             if service.name in selected:
-                warnings += (_describe_loss(service.name, path) for path in missing)
+                is_running = descriptions.replicas_of(old) > 1 and objects.has_pods(workload)
+                sentences = warnings if is_running else errors
+                sentences.extend(_describe_loss(service.name, path) for path in missing)
             errors += (
                 f"services.{service.name}.volumes: its replicas would all write to the image's"
                 f" VOLUME {mount.path}. Mount a named volume or a tmpfs there."
@@ -83,7 +86,8 @@ def assign(
 
 
 def _describe_loss(service: str, path: str) -> str:
-    return f"{image_volumes.describe(service, path)}: add it to its volumes"
+    advice = "with several replicas, mount a named volume or a tmpfs there"
+    return f"services.{service}.volumes: {image_volumes.describe(service, path)}; {advice}"
 
 
 def _declared(service: ApplicationService) -> list[str]:

@@ -9,7 +9,7 @@ import base64
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from holdfast.api.features.applications import descriptions, names, objects, records
 from holdfast.api.objects import ownership_labels
@@ -48,6 +48,10 @@ class ObservedApplication:
         """The namespace of the original if the application is a copy, or else ""."""
         marks = (each.metadata.annotations.get(names.COPIED_FROM) for each in self.own.values())
         return self.original or next(filter(None, marks), "")
+
+    def status_of(self, workload: ObjectName) -> Any:
+        """Return the status of one of the application's workloads, whose type is its kind's."""
+        return self.own[workload].status  # type: ignore[attr-defined]
 
     def stored_variables(self, spec: ApplicationSpec, service: str) -> dict[str, bytes]:
         """Return what the Secret with a service's variables has, including the edits."""

@@ -369,7 +369,7 @@ class _Planner:
             if change.before is None or len(digests) > 1:
                 ends.add("Changed")
                 continue
-            status = self._observed.own[change.key].status  # type: ignore[attr-defined]
+            status = self._observed.status_of(change.key)
             found = (each for each in status.conditions if each.status == "True")
             end = next((each.type for each in found if each.type in _ENDS), "")
             same.append((change, end))
@@ -513,9 +513,10 @@ class _Planner:
         remaining = sorted(workloads.keys() - leaving - holders.keys())
         # A rollback replaces pods again, so it leaves the restart as it is.
         written = [each._replace(fallback=each.after) for each in restarting.values()]
-        step = PlannedStep(
-            StepPurpose.PREPARE, "names have stable addresses", written, [*restarting]
-        )
+        # A restart may depend on the very service that this release is to repair.
+        statuses = (self._observed.status_of(workloads[name]) for name in leaving)
+        awaited = [*restarting] if all(each.availableReplicas for each in statuses) else []
+        step = PlannedStep(StepPurpose.PREPARE, "names have stable addresses", written, awaited)
         return [step] if written else [], remaining
 
 

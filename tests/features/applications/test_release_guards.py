@@ -5,6 +5,7 @@ import pytest
 from holdfast.api.applications.v1.applications_pb2 import ApplicationReleaseSpec
 from holdfast.api.features.applications import records
 from holdfast.api.features.applications.records import ReleasePhase
+from holdfast.api.rpc.v1.image_pulls_pb2 import PulledImage
 from tests.support.releases import Shop, describe, services
 
 SUCCEEDED = ReleasePhase.SUCCEEDED
@@ -155,6 +156,20 @@ async def test_an_undo_does_not_replace_a_deleted_volume_by_an_empty_one(shop):
     )
     await shop.world.delete("persistentvolumeclaims", "shop-data")
     assert "the volume shop-data is gone" in await refusal(shop, shop.undo())
+
+
+@pytest.mark.parametrize("has_run_alone", [False, True])
+async def test_replicas_need_a_mount_at_the_volume_of_their_image(shop, has_run_alone):
+    shop.world.images.known["db:1"] = PulledImage(volumes=["/rows", "/var/cache"])
+    store = {"image": "db:1", "restart": "always"}
+    if has_run_alone:
+        await shop.deploy({"db": store})
+        await shop.finish()
+    status = shop.status(await shop.deploy({"db": store | {"scale": 2}}))
+    assert status.phase == ReleasePhase.REFUSED
+    assert "/rows" in status.message and "/var/cache" not in status.message
+    await shop.deploy({"db": store | {"scale": 2, "volumes": ["data:/rows"]}}, allowDetach=True)
+    assert (await shop.finish()).phase == ReleasePhase.SUCCEEDED
 
 
 async def test_damaged_values_and_records_end_only_their_release(shop):

@@ -47,7 +47,8 @@ async def shop():
 
     await shop.world.change(kinds.RELEASES, release.metadata.name, replace_record, "status")
     await shop.world.settle()
-    await shop.world.wait(100)
+    for _ in range(4):  # Each service waits for the one that it depends on.
+        await shop.world.wait(100)
     return shop
 
 
