@@ -24,7 +24,7 @@ from holdfast.api.features.applications import (
 )
 from holdfast.api.features.applications.client import choose_object_name
 from holdfast.api.features.applications.records import ObjectChange, ReleasePhase, ReleaseRecord
-from holdfast.api.objects import applysets, conditions, old_releases
+from holdfast.api.objects import applysets, conditions, old_releases, stable_addresses
 from holdfast.api.objects.application_labels import SITES, application_in
 from holdfast.api.objects.release_marks import APPLICATION, DESCRIBED
 from holdfast.control.migrations.applications import (
@@ -243,6 +243,12 @@ def clean_up(view: NamespaceReader, old: OldApplication) -> list[Intent]:
     running = _running_commands(view, old.namespace) if old.secrets else ()
     spent = (entry for entry in old.secrets if entry.message.metadata.uid not in running)
     return [*intents, *(Intent.deletion_of(entry) for entry in spent if not entry.is_deleting)]
+
+
+def addressed_services(view: NamespaceReader, namespace: str) -> list[CacheEntry]:
+    """Return the Services of any kind that claim to have a stable address."""
+    key, services = stable_addresses.ALLOCATED_ANNOTATION, view.list("services", namespace)
+    return [entry for entry in services if key in entry.message.metadata.annotations]
 
 
 def _running_commands(view: NamespaceReader, namespace: str) -> Container[str]:

@@ -15,7 +15,7 @@ import structlog
 
 from holdfast.api import phrases
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects import old_releases, template_namespaces
+from holdfast.api.objects import old_releases, stable_addresses, template_namespaces
 from holdfast.control.migrations.applications import conversion, leftovers
 from holdfast.control.migrations.applications.admission import MIGRATION
 from holdfast.control.migrations.applications.conversion import OldApplication
@@ -50,6 +50,7 @@ class ApplicationMigrator:
     async def migrate_all(self, term: int) -> None:
         """Migrate all namespaces. This is an `ObjectMigration`."""
         for entry in self._cache.list("namespaces"):
+            await self._check_addresses(entry.key.name, term)
             await self.migrate(entry.key.name, term)
         hold = (self._cache.get(r, "", old_releases.HOLD) for r in old_releases.HOLD_RESOURCES)
         await self._commit([Intent.deletion_of(entry) for entry in hold if entry], term)
@@ -78,6 +79,18 @@ class ApplicationMigrator:
                 log.warning("applications not migrated", namespace=namespace, why=text.decode())
         if request is not None and request.message.type == old_releases.REQUEST_TYPE:
             await self._commit([Intent.deletion_of(request)], term)
+
+    async def _check_addresses(self, namespace: str, term: int) -> None:
+        """0.4.0 stored any text as a Service's stable address. An update replaces or removes it."""
+        view = self._cache.for_thread()
+        for entry in await asyncio.to_thread(conversion.addressed_services, view, namespace):
+            service = entry.copy_message()
+            if not await self._commit([Intent.update_of(entry, service)], term):
+                continue
+            for key in (stable_addresses.ANNOTATION, stable_addresses.ALLOCATED_ANNOTATION):
+                service.metadata.annotations.pop(key, None)
+            if cause := await self._commit([Intent.update_of(entry, service)], term):
+                log.warning("stable address not checked", service=entry.key.name, why=cause)
 
     async def _find(self, namespace: str) -> list[OldApplication]:
         return await asyncio.to_thread(conversion.find, self._cache.for_thread(), namespace)

@@ -48,7 +48,7 @@ from holdfast.api.features.backups.restore.storage import (
 )
 from holdfast.api.features.gateway import site_ca
 from holdfast.api.features.images import images
-from holdfast.api.objects import dependencies, labels, network_policy
+from holdfast.api.objects import dependencies, labels, network_policy, release_marks
 from holdfast.api.objects.storage import claims, replicated
 from holdfast.api.objects.template_namespaces import TEMPLATES_FOR
 from holdfast.api.rollout.status import REVISION
@@ -361,7 +361,7 @@ def _as_copy(item: RestoreItem, source: BulkKey, namespace: NamespaceCopy | None
         return item
     if source.resource == applications.APPLICATIONS:  # Its releases decide what its spec is.
         return item
-    if source.resource == applications.RELEASES:
+    if source.resource == release_marks.RELEASES:
         raise HeldBackError("an undo to it would write the objects of the original")
     changes = namespace.adapt(source.resource, item.tree) if namespace else disown(item.tree)
     if source.resource == images.RESOURCE:
@@ -521,7 +521,7 @@ def _select(contents: BackupContents, scope: RestoreScope) -> list[BulkKey]:
 def _position(item: RestoreItem) -> tuple[int, BulkKey]:
     resource = item.key.resource
     if applications.is_migration_request(item.key):  # The migration must find all the objects.
-        resource = applications.RELEASES
+        resource = release_marks.RELEASES
     elif resource not in ORDER:
         resource = _CUSTOM if kinds.is_custom(resource) else _OTHER
     return ORDER.index(resource), item.key
