@@ -491,7 +491,9 @@ class BindMounts:
         folder: PurePosixPath | None = None,
     ) -> None:
         """Mount a node's path. With `folder`, later releases know it as the place of its data."""
-        volume = ApplicationVolume(name=names.host_volume(path), folder=folder and str(folder))
+        volume = ApplicationVolume(name=names.host_volume(path))
+        if folder is not None:
+            volume.folder = str(folder)
         earlier = self._earlier_volumes.get(volume.name)
         if earlier is not None and path != bind.source:  # The files here say nothing about it.
             volume.hostPath.CopyFrom(earlier.hostPath)

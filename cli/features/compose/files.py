@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import hashlib
+import io
 import os
 import posixpath
 import stat
 import sys
 from collections.abc import Collection, Iterator
 from pathlib import Path
-from typing import BinaryIO
 
 from holdfast.api.escapes import printable
 from holdfast.api.features.compose import folders
@@ -92,7 +92,7 @@ class LocalFiles:
         return self._scans[key]
 
 
-def open_regular(path: Path) -> BinaryIO:
+def open_regular(path: Path) -> io.BufferedReader:
     """Open a file that was found to be regular, whatever has replaced it since. Raises OSError."""
     return os.fdopen(os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK), "rb")
 
