@@ -9,10 +9,10 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-from collections.abc import AsyncGenerator, Collection, Container, Iterable
+from collections.abc import AsyncGenerator, Collection, Iterable
 from contextlib import aclosing
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any
 
 from holdfast.api import phrases
 from holdfast.api.applications.v1.applications_pb2 import (
@@ -30,6 +30,8 @@ from holdfast.api.features.applications import names, observation, records
 from holdfast.api.features.applications.descriptions import PROJECT, SITE
 from holdfast.api.features.applications.kinds import APPLICATIONS, RELEASES
 from holdfast.api.features.applications.names import API_VERSIONS, CLAIM, WORKLOADS, ObjectName
+from holdfast.api.features.applications.requests import ReleaseRequest as ReleaseRequest
+from holdfast.api.features.applications.requests import choose_object_name as choose_object_name
 from holdfast.api.features.backups.client import may_create
 from holdfast.api.features.gateway import exposure, gateway
 from holdfast.api.objects.application_labels import SITES, application_in, holds_variables
@@ -48,14 +50,6 @@ TRANSIENT = (Reason.UNAVAILABLE, Reason.TIMEOUT)
 RETRY_S = 0.25
 """The pause before a watch that has ended begins again."""
 _NAMED_MAX = 10
-
-
-class ReleaseRequest(NamedTuple):
-    """A release that has yet to be submitted."""
-
-    spec: ApplicationReleaseSpec
-    """`submit` fills in `application` and `valueSecrets`."""
-    values: ApplicationValues | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -291,15 +285,6 @@ async def find(client: Client, namespace: str, name: str = "") -> ApplicationCli
     message = f'the namespace "{namespace}" has no application' + (f' "{name}"' if name else "")
     hint = f", only {listed}" if listed else ": name another with -n, or see `holdfast app list -A`"
     raise ApiError(Reason.NOT_FOUND, message + hint)
-
-
-def choose_object_name(name: str, taken: Container[str], *, is_site: bool) -> str:
-    """Return the name of a new Application, given those of the others in its namespace."""
-    nearest, suffix = name if is_site else names.object_name(name), "site" if is_site else "project"
-    for candidate in (nearest, f"{names.object_name(name)}.{suffix}"):
-        if candidate not in taken:
-            return candidate
-    return f"{names.object_name(name, names.digest(name))}.{suffix}"
 
 
 async def follow_list(

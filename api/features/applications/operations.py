@@ -29,8 +29,9 @@ from holdfast.api.features.applications import (
     overrides,
     records,
 )
-from holdfast.api.features.applications.client import ApplicationClient, ReleaseRequest
+from holdfast.api.features.applications.client import ApplicationClient
 from holdfast.api.features.applications.descriptions import Description
+from holdfast.api.features.applications.requests import ReleaseRequest
 from holdfast.api.features.gateway.ingress.annotations import NGINX_PREFIX
 from holdfast.api.objects import conditions, cron_jobs
 
@@ -181,13 +182,6 @@ def failed_workload(release: ApplicationRelease) -> ObjectName | None:
     spec = release.status.spec
     failed = (each for each in spec.services if each.name == release.status.failedService)
     return next((descriptions.workload_of(spec, each) for each in failed), None)
-
-
-def ran_after_backup(release: ApplicationRelease) -> bool:
-    """Return whether a release has completed its backup, so that its command may have run."""
-    status = release.status
-    done = status.steps[: status.failedStep if status.phase in records.FAILING else status.step]
-    return bool(status.backup) and any(step.purpose == records.StepPurpose.BACKUP for step in done)
 
 
 def hosts_in(live: Mapping[ObjectName, UnknownObject]) -> dict[str, str]:

@@ -20,7 +20,8 @@ from holdfast.api.applications.v1.applications_pb2 import (
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.applications import client as applications
 from holdfast.api.features.applications import descriptions, objects, operations, records
-from holdfast.api.features.applications.client import ApplicationClient, ReleaseRequest
+from holdfast.api.features.applications.client import ApplicationClient
+from holdfast.api.features.applications.requests import ReleaseRequest
 from holdfast.api.features.backups import backups
 from holdfast.api.features.backups.client import may_create
 from holdfast.api.features.backups.restore import reading

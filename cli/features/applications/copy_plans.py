@@ -19,7 +19,7 @@ from holdfast.api.applications.v1.applications_pb2 import (
 )
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.applications import descriptions, names, objects, overrides, records
-from holdfast.api.features.applications.client import ReleaseRequest
+from holdfast.api.features.applications.requests import ReleaseRequest
 from holdfast.api.features.backups import restores
 from holdfast.api.features.backups.restore.copies.references import NamespaceRenamer
 from holdfast.api.features.backups.restore.objects import CopiedPods, RestoreScope

@@ -12,7 +12,6 @@ from holdfast.api import times
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.applications import objects, records
 from holdfast.api.features.applications.names import CLAIM
-from holdfast.api.features.applications.operations import ran_after_backup
 from holdfast.api.features.applications.records import ReleasePhase, StepPurpose
 from holdfast.api.features.backups import backups
 from holdfast.api.kinds.cells import duration
@@ -30,6 +29,13 @@ class DataOffer(NamedTuple):
     """The release to return to."""
     releases: Sequence[ApplicationRelease]
     """The later releases whose commands ran after a backup. The first one's is the default."""
+
+
+def ran_after_backup(release: ApplicationRelease) -> bool:
+    """Return whether a release has completed its backup, so that its command may have run."""
+    status = release.status
+    done = status.steps[: status.failedStep if status.phase in records.FAILING else status.step]
+    return bool(status.backup) and any(step.purpose == StepPurpose.BACKUP for step in done)
 
 
 def offer_for(history: Sequence[ApplicationRelease], number: int = 0) -> DataOffer:

@@ -22,8 +22,9 @@ from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.core.v1.core_pb2 import PersistentVolumeClaim, Pod, Secret
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.applications import objects, operations, records
-from holdfast.api.features.applications.client import TRANSIENT, ApplicationClient, ReleaseRequest
+from holdfast.api.features.applications.client import TRANSIENT, ApplicationClient
 from holdfast.api.features.applications.merge import Tree
+from holdfast.api.features.applications.requests import ReleaseRequest
 from holdfast.api.features.backups import backups, restores
 from holdfast.api.features.backups.restore import plan
 from holdfast.api.features.backups.restore.objects import (

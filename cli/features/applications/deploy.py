@@ -37,8 +37,9 @@ from holdfast.cli.session import ClusterTarget, WarningPrinter
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
-    from holdfast.api.features.applications.client import ApplicationClient, ReleaseRequest
+    from holdfast.api.features.applications.client import ApplicationClient
     from holdfast.api.features.applications.descriptions import Description
+    from holdfast.api.features.applications.requests import ReleaseRequest
     from holdfast.cli.features.applications.preparation import ApplicationSource, DeployedState
     from holdfast.cli.output.printer import OutputFormat
 
@@ -253,9 +254,12 @@ def _read_site(
     private = [*filter(None, [options.env_file]), *target.files]
 
     async def locate(
-        client: Client, _settings: ReleaseOptions
+        client: Client, settings: ReleaseOptions
     ) -> tuple[ApplicationClient, ApplicationSource]:
         application = await applications.locate(client, site.namespace, site.name, is_site=True)
+        # The leader takes these from what is in effect when the release's turn comes.
+        given = site._replace(variables=None if env_text is None else {})
+        settings.keptSettings.extend(given.omitted)
         source = _SiteSource(application, site, options, dockerfile, env_text, private, warn)
         return application, source
 
@@ -284,7 +288,7 @@ class _SiteSource:
             raise click.UsageError("the first deploy needs --host, such as --host shop.example.com")
         if not site.image:
             running = previous and descriptions.service_of(previous.spec, site.name).image
-            site = site._replace(image=running or "unbuilt")
+            site = site._replace(image=running or "placeholder")
         if previous is not None:
             live = objects.hosts_of(state.observed.live.get(("Ingress", site.name)))
             described = descriptions.hosts_of(previous, site.name).hosts
@@ -402,7 +406,9 @@ async def _release(
     if not await following.become_ready(application, ingresses, timeout_s):
         outcome.report("the gateway does not serve all of its hosts yet")
     outcome.report()
-    for key in ingresses if is_table else ():
+    if not is_table:
+        return
+    for key in ingresses:
         served = [host for host, url in operations.hosts_in({key: live[key]}).items() if not url]
         if served:
             host = next((each for each in options.host if each in served), served[0])

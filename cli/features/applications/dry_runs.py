@@ -18,10 +18,11 @@ from holdfast.cli.features.applications import following, preparation
 from holdfast.cli.output import write_results
 
 if TYPE_CHECKING:
-    from holdfast.api.features.applications.client import ApplicationClient, ReleaseRequest
+    from holdfast.api.features.applications.client import ApplicationClient
     from holdfast.api.features.applications.merge import Tree
     from holdfast.api.features.applications.observation import ObservedApplication
     from holdfast.api.features.applications.records import ObjectChange
+    from holdfast.api.features.applications.requests import ReleaseRequest
     from holdfast.cli.output.printer import OutputFormat
 
 _RACES = (Reason.CONFLICT, Reason.ALREADY_EXISTS)
@@ -40,9 +41,11 @@ async def show(
         await application.submit(request, dry_run=True)
         await _try_writes(application, plan.changes, observed)
     listed = sorted(plan.changes, key=lambda each: following.print_order(application, each.kind))
-    for change in listed if output.table else ():
-        kind, verb = kinds.by_resource(change.resource), changes.verb_of(change)
-        click.echo(write_results.format_line(kind, change.name, verb, mode))
+    if output.table:
+        for change in listed:
+            kind, verb = kinds.by_resource(change.resource), changes.verb_of(change)
+            click.echo(write_results.format_line(kind, change.name, verb, mode))
+        return
     # Manifests can be edited and applied. The server's dry run shows the objects with all edits.
     trees = (
         changes.manifest_of(each, application.namespace) if mode == "client" else each.after

@@ -25,6 +25,7 @@ from holdfast.api.rpc.v1.log_search_pb2 import LogSearchRequest
 from holdfast.cli.apply import waiting
 from holdfast.cli.apply.waiting import AwaitedObject
 from holdfast.cli.failures import ErrorCollector, print_error
+from holdfast.cli.features.applications import data_offers
 from holdfast.cli.output import diagnosis, write_results
 from holdfast.cli.progress import StatusLine
 
@@ -34,8 +35,9 @@ if TYPE_CHECKING:
         ReleaseStep,
         StepObject,
     )
-    from holdfast.api.features.applications.client import ApplicationClient, ReleaseRequest
+    from holdfast.api.features.applications.client import ApplicationClient
     from holdfast.api.features.applications.names import ObjectName
+    from holdfast.api.features.applications.requests import ReleaseRequest
 
 WRITES_S = 30.0
 """How long to wait for the leader to take a step, or to take it back, whatever the timeout."""
@@ -259,8 +261,9 @@ class _Follower:
         self._release, self._others = current, [each for each in releases if each is not current]
         if uid == self._own.metadata.uid:
             self._own = current
-            # They are about a description, which the author of a copy has not written.
-            for warning in () if current.spec.options.adopts else current.status.warnings:
+        # Warnings are about a description, which the author of a copy has not written.
+        if current is self._own and not current.spec.options.adopts:
+            for warning in current.status.warnings:
                 self._note_once(f"Warning: {warning}")
         await self._announce_steps()
         if current.status.phase == ReleasePhase.UNCHANGED:
@@ -312,8 +315,9 @@ class _Follower:
                 self._progress.note(line)
         if _has_lasting_objects(step):
             items = sorted(step.objects, key=lambda item: print_order(self._application, item.kind))
-            for item in items if self._prints_lines else ():
-                self._progress.echo(_format_result(item, self._release))
+            if self._prints_lines:
+                for item in items:
+                    self._progress.echo(_format_result(item, self._release))
         elif has_run and step.purpose == StepPurpose.BACKUP:
             self._progress.note(f"taking the backup {self._release.status.backup}")
         elif has_run and step.purpose == StepPurpose.COMMAND:
@@ -391,7 +395,7 @@ class _Follower:
             lines += await diagnosis.explain(self._client, deployments, application.namespace, name)
         elif status.failedPods:
             lines += await log_of(application, status.failedPods, FAILURE_LOG_LINES)
-        if is_taken_back and operations.ran_after_backup(release):
+        if is_taken_back and data_offers.ran_after_backup(release):
             lines.append(
                 f"Its release command may have changed data, which the backup {status.backup} has"
                 " as it was. To see what restoring it would lose:"

@@ -17,10 +17,11 @@ from holdfast.cli.features.applications import commits
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ReleaseOptions
-    from holdfast.api.features.applications.client import ApplicationClient, ReleaseRequest
+    from holdfast.api.features.applications.client import ApplicationClient
     from holdfast.api.features.applications.descriptions import Description
     from holdfast.api.features.applications.observation import ObservedApplication
     from holdfast.api.features.applications.planner import ReleasePlan
+    from holdfast.api.features.applications.requests import ReleaseRequest
 
 _POD_SECURITY = "violates PodSecurity"
 
@@ -30,7 +31,7 @@ class DeployedState(NamedTuple):
 
     previous: Description | None
     observed: ObservedApplication
-    unbuilt: ReleasePlan | None = None
+    plan: ReleasePlan | None = None
     """The plan of the description with its earlier images, once it has been checked."""
 
 
@@ -64,9 +65,9 @@ async def prepare(
         await application.check_changeable()
     previous = await operations.latest_description(application)
     state = DeployedState(previous, await application.observe())
-    unbuilt = operations.describing(source.describe(state)[0], options)
+    draft = operations.describing(source.describe(state)[0], options)
     try:
-        state = state._replace(unbuilt=await preview(application, unbuilt, state.observed))
+        state = state._replace(plan=await preview(application, draft, state.observed))
     except ApiError:
         # What the releases before this one leave behind may well make it right.
         if not any(map(records.is_busy, await application.releases())):
@@ -85,7 +86,7 @@ async def check_pod_security(application: ApplicationClient, state: DeployedStat
     """Raise ApiError if the namespace forbids a pod. The leader would, but only after the build."""
     quiet = application.client.managed_by(application.client.manager)
     quiet.warned, problems = None, []
-    described = state.unbuilt.record.objects if state.unbuilt else {}
+    described = state.plan.record.objects if state.plan else {}
     for tree, service in (each for each in described.values() if objects.has_pods(each.tree)):
         pod = Pod(spec=template_of(objects.message_of(tree)).spec)
         pod.metadata.generateName = "check-"
@@ -96,7 +97,7 @@ async def check_pod_security(application: ApplicationClient, state: DeployedStat
             if found:
                 problems.append(f"services.{service}: it {found}{violation}")
     if problems:
-        raise guards.refusal(problems)
+        raise guards.error_of(problems)
 
 
 async def preview(
