@@ -258,9 +258,9 @@ def test_a_claim_that_replaced_a_bind_mount_stays(team):
     up = "compose", "up", "-d", f"--namespace={team.cluster.namespace}"
     team.run(*up)
     (team.files / "storage").mkdir()
-    (team.files / "storage/.gitkeep").touch()
+    (team.files / "storage/logo").touch()
     again = team.attempt(*up)
-    assert "deployment.apps/app unchanged" in again.out and "still replaces" in again.err
+    assert "deployment.apps/app unchanged" in again.out and "are not deployed" in again.err
     assert "--allow-detach" in team.attempt(*up, "--bind-mounts=host").err
 
 
