@@ -251,6 +251,7 @@ class SiteFlags(NamedTuple):
     port: int | None = None
     health_path: str | None = None
     replicas: int | None = None
+    update_order: str | None = None
     variables: Mapping[str, bytes] | None = None
     volumes: Sequence[str] = ()
     """Paths that get a volume, in addition to those that already have one."""
@@ -277,6 +278,7 @@ class SiteFlags(NamedTuple):
             "port": self.port,
             "healthPath": self.health_path,
             "replicas": self.replicas,
+            "order": self.update_order,
         }
         return [name for name, value in given.items() if value is None]
 
@@ -312,6 +314,8 @@ def describe_site(flags: SiteFlags, previous: Description | None) -> tuple[Descr
         web.ClearField("backup")
     if flags.replicas is not None:
         web.replicas = flags.replicas
+    if flags.update_order is not None:
+        web.update.order = flags.update_order
     if flags.variables is not None:
         _set_variables(description, flags.variables)
     served = descriptions.hosts_of(previous, flags.name).hosts if previous else ()

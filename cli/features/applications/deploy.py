@@ -54,6 +54,7 @@ _SITE_FLAGS = (
     "port",
     "health_path",
     "replicas",
+    "update_order",
     "issuer",
     "backup",
 )
@@ -78,6 +79,7 @@ class DeployOptions:
     port: int | None
     health_path: str | None
     replicas: int | None
+    update_order: str | None
     issuer: str | None
     backup: bool | None
     builder: str | None
@@ -151,6 +153,12 @@ class DeployOptions:
     help="Path that must answer while a pod gets requests. By default, / must answer once.",
 )
 @click.option("--replicas", type=click.IntRange(1), help="Number of pods. A new site has one.")
+@click.option(
+    "--update-order",
+    type=click.Choice(["start-first", "stop-first"]),
+    help="Whether a new pod starts before the old one stops. By default it does, unless the old one"
+    " is the only writer of a volume.",
+)
 @click.option(
     "--issuer",
     help="Issuer of the certificate, such as cluster-ca, or none. A new site has letsencrypt.",
@@ -349,6 +357,7 @@ def _from_flags(target: ClusterTarget, folder: Path | None, options: DeployOptio
         issuer=options.issuer,
         port=options.port,
         health_path=options.health_path,
+        update_order=options.update_order,
         replicas=options.replicas,
         volumes=[*dict.fromkeys(map(posixpath.normpath, paths.values()))],
         shared_volumes=[posixpath.normpath(path) for text, path in paths.items() if path != text],

@@ -38,6 +38,16 @@ def test_omitted_flags_keep_their_values():
     assert "nodeSelector" not in deploy(first, image="web:2").template()["spec"]
 
 
+def test_a_site_with_a_volume_stops_first_until_it_is_told_otherwise():
+    def strategy(site):
+        return site.objects["Deployment", "web"]["spec"]["strategy"]["type"]
+
+    first = deploy(host="a.test", volumes=["/a"])
+    overlapping = deploy(first, update_order="start-first")
+    sites = first, overlapping, deploy(overlapping), deploy(overlapping, update_order="stop-first")
+    assert [*map(strategy, sites)] == ["Recreate", "RollingUpdate", "RollingUpdate", "Recreate"]
+
+
 def test_a_new_site_needs_a_host():
     with pytest.raises(ApiError, match="needs --host"):
         deploy()
