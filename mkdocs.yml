@@ -96,6 +96,7 @@ nav:
       - reference/alerts.md
       - reference/readiness.md
       - reference/gateway.md
+      - reference/applications.md
       - reference/compose.md
       - reference/volumes.md
       - reference/backups.md

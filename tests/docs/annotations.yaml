@@ -44,6 +44,8 @@ sections:
       load-balancer-pool: Namespace `kube-system` | The addresses of [load balancers](../guides/services.md#load-balancers).
       may-complete: A Deployment's pod template | With `true`, each [completed pod](../guides/compose.md) takes one replica away.
       progress-deadline: Workload | How long a new pod of a [rollout](../guides/rollouts.md) may stay unready.
+      release-options: Application | The [flags for the releases of its spec](applications.md#apply-an-application), such as `allow-detach`.
+      stable-address: Service | `true` gives a headless Service [one address for all ports](../guides/services.md#one-address-for-all-ports).
       restore-waits-for-pod: Claim | `true` delays its [restore](../guides/restore.md) until a pod determines the node.
       roll-on-change: Workload, ConfigMap, Secret | Which [changes of configuration](../guides/configuration.md) start a rollout.
       rollback-window: Workload | How long a [rollout's](../guides/rollouts.md) checks continue after the last pod is replaced.
@@ -164,9 +166,13 @@ sections:
       nat-address: Node | The address that its connections come from, if it is [behind NAT](../guides/wireguard.md#machines-behind-nat).
       network-report: Node | The stage, public keys, broken paths and failed probes that its netproxy publishes.
       reached-by-peers: Node | It is unreachable, but other nodes reach its pods.
-      described: An object of a Compose project | Its manifest in the description that was last [released](../guides/deploy.md#your-own-changes).
-      release release-failure: Workload | The release that last changed it, and one that was rolled back.
-      release-info release-state release-author: A release's Secret | Its number and commit, its progress, and who made it.
+      release: Workload, Ingress, Service | The [ApplicationRelease](applications.md) that last changed it.
+      described-digest: An application's object | The digest of the description that wrote it. If that is not the recorded one, the next release replaces its edits.
+      application-generation: ApplicationRelease | The UID and generation of the Application whose spec it releases.
+      repeats-release: ApplicationRelease | The release whose variables or hosts it repeats after a rollback.
+      stable-addresses: Pod template | It was restarted once, to drop the addresses of pods from before 0.5.0.
+      allocated-addresses: Service | The addresses that `stable-address` has allocated.
+      described release-failure release-info release-state release-author: An object or release Secret of 0.4.0 | Its description and progress, which the migration to Applications reads.
       deleted-volumes: Node, StoragePool | Its [deleted volumes](../guides/storage.md#deleted-volumes).
       namespace-uid claim-labels: PersistentVolume | The UID of its claim's namespace, whose users may take it back after its deletion, and the labels that the claim then gets.
       was-suspended: BackupSchedule | Its original was suspended, so [`backup resume`](../guides/restore.md#resuming-the-backups) leaves it so.
@@ -187,10 +193,11 @@ sections:
       batch.kubernetes.io/cronjob-scheduled-timestamp: Job | The time for which it was scheduled.
       batch.kubernetes.io/job-completion-index batch.kubernetes.io/job-index-failure-count batch.kubernetes.io/job-index-ignored-failure-count: Pod | Its index in a Job, and that index's earlier failures.
       compose.holdfast.dev/ports: Deployment | The ports of a Compose service, for `expose --host`.
-      compose.holdfast.dev/built-as: Deployment, Job | The name in the Compose file for which each built image stands.
-      compose.holdfast.dev/release-command: Workload | Its [release command](../guides/deploy.md#releases).
-      compose.holdfast.dev/procfile compose.holdfast.dev/process: A site's Deployment, pod template | Its Procfile, and its process type.
-      compose.holdfast.dev/backup: A site's Deployment | `deploy --backup` has asked for a backup before each release command.
+      compose.holdfast.dev/built-as: Deployment, Job | The name in the Compose file for which each built image stands. Only 0.4.0 wrote it.
+      compose.holdfast.dev/release-command: Workload | Its [release command](../guides/deploy.md#releases), in the output of `compose convert`.
+      compose.holdfast.dev/process: A site's pod template | Its process type.
+      compose.holdfast.dev/procfile compose.holdfast.dev/backup: A site's Deployment | Its Procfile, and whether it has `--backup`. Only 0.4.0 wrote them.
+      compose.holdfast.dev/image-digest: Pod template | The digests of the images whose names cannot include one, such as imported ones.
       compose.holdfast.dev/digest: Job, pod template | The digest of the Compose definitions with which it restarts.
       control-plane.alpha.kubernetes.io/leader endpoints.kubernetes.io/over-capacity: Endpoints | It serves a leader election, or it is truncated.
       csi.alpha.kubernetes.io/node-id: VolumeAttachment | The driver's name for the node.
@@ -229,6 +236,8 @@ others: >
   endpointslice.kubernetes.io/skip-mirror external-provisioner.volume.kubernetes.io/finalizer
   failure-domain.* helm.sh/chart holdfast.dev/ holdfast.dev/[A-Z]* holdfast.dev/backup-data
   holdfast.dev/alert-receiver holdfast.dev/release-of holdfast.dev/release-unfinished
+  holdfast.dev/application holdfast.dev/release-values holdfast.dev/release-record
+  holdfast.dev/migration-request
   holdfast.dev/backup-before-release holdfast.dev/data-restore
   holdfast.dev/backup-repository holdfast.dev/being-copied holdfast.dev/clone-source
   holdfast.dev/cluster holdfast.dev/container-hash holdfast.dev/data holdfast.dev/data-on-node
