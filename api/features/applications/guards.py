@@ -188,6 +188,3 @@ def _describe_unset(name: str) -> str:
 
 def _data_of(secret: Tree | None) -> dict[str, bytes]:
     return {name: base64.b64decode(text) for name, text in (secret or {}).get("data", {}).items()}
-
-
-refusal = error_of

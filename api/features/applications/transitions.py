@@ -199,10 +199,12 @@ def _keep_settings(site: Description, previous: Description, kept: Container[str
     for setting, fields, target, source in (
         ("variables", ("variables",), web, old),
         ("replicas", ("replicas",), web, old),
+        ("order", ("order",), web.update, old.update),
         ("hosts", ("hosts", "redirects"), web.http, old.http),
         *((field, (field,), web.http, old.http) for field in ("issuer", "port", "healthPath")),
     ):
-        if setting in kept:
+        # Even a write of the same value would make an absent message present.
+        if setting in kept and target != source:
             FieldMask(paths=fields).MergeMessage(source, target, replace_repeated_field=True)
             for field in {*fields} - {each.name for each, _ in source.ListFields()}:
                 target.ClearField(field)

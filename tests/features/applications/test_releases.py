@@ -206,6 +206,12 @@ async def test_a_sites_deploy_that_has_waited_keeps_the_settings_of_the_one_befo
     )
 
 
+async def test_a_sites_deploy_without_flags_changes_nothing():
+    shop = await Shop.create()
+    await shop.deploy_site("app:1", host="shop.test", issuer="none", variables={"COLOR": b"red"})
+    assert shop.status(await shop.deploy_site("app:1")).phase == ReleasePhase.UNCHANGED
+
+
 async def test_the_queue_has_a_limit(shop):
     for _ in range(records.UNFINISHED_MAX):
         await shop.deploy(services(), settles=False)
