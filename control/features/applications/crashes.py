@@ -41,7 +41,7 @@ A database creates its files at its first start, and may pass its health check m
 """
 QUICK_EXIT_S = 5.0
 """The longest run whose end is put down to a service that the program only possibly needs."""
-PROOF_S_MAX = 120.0
+RERUN_S_MAX = 120.0
 """The longest that a program must run after an excused exit."""
 
 
@@ -101,7 +101,7 @@ class CrashWatch:
                     return CrashResult((workload, crash))
                 self._excused[container] = crash.started_at
             resumed_at = crash.status.state.running.startedAt.seconds or now
-            if now < resumed_at + min(PROOF_S_MAX, STABLE_AFTER_RESTART_S + 2 * ran_s):
+            if now < resumed_at + min(RERUN_S_MAX, STABLE_AFTER_RESTART_S + 2 * ran_s):
                 unproven = workload
         for workload in released:
             self._note_healthy(workload, now)
@@ -139,7 +139,9 @@ class CrashWatch:
                     yield ContainerCrash(pod, status, ended.startedAt.seconds or ended_at, ended_at)
 
     def _note_healthy(self, workload: ReleasedWorkload, now: float) -> None:
-        for entry in workload.pods if workload.is_probed else ():
+        if not workload.is_probed:
+            return
+        for entry in workload.pods:
             if readiness.pod_available(pod := entry.message, int(STABLE_S), now):
                 for status in pod.status.containerStatuses:
                     started_at = status.state.running.startedAt.seconds

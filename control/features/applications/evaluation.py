@@ -2,16 +2,16 @@
 
 The health rules of `holdfast why` say whether a workload is ready or stuck, and whether the gateway
 refuses an Ingress. A release is stricter in what it adds: `crashes` examines the new pods, and
-`answers` the site. The supervisor of rollouts measures each Deployment's requests, and only reports
-them. The pods that a release has not started never fail it.
+`site_watch` the site. The supervisor of rollouts measures each Deployment's requests, and only
+reports them. The pods that a release has not started never fail it.
 
 Pure module: no I/O, clock or randomness.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -24,17 +24,17 @@ from holdfast.api.objects import (
     conditions,
     configuration,
     dependencies,
-    first_request,
     readiness,
     rollouts,
 )
 from holdfast.api.objects.application_labels import application_in
-from holdfast.api.objects.release_marks import RELEASE
+from holdfast.api.objects.release_marks import RELEASE, is_being_released
 from holdfast.api.objects.rollouts import ReleaseReason
-from holdfast.control.features.applications import answers, released_workloads
+from holdfast.control.features.applications import answers, released_workloads, site_watch
 from holdfast.control.features.applications.answers import AnswerHistory
 from holdfast.control.features.applications.crashes import CrashWatch
 from holdfast.control.features.applications.released_workloads import ReleasedWorkload, is_served
+from holdfast.control.features.applications.site_watch import SiteWatch, UnchangedDeployment
 from holdfast.control.features.rollouts import pod_checks
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import pod_states
@@ -44,6 +44,7 @@ from holdfast.control.planning.pod_problems import status_problem
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationRelease, ApplicationService
+    from holdfast.api.apps.v1.apps_pb2 import Deployment
     from holdfast.api.features.applications.names import ObjectName
     from holdfast.control.cache import CacheEntry
     from holdfast.control.controllers.reconcile import ClusterView, ReconcileKey
@@ -51,14 +52,7 @@ if TYPE_CHECKING:
 
 SITES_MAX = 5000
 """The most Ingresses whose answers are remembered. Those that were visited longest ago go first."""
-WARM_UP_S = 30.0
-"""How long after its start a service without a health check may cause errors in others."""
-NODE_LOSS_S = 30.0
-"""How long after the loss or return of a node errors are put down to that."""
-DOUBT_S_MAX = 300.0
-"""How long after the start of its watch a release may stay open because of bad answers."""
-FIRST_ANSWER_S = 10.0
-"""How long visitors have to show that a site works, although its first request got 404."""
+_ABORTED = "aborted on request"
 _ENDLESS = ("ConfigurationRejected", "DependencyCycle", "WaitingForDependency")
 """The lasting problems that a release does not wait out."""
 
@@ -91,13 +85,8 @@ class _ReleaseMemory:
 
     application: _Application
     is_rollback: bool
-    started_at: float
     crashes: CrashWatch
-    answers: dict[str, AnswerHistory] = field(default_factory=dict)  # by the Ingress's uid
-    calm_at: float = 0.0
-    """From when the site's errors have no other known cause than the release."""
-    steady: frozenset[str] | None = None
-    """The Deployments that it does not change, and that were working when it began."""
+    site: SiteWatch
     progressed_at: float = 0.0
     """When it last waited for something other than the dependencies of its workloads."""
     looks_good: bool = False
@@ -122,14 +111,14 @@ class ReleaseEvaluator:
             return ()
         uid = ingress.message.metadata.uid
         if memory := self._by_application.get((labels.namespace, owner)):
-            history = memory.answers.setdefault(uid, AnswerHistory())
+            history = memory.site.answers.setdefault(uid, AnswerHistory())
         else:
             history = self._history_of(uid)
         history.extend([answers.count_of(finished)])
         return ()
 
     def _history_of(self, uid: str) -> AnswerHistory:
-        history = self._answers[uid] = self._answers.pop(uid, None) or AnswerHistory()
+        history = self._answers[uid] = self._answers.pop(uid, AnswerHistory())
         if len(self._answers) > SITES_MAX:
             del self._answers[next(iter(self._answers))]
         return history
@@ -144,7 +133,7 @@ class ReleaseEvaluator:
         if self._by_application.get(memory.application) is memory:
             del self._by_application[memory.application]
         if memory.looks_good:
-            for ingress, history in memory.answers.items():
+            for ingress, history in memory.site.answers.items():
                 self._history_of(ingress).extend(history.counts)
 
     def evaluate(
@@ -161,7 +150,8 @@ class ReleaseEvaluator:
         memory = self._releases.get(uid)
         if memory is None or memory.is_rollback != is_rollback:
             application = release.metadata.namespace, observation.owner_of(status.spec)
-            memory = _ReleaseMemory(application, is_rollback, since, CrashWatch(since))
+            watches = CrashWatch(since), SiteWatch(release.metadata.namespace, since)
+            memory = _ReleaseMemory(application, is_rollback, *watches)
             self._releases[uid] = self._by_application[application] = memory
         result = _Evaluation(view, release, memory, self._answers, since, now).run(awaited)
         is_watched = status.phase == ReleasePhase.WATCHING
@@ -205,7 +195,7 @@ class _Evaluation:
             waiting=waiting and f"waiting for {waiting}",
             is_promoted=ReleaseReason.PROMOTED in reasons,
         )
-        self._note_disturbances([*released.values()], unchanged)
+        self._memory.site.note_disturbances(self._spec, released.values(), unchanged, self._now)
         crashes = self._memory.crashes.examine(
             self._view, self._status, [*released.values()], self._now
         )
@@ -218,10 +208,15 @@ class _Evaluation:
         for workload in released.values():
             if cause := self._reported_failure(workload):
                 return _failed(result, workload, cause)
+        # Those that a superseded release has written are not this one's until its last step.
+        for message, _ in unchanged:
+            if self._is_aborted(message) and is_being_released(self._view, message):
+                failure = f"deployment/{message.metadata.name} failed: {_ABORTED}"
+                return result._replace(failure=failure)
         if failed_step := self._check_pending(result, pending, released):
             return failed_step
         if self._status.phase == ReleasePhase.WATCHING and not result.is_promoted:
-            result = self._check_answers(result, released)
+            result = self._check_site(result, released)
             if ReleaseReason.ANALYZING in reasons:
                 result = result._replace(must_wait=True)
         if crashes.unproven is not None and not self._memory.is_rollback:
@@ -235,9 +230,9 @@ class _Evaluation:
 
     def _load(
         self, awaited: Sequence[ObjectName]
-    ) -> tuple[dict[ObjectName, ReleasedWorkload], dict[ObjectName, CacheEntry]]:
+    ) -> tuple[dict[ObjectName, ReleasedWorkload], list[UnchangedDeployment]]:
         """Return the workloads that the release has written or awaits, and other Deployments."""
-        released, unchanged = {}, {}
+        released, unchanged = {}, []
         for key in dict.fromkeys([*awaited, *self._services]):
             if key[0] not in ("Deployment", "Job") or (entry := self._get(key)) is None:
                 continue
@@ -245,7 +240,7 @@ class _Evaluation:
                 services = self._services.get(key, [])
                 released[key] = released_workloads.load(self._view, entry, services)
             elif key[0] == "Deployment":
-                unchanged[key] = entry
+                unchanged.append(UnchangedDeployment(entry.message, self._services[key]))
         return released, unchanged
 
     def _service_in(self, workload: ReleasedWorkload, container: str) -> str:
@@ -283,17 +278,21 @@ class _Evaluation:
                 return problem.cause, problem.state is ProblemState.FAILED
         return "", False
 
+    def _is_aborted(self, deployment: Deployment) -> bool:
+        is_requested = rollouts.action_of(deployment) is rollouts.RolloutAction.ABORT
+        return is_requested and not self._memory.is_rollback
+
     def _reported_failure(self, workload: ReleasedWorkload) -> str:
         """Return what a user or the supervisor of rollouts says against a Deployment, or ""."""
         message = workload.entry.message
         if workload.is_job or self._memory.is_rollback:
             return ""
-        if rollouts.action_of(message) is rollouts.RolloutAction.ABORT:
-            return "aborted on request"
+        if self._is_aborted(message):
+            return _ABORTED
         if _reason_of(workload) != ReleaseReason.REQUESTS_FAILED:
             return ""
         analysis = rollouts.release_condition(message)
-        is_explained = analysis.lastTransitionTime.seconds < self._memory.calm_at + GRACE_S / 2
+        is_explained = analysis.lastTransitionTime.seconds < self._memory.site.calm_at + GRACE_S / 2
         return "" if is_explained else str(analysis.message)
 
     def _check_pending(
@@ -325,7 +324,9 @@ class _Evaluation:
 
     def _workload_failure(self, workload: ReleasedWorkload) -> str:
         diagnosis = self._diagnose(workload.entry)
-        for problem in () if diagnosis.is_stale else diagnosis.problems:
+        if diagnosis.is_stale:
+            return ""
+        for problem in diagnosis.problems:
             is_endless = problem.reason in _ENDLESS and problem.state is ProblemState.LASTING
             if is_endless and self._now >= self._since + GRACE_S:
                 return problem.detail or problem.cause
@@ -369,81 +370,29 @@ class _Evaluation:
                 return pod_checks.with_cause(failure, pod_checks.reported_cause(self._view, pod))
         return ""
 
-    def _note_disturbances(
-        self, released: Sequence[ReleasedWorkload], unchanged: dict[ObjectName, CacheEntry]
-    ) -> None:
-        """Postpone `calm_at` while something other than the new code explains a site's errors."""
-        memory, now = self._memory, self._now
-        served = [*filter(is_served, self._spec.services)]
-        if not served:
-            return
-        if memory.steady is None:
-            memory.steady = frozenset(
-                entry.key.name for entry in unchanged.values() if _is_steady(entry, now)
-            )
-        times, need_of = [memory.calm_at], partial(released_workloads.need_of, self._spec, served)
-        for key, entry in unchanged.items():
-            spec, services = entry.message.spec, self._services[key]
-            if entry.message.status.availableReplicas:
-                continue
-            if any(map(is_served, services)):
-                # A proxy's own health check may fail because of the service behind it.
-                times += [] if spec.replicas else [now]
-            elif entry.key.name in memory.steady and need_of(services):
-                times.append(now + GRACE_S)
-        for workload in released:
-            if workload.is_job:
-                continue
-            message, ready_at = workload.entry.message, workload.ready_at()
-            if not message.spec.replicas:
-                times += [now] if any(map(is_served, workload.services)) else []
-            elif not message.status.availableReplicas:
-                times += [now] if need_of(workload.services) else []
-            elif ready_at and not workload.is_probed and need_of(workload.services):
-                times.append(ready_at + WARM_UP_S)
-        memory.calm_at = max(times)
-
-    def _has_lost_node(self) -> bool:
-        """Return whether a node of the namespace's pods has just been lost, or has returned."""
-        nodes = {entry.message.spec.nodeName for entry in self._view.list("pods", self._namespace)}
-        since = max(self._memory.started_at + 1, self._now - NODE_LOSS_S)
-        return pod_checks.has_node_changed(self._view, nodes - {""}, since)
-
-    def _check_answers(
+    def _check_site(
         self, result: StepResult, released: dict[ObjectName, ReleasedWorkload]
     ) -> StepResult:
-        memory, since = self._memory, self._since
-        may_wait = self._now < since + DOUBT_S_MAX
-        for ingress, history in self._visited():
-            before = self._earlier.get(ingress.message.metadata.uid) or AnswerHistory()
-            after = [count for count in history.counts if count.at > since]
-            found = answers.compare(before.counts, after, memory.calm_at, self._now)
-            if found.failure and self._has_lost_node():
-                memory.calm_at = self._now
-            elif found.failure:
-                return self._site_failed(result, ingress, found.failure, released)
-            if may_wait and (found.failure or found.is_doubtful):
-                text = f"waiting for a good answer from ingress/{ingress.key.name}"
-                result = result._replace(must_wait=True, waiting=result.waiting or text)
-        counts = (count for history in memory.answers.values() for count in history.counts)
-        if any(count.good and count.at > since for count in counts):
+        site, since = self._memory.site, self._since
+        ingress, cause = site.compare(self._view, self._earlier, since, self._now)
+        if cause:
+            return self._site_failed(result, ingress, cause, released)
+        if ingress:
+            text = f"waiting for a good answer from ingress/{ingress}"
+            result = result._replace(must_wait=True, waiting=result.waiting or text)
+        if site.has_good_answer(since):
             return result
         for workload in released.values():
-            if cause := _lost_first_page(workload):
-                if self._now >= since + FIRST_ANSWER_S:
+            if cause := site_watch.lost_first_page(workload):
+                if self._now >= since + site_watch.FIRST_ANSWER_S:
                     return _failed(result, workload, cause)
                 result = result._replace(must_wait=True)
         return result
 
-    def _visited(self) -> Iterator[tuple[CacheEntry, AnswerHistory]]:
-        for entry in self._view.list(INGRESSES, self._namespace) if self._memory.answers else ():
-            if history := self._memory.answers.get(entry.message.metadata.uid):
-                yield entry, history
-
     def _site_failed(
         self,
         result: StepResult,
-        ingress: CacheEntry,
+        ingress: str,
         cause: str,
         released: dict[ObjectName, ReleasedWorkload],
     ) -> StepResult:
@@ -452,7 +401,7 @@ class _Evaluation:
         ranked = sorted(deployments, key=lambda each: not any(map(is_served, each.services)))
         served = (each.name for each in self._spec.services if is_served(each))
         return result._replace(
-            failure=f"ingress/{ingress.key.name} failed: {cause}",
+            failure=f"ingress/{ingress} failed: {cause}",
             failed_service=next(served, ""),
             failed_pods=ranked[0].selector if ranked else "",
         )
@@ -480,32 +429,3 @@ def _deadline_s(workload: ReleasedWorkload) -> float:
         return rollouts.DEFAULT_DEADLINE_S
     policy = rollouts.policy_of(workload.entry.message)
     return policy.deadline_s if policy else workload.entry.message.spec.progressDeadlineSeconds
-
-
-def _is_steady(deployment: CacheEntry, now: float) -> bool:
-    """Return whether a Deployment is available, and not just between two crashes."""
-    available = conditions.condition(deployment.message.status.conditions, "Available")
-    is_available = available is not None and available.status == "True"
-    return is_available and now >= available.lastTransitionTime.seconds + pod_states.RECOVERY_S
-
-
-def _lost_first_page(workload: ReleasedWorkload) -> str:
-    """Return a sentence if the new pods lack the page that the last good ones had, or ""."""
-    stable, new = workload.stable, workload.revision
-    if stable is None or new is None or stable is new:
-        return ""
-    old_text, text = (
-        each.spec.template.metadata.annotations.get(first_request.FIRST_REQUEST, "")
-        for each in (stable, new)
-    )
-    record, request = rollouts.record_of(stable), first_request.parse(text)
-    code = first_request.newest_status(pod.message for pod in workload.pods)
-    if not (record and request and text == old_text and code == 404):
-        return ""
-    if not 200 <= record.first_status < 400:
-        return ""
-    return (
-        f"it answers GET {request.path.partition('?')[0]} with 404, and did with"
-        f" {record.first_status} before. If that is intended, name a health path (`--health-path`,"
-        " or `health_path` in a Compose file)"
-    )

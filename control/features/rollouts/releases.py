@@ -45,7 +45,7 @@ def release_of(
     if not name or (entry := view.get(release_marks.RELEASES, namespace, name)) is None:
         return None
     release = entry.message
-    if release.status.phase == "Superseded" and is_recorded:
+    if release.status.phase == "Superseded":
         # The release that has taken over writes the workload only in its last step.
         others = (each.message for each in view.list(release_marks.RELEASES, namespace))
         own = (each for each in others if each.spec.application == entry.message.spec.application)
