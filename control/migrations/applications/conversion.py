@@ -22,8 +22,8 @@ from holdfast.api.features.applications import (
     observation,
     records,
 )
-from holdfast.api.features.applications.client import choose_object_name
 from holdfast.api.features.applications.records import ObjectChange, ReleasePhase, ReleaseRecord
+from holdfast.api.features.applications.requests import choose_object_name
 from holdfast.api.objects import applysets, conditions, old_releases, stable_addresses
 from holdfast.api.objects.application_labels import SITES, application_in
 from holdfast.api.objects.release_marks import APPLICATION, DESCRIBED

@@ -64,6 +64,10 @@ class UpgradableCluster(Cluster):
         old.terminate()
         until(lambda: self._processes(program, name) - {old}, f"{name}'s new {program}", poll_s=0.5)
 
+    def runs(self, program: str, name: str) -> bool:
+        """Return whether a machine runs a program."""
+        return bool(self._processes(program, name))
+
     def restart_supervisor(self) -> None:
         """Replace the supervisor, which restarts all programs and containerd, but no pod."""
         (agent,) = self._processes("node", NODES[0])

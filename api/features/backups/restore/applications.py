@@ -51,15 +51,34 @@ def has_happened(key: BulkKey, objects: _Objects) -> bool:
     )
 
 
-def saved_status(resource: str, saved: JsonObject) -> JsonObject | None:
-    """Return the status with which an object is created, or None for any other kind."""
-    if resource not in RESOURCES:
-        return None
-    status: JsonObject = copy.deepcopy(saved.get("status", {}))
-    if resource == APPLICATIONS:  # Without a phase, its spec would be a request.
-        return {"lastPhase": status.get("lastPhase", "Unchanged")} | {
-            name: status[name] for name in ("copiedFrom", "deployed") if name in status
-        }
+def complete(key: BulkKey, tree: JsonObject, objects: _Objects) -> None:
+    """Give an object to create what it needs of its saved state, in place."""
+    status = objects[key].get("status", {})
+    if key.resource == APPLICATIONS:  # Without a phase, its spec would be a request.
+        kept = {name: status[name] for name in ("copiedFrom", "deployed") if name in status}
+        tree["status"] = kept | {"lastPhase": status.get("lastPhase", "Unchanged")}
+    elif key.resource == RELEASES:
+        tree["status"] = _status_of(objects[key])
+    elif _is_before_rollout(
+        objects.get(BulkKey(RELEASES, key.namespace, annotation(tree, release_marks.RELEASE)), {})
+    ):
+        # What it has prepared, such as a newer database, counts as an edit and so stays.
+        tree["metadata"]["annotations"].pop(release_marks.DESCRIBED, None)
+
+
+def _is_before_rollout(release: JsonObject) -> bool:
+    """Return whether a release had yet to replace an earlier one, as during its own backup."""
+    status = release.get("status", {})
+    is_early = status.get("step", 0) < len(status.get("steps", ())) - 1
+    return bool(status.get("phase") == "Releasing" and status.get("fallback") and is_early)
+
+
+def _status_of(release: JsonObject) -> JsonObject:
+    """The API server ends an unfinished release. This decides whether it stays in effect."""
+    status: JsonObject = copy.deepcopy(release.get("status", {}))
+    if _is_before_rollout(release):
+        status |= {"failedStep": status.get("step", 0), "rollbackStep": len(status["steps"])}
+        status["steps"].append({"purpose": "Rollout", "cause": "the namespace was restored"})
     return status
 
 
@@ -82,7 +101,7 @@ def current_releases(objects: _Objects) -> dict[BulkKey, list[BulkKey]]:
             histories.setdefault(application_key(key, tree), {})[_number(tree)] = key
     found = {}
     for application, history in histories.items():
-        status = objects[history[max(history)]]["status"]
+        status = _status_of(objects[history[max(history)]])
         numbers = (status.get("fallback") if status.get("rollbackStep") else None, max(history))
         found[application] = [history[number] for number in numbers if number in history]
     return found

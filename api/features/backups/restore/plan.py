@@ -210,8 +210,7 @@ def prepare(
         tree, note = rewriting.rewrite(key, wanted, contents.origin_of(key), scope)
         note = "; ".join(filter(None, (rollback_note, note)))
         met_dependencies.record(key, tree, objects)
-        if (status := applications.saved_status(key.resource, wanted)) is not None:
-            tree["status"] = status
+        applications.complete(key, tree, objects)
         data_bytes = None
         if key.resource == claims.VOLUMES:
             note = storage.complete_volume(key, tree)

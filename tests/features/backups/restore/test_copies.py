@@ -14,8 +14,7 @@ from holdfast.api.features.backups.restore import plan
 from holdfast.api.features.backups.restore.copies import egress
 from holdfast.api.features.backups.restore.objects import RestoreScope
 from holdfast.api.features.federation import placements
-from holdfast.api.features.releases import records
-from holdfast.api.objects import labels
+from holdfast.api.objects import labels, old_releases, release_marks
 from holdfast.api.objects.applysets import ID, NAMESPACES, PART_OF
 from holdfast.api.objects.storage import claims
 from holdfast.cli.apply import applyset
@@ -243,10 +242,10 @@ def test_the_preview_lists_changes_and_held_objects_but_no_secret_values():
 
 
 def test_only_a_restore_in_place_gets_the_releases_and_none_gets_their_commands():
-    metadata = {"labels": {records.APPLICATION: "web"}}
+    metadata = {"labels": {release_marks.APPLICATION: "web"}}
     objects = saved("namespaces", "shop", "") | saved(
-        "secrets", "o", metadata=metadata, type=records.TYPE
+        "secrets", "o", metadata=metadata, type=old_releases.TYPE
     )
     objects |= saved("jobs.batch", "web-release-1", metadata=owned_by("Secret"), spec={})
-    assert [item.key.name for item in prepare(objects).items] == ["shop", "o"]
+    assert [item.key.name for item in prepare(objects).items] == ["shop", "o", old_releases.REQUEST]
     assert [item.key.resource for item in prepare(objects, RENAMED).items] == ["namespaces"]
