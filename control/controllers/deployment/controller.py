@@ -192,7 +192,7 @@ def _step(view: ClusterView, rollout: DeploymentRollout) -> list[WriteAction]:
     if rolling:
         wanted = sizes.rolling_update_step(desired, new_set, old_sets)
     else:
-        has_old_pods = any(_has_pods(view, old) for old in old_entries)
+        has_old_pods = _must_wait(view, new, old_entries)
         wanted = sizes.recreate_step(desired, new_set, old_sets, has_old_pods)
     return _apply_sizes(rollout, wanted)
 
@@ -225,7 +225,7 @@ def _supervised_sizes(view: ClusterView, rollout: DeploymentRollout, new_pods: i
         other_sets.append(_size_of(new))
     if rollout.deployment.spec.strategy.type != "Recreate":
         return sizes.rolling_update_step(desired, _size_of(stable), other_sets)
-    has_other_pods = any(_has_pods(view, other) for other in others)
+    has_other_pods = _must_wait(view, stable, others)
     return sizes.recreate_step(desired, _size_of(stable), other_sets, has_other_pods)
 
 
@@ -361,6 +361,15 @@ def _claim_replica_sets(
 
 def _as_owner(deployment: apps.Deployment) -> PodOwner:
     return PodOwner(kinds.by_resource(RESOURCE), deployment, SOURCE)
+
+
+def _must_wait(view: ClusterView, wanted: CacheEntry, others: Iterable[CacheEntry]) -> bool:
+    """Return whether the Recreate strategy has pods to wait for before it scales a ReplicaSet up.
+
+    After a quick undo, those that are still terminating belong to that very ReplicaSet.
+    """
+    stopped = () if wanted.message.spec.replicas else (wanted,)
+    return any(_has_pods(view, each) for each in (*others, *stopped))
 
 
 def _has_pods(view: ClusterView, old: CacheEntry) -> bool:
