@@ -31,7 +31,7 @@ from holdfast.api.features.applications.descriptions import PROJECT, SITE
 from holdfast.api.features.applications.kinds import APPLICATIONS, RELEASES
 from holdfast.api.features.applications.names import API_VERSIONS, CLAIM, WORKLOADS, ObjectName
 from holdfast.api.features.applications.requests import ReleaseRequest as ReleaseRequest
-from holdfast.api.features.applications.requests import choose_object_name as choose_object_name
+from holdfast.api.features.applications.requests import choose_object_name
 from holdfast.api.features.backups.client import may_create
 from holdfast.api.features.gateway import exposure, gateway
 from holdfast.api.objects.application_labels import SITES, application_in, holds_variables

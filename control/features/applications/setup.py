@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api import imports
 from holdfast.api.backoff import next_backoff_s
+from holdfast.api.concurrency import wait_for_event
 from holdfast.api.features.applications.kinds import APPLICATIONS
 from holdfast.api.objects import old_releases
 from holdfast.control.informer import subscribed
@@ -47,7 +48,7 @@ async def _lead(manager: ControlManager, term: LeaderTerm) -> None:
     cache, woken, delay_s = manager.cache, asyncio.Event(), 0.0
 
     def notice(updates: Sequence[CacheUpdate]) -> None:
-        if any(_is_news(cache, update) for update in updates):
+        if any(_is_relevant(cache, update) for update in updates):
             woken.set()
 
     with subscribed(cache, notice, "secrets", APPLICATIONS, formats.PENDING, formats.KEY.resource):
@@ -57,12 +58,10 @@ async def _lead(manager: ControlManager, term: LeaderTerm) -> None:
                 with contextlib.suppress(StoreError):  # It is still due then.
                     await (await _migrator(manager)).migrate(namespace, term.number)
             delay_s = next_backoff_s(delay_s, RETRY_FIRST_S, RETRY_MAX_S) if _due(cache) else 0.0
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(delay_s or None):
-                    await woken.wait()
+            await wait_for_event(woken, delay_s or None)
 
 
-def _is_news(cache: Cache, update: CacheUpdate) -> bool:
+def _is_relevant(cache: Cache, update: CacheUpdate) -> bool:
     resource, namespace, name = update.entry.key
     if resource == APPLICATIONS:
         return update.old is None and cache.get(*leftovers.key_of(namespace)) is not None

@@ -100,8 +100,8 @@ def find(view: NamespaceReader, namespace: str) -> list[OldApplication]:
                 found.setdefault(owner, {})[kind, entry.key.name] = entry
     stored: dict[str, list[CacheEntry[Secret]]] = {}
     for entry in view.list("secrets", namespace):
-        if APPLICATION in entry.labels and _is_old(entry.message):
-            stored.setdefault(entry.labels[APPLICATION], []).append(entry)
+        if (label := entry.labels.get(APPLICATION)) and _is_old(entry.message):
+            stored.setdefault(label, []).append(entry)
     existing = {
         observation.owner_of(entry.message.spec): entry.key.name
         for entry in view.list(kinds.APPLICATIONS, namespace)
@@ -157,7 +157,7 @@ def convert(old: OldApplication, now: float) -> ApplicationWrites:
     live = objects.trees_of({key: entry.message for key, entry in old.entries.items()})
 
     def read(trees: LiveTrees) -> ReleaseRecord:
-        state = manifests.ApplicationState(old.namespace, old.identity.name, trees)
+        state = manifests.ReleasedObjects(old.namespace, old.identity.name, trees)
         if old.is_site:
             return sites.reconstruct(state)
         record = projects.reconstruct(state)
@@ -172,10 +172,12 @@ def convert(old: OldApplication, now: float) -> ApplicationWrites:
     current = next(each for each in reversed(past) if not each.is_rolled_back)
     application.spec.CopyFrom(current.record.description.spec)
     application.status.lastPhase = ReleasePhase.SUCCEEDED
-    if original := manifests.ApplicationState(old.namespace, "", live).copied_from:
+    if original := manifests.ReleasedObjects(old.namespace, "", live).copied_from:
         application.status.copiedFrom = original
+    if not application.spec.services:  # Only data is left of the project.
+        return ApplicationWrites((), [_creation(kinds.APPLICATIONS, application)])
     stored, releases = [], []
-    for release, record in _releases(past, application, now) if application.spec.services else ():
+    for release, record in _releases(past, application, now):
         if old.is_site and ("Deployment", old.identity.name) not in live:
             # The next deploy needs its volumes, but no undo can return to it.
             release.status.phase = ReleasePhase.SUPERSEDED

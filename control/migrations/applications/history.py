@@ -63,6 +63,8 @@ def reconstruct(
         # The objects of a first release stay if it fails.
         is_first = plan is not None and plan.is_first
         if release.phase is ReleasePhase.SUCCEEDED or release.is_interrupted or is_first:
+            has_failed = release.phase is ReleasePhase.FAILED and not release.is_interrupted
+            record = record._replace(is_first=has_failed)
             found.append(PastRelease(record, release, plan.steps if plan else ()))
             earlier = None if is_first else _read(read, stored_plans.taken_back, plan, state)
             if earlier is None:

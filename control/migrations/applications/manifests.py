@@ -41,7 +41,7 @@ BACKUP = "compose.holdfast.dev/backup"
 _Message = TypeVar("_Message", bound="Message")
 
 
-class ApplicationState:
+class ReleasedObjects:
     """The objects of an application after one of its releases."""
 
     def __init__(self, namespace: str, name: str, live: LiveTrees) -> None:

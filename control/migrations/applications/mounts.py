@@ -16,14 +16,14 @@ from holdfast.control.migrations.applications import manifests, services
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.api.features.applications.descriptions import Description
-    from holdfast.control.migrations.applications.manifests import ApplicationState
+    from holdfast.control.migrations.applications.manifests import ReleasedObjects
 
 _FILLER = "compose-volumes"
 _FILLED_PREFIX = "/.compose/volumes/"
 
 
 def read(
-    state: ApplicationState,
+    state: ReleasedObjects,
     description: Description,
     service: api.ApplicationService,
     pod: core.PodSpec,
@@ -60,7 +60,7 @@ def _filled_paths(pod: core.PodSpec, service: str) -> set[str]:
 
 
 def _volume_of(
-    state: ApplicationState, service: str, mount: api.ServiceMount, source: core.VolumeSource
+    state: ReleasedObjects, service: str, mount: api.ServiceMount, source: core.VolumeSource
 ) -> api.ApplicationVolume | None:
     if source.HasField("hostPath"):
         name = names.host_volume(source.hostPath.path)
@@ -76,7 +76,7 @@ def _volume_of(
     return volume
 
 
-def claimed_volume(state: ApplicationState, claim: str) -> api.ApplicationVolume:
+def claimed_volume(state: ReleasedObjects, claim: str) -> api.ApplicationVolume:
     """Return the volume of a claim. The name of a Folder volume does not reveal its folder."""
     if (names.CLAIM, claim) not in state.live:
         return api.ApplicationVolume(name=claim, external=True)
@@ -95,7 +95,7 @@ def _declare(spec: api.ApplicationSpec, volume: api.ApplicationVolume) -> str:
 
 
 def _read_files(
-    state: ApplicationState,
+    state: ReleasedObjects,
     values: api.ServiceValues,
     mount: api.ServiceMount,
     source: core.VolumeSource,

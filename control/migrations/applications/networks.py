@@ -18,13 +18,13 @@ from holdfast.api.objects import dns_service
 from holdfast.control.migrations.applications import manifests
 
 if TYPE_CHECKING:
-    from holdfast.control.migrations.applications.manifests import ApplicationState
+    from holdfast.control.migrations.applications.manifests import ReleasedObjects
 
 _AUTH_SECRET = NGINX_PREFIX + "auth-secret"
 
 
 def read_networks(
-    state: ApplicationState,
+    state: ReleasedObjects,
     spec: api.ApplicationSpec,
     service: api.ApplicationService,
     template: core.PodTemplateSpec,
@@ -45,7 +45,7 @@ def read_networks(
         service.networkMode = "host" if is_host else "none" if is_closed else "bridge"
 
 
-def _network_name(state: ApplicationState, shared_name: str) -> str:
+def _network_name(state: ReleasedObjects, shared_name: str) -> str:
     """Return the key in the Compose file, or one that gives the network's policy the same name."""
     key = shared_name.removeprefix(f"{state.name}_")
     prefix, label = (
@@ -61,7 +61,7 @@ def _network_name(state: ApplicationState, shared_name: str) -> str:
 
 
 def read_aliases(
-    state: ApplicationState,
+    state: ReleasedObjects,
     members: Sequence[api.ApplicationService],
     template: core.PodTemplateSpec,
 ) -> None:
@@ -79,7 +79,7 @@ def read_aliases(
 
 
 def read_ports(
-    state: ApplicationState,
+    state: ReleasedObjects,
     service: api.ApplicationService,
     container: core.Container,
     annotations: Mapping[str, str],
@@ -95,11 +95,11 @@ def read_ports(
         for port in container.ports
         if port.hostPort
     ]
-    published = state.described(core.Service, names.object_name(service.name, "published"))
-    ports += (
-        api.ServicePort(port=port.port, protocol=port.protocol or "TCP", nodePort=True)
-        for port in (published.spec.ports if published else ())
-    )
+    if published := state.described(core.Service, names.object_name(service.name, "published")):
+        ports += (
+            api.ServicePort(port=port.port, protocol=port.protocol or "TCP", nodePort=True)
+            for port in published.spec.ports
+        )
     taken = {str(port.port) for port in ports if port.protocol == "TCP"}
     for number in annotations.get(names.PORTS_ANNOTATION, "").split(","):
         if number.isdecimal() and number not in taken:
@@ -108,7 +108,7 @@ def read_ports(
 
 
 def read_routes(
-    state: ApplicationState, service: api.ApplicationService, values: api.ServiceValues
+    state: ReleasedObjects, service: api.ApplicationService, values: api.ServiceValues
 ) -> None:
     """Fill in the routes that Traefik's labels have given to a service."""
     backend = names.object_name(service.name, "routes")

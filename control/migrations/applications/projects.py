@@ -44,7 +44,7 @@ from holdfast.control.migrations.applications import manifests, mounts, networks
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.api.features.applications.merge import Tree
-    from holdfast.control.migrations.applications.manifests import ApplicationState
+    from holdfast.control.migrations.applications.manifests import ReleasedObjects
 
 _DERIVED = (
     *services.POLICY,
@@ -78,7 +78,7 @@ def name_of(label: str) -> str:
     return next((name for name in candidates if names.label_value(name) == label), label)
 
 
-def reconstruct(state: ApplicationState) -> ReleaseRecord:
+def reconstruct(state: ReleasedObjects) -> ReleaseRecord:
     """Return the description and the described objects of a project. Raises one of `DAMAGE`."""
     reader = _ProjectReader(state)
     description = reader.read()
@@ -107,7 +107,7 @@ def _holds_variables(key: names.ObjectName, tree: Tree) -> bool:
 class _ProjectReader:
     """Reads one state of a project."""
 
-    def __init__(self, state: ApplicationState) -> None:
+    def __init__(self, state: ReleasedObjects) -> None:
         self._state = state
         self._spec = api.ApplicationSpec(name=state.name, layout=descriptions.PROJECT)
         self._description = Description(

@@ -33,7 +33,7 @@ from holdfast.control.migrations.applications.stored_plans import DAMAGE
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.api.features.applications.merge import Tree
-    from holdfast.control.migrations.applications.manifests import ApplicationState
+    from holdfast.control.migrations.applications.manifests import ReleasedObjects
 
 UNKNOWN_IMAGE = "unknown"
 """The image of a site of which only data is left. Its next deploy names one."""
@@ -44,7 +44,7 @@ _OLD_MARKS = (manifests.PROCFILE, manifests.BACKUP, manifests.BUILT_AS)
 _Commands = Mapping[str, Sequence[str]]
 
 
-def reconstruct(state: ApplicationState) -> ReleaseRecord:
+def reconstruct(state: ReleasedObjects) -> ReleaseRecord:
     """Return the description and the described objects of a site. Raises one of `DAMAGE`."""
     web = state.edited(Deployment, state.name)
     commands = {} if web is None else _commands_of(web)
@@ -62,7 +62,7 @@ def reconstruct(state: ApplicationState) -> ReleaseRecord:
     return ReleaseRecord(description, recorded)
 
 
-def _describe(state: ApplicationState, web: Deployment | None, commands: _Commands) -> Description:
+def _describe(state: ReleasedObjects, web: Deployment | None, commands: _Commands) -> Description:
     spec = api.ApplicationSpec(name=state.name, layout=descriptions.SITE)
     description = Description(spec, api.ApplicationValues(), api.ApplicationOverrides())
     main = spec.services.add(name=state.name, process=WEB, image=UNKNOWN_IMAGE)
@@ -116,7 +116,7 @@ def _read_program(service: api.ApplicationService, web: Deployment) -> list[str]
     ]
 
 
-def _read_web(state: ApplicationState, description: Description, web: Deployment) -> None:
+def _read_web(state: ReleasedObjects, description: Description, web: Deployment) -> None:
     service, is_copy = description.spec.services[0], bool(state.copied_from)
     if web.spec.replicas != 1:
         service.replicas = web.spec.replicas

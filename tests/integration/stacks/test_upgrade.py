@@ -26,6 +26,8 @@ HOST = "shop.example.com"
 COMMAND_S = 600
 _NGINX = """
 daemon off;
+user nginx;
+pid /tmp/nginx.pid;
 events {}
 http { server {
     listen 80;
