@@ -93,6 +93,18 @@ async def test_recreate_terminates_the_old_pods_first(world: World) -> None:
     assert [p.spec.containers[0].image for p in world.all("pods")] == ["web:2"] * 3
 
 
+async def test_recreate_waits_for_the_terminating_pods_of_a_revision_that_returns(
+    world: World,
+) -> None:
+    await rolled_out(world, strategy={"type": "Recreate"})
+    for name in ("web:2", "web:1"):
+        await world.change(RESOURCE, "web", image(name))
+        await world.settle(agents=False)
+    assert [readiness.pod_active(pod) for pod in world.all("pods")] == [False] * 3
+    await world.settle()
+    assert [readiness.pod_ready(pod) for pod in world.all("pods")] == [True] * 3
+
+
 async def test_rollback_reuses_the_old_replicaset(world: World) -> None:
     await rolled_out(world)
     (first,) = sizes(world)
