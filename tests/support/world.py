@@ -102,14 +102,16 @@ class World:
     the errors of their rejected writes. `requeue_at` holds the times of delayed reconciles, by
     controller index and key. If `before_commit` is set, it is called between each decision and its
     commit, to simulate concurrent writes. `drivers` serves the controllers' CSI calls, and
-    `images` their pulls.
+    `images` their pulls. With `verifies`, each step checks that no cached message was modified.
     """
 
-    def __init__(self, seed: int = 1, webhooks: WebhookTransport | None = None) -> None:
+    def __init__(
+        self, seed: int = 1, webhooks: WebhookTransport | None = None, *, verifies: bool = True
+    ) -> None:
         self.now = START
         self.rng = random.Random(seed)
         self.engine: Any = MemoryEngine()
-        self.cache = Cache(self.engine, verify=True)
+        self.cache, self._verifies = Cache(self.engine, verify=verifies), verifies
         ids = IdGenerator(random.Random(seed))
         self.registry = Registry(self.engine, self.cache, lambda: self.now, ids, webhooks=webhooks)
         self.events: list[tuple[str, str]] = []
@@ -187,7 +189,8 @@ class World:
         for call in decision.calls:
             await background.perform(call, self.registry, self.images)
             self._keys[index][key] = None
-        self.cache.verify()
+        if self._verifies:
+            self.cache.verify()
         return True
 
     async def _call_driver(self, csi_call: CsiCall) -> Decision:

@@ -172,7 +172,9 @@ class _Planner:
             raise guards.error_of(problems)
         self._warnings += self._shadowed_variables(wanted, trees)
 
-        everything = self._complete(wanted, reversal, awaits_all=is_retry)
+        # Until a first release has succeeded, each of its successors answers for all workloads.
+        is_unproven = is_retry or is_first or self._cuts_first_short()
+        everything = self._complete(wanted, reversal, awaits_all=is_unproven)
         restarting, old_addresses = self._restarts(replaced)
         record = ReleaseRecord(
             self._description,
@@ -187,7 +189,7 @@ class _Planner:
         ordered = handovers.with_stops([*restarting, *ordered])
         if self._is_watched(replaced):
             starts = any(_starts_pods(each, replaced) for each in everything if each.key in awaited)
-            record = record._replace(steps=ordered, is_watched=starts or is_retry)
+            record = record._replace(steps=ordered, is_watched=starts or is_unproven)
         else:
             record = record._replace(steps=[_without_waits(step) for step in ordered])
         warnings = [*dict.fromkeys(self._warnings)]
@@ -221,6 +223,9 @@ class _Planner:
 
     def _has_unfinished(self) -> bool:
         return not all(map(records.is_finished, self._basis.history[-1:]))
+
+    def _cuts_first_short(self) -> bool:
+        return self._previous is not None and self._previous.is_first and self._has_unfinished()
 
     def _with_leftovers(
         self, described: compilation.RecordedObjects

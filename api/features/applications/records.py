@@ -58,8 +58,8 @@ RECORD_BYTES_MAX = 48 << 20
 SecretsByName = Mapping[str, Secret]
 
 _PART_KEY = "part"
-_LZMA = ({"id": lzma.FILTER_LZMA2, "preset": 0, "dict_size": 4 << 20},)
-"""The fastest search, in a large window: similar objects lie further apart than zlib can see."""
+_WINDOW_BYTES_MAX = 4 << 20
+"""Similar objects lie further apart than zlib can see."""
 _DECODER_BYTES_MAX = 32 << 20
 _DAMAGE = (ValueError, TypeError, LookupError, RecursionError, DecodeError, lzma.LZMAError)
 
@@ -359,7 +359,10 @@ def load_basis(
 
 
 def _compress(data: bytes, bytes_max: int, subject: str) -> bytes:
-    if len(data) > bytes_max or len(data := lzma.compress(data, filters=_LZMA)) > STORED_BYTES_MAX:
+    # A window that is larger than the data only takes time to clear.
+    window_bytes = min(max(len(data), 4 << 10), _WINDOW_BYTES_MAX)
+    fast = [{"id": lzma.FILTER_LZMA2, "preset": 0, "dict_size": window_bytes}]
+    if len(data) > bytes_max or len(data := lzma.compress(data, filters=fast)) > STORED_BYTES_MAX:
         limits = f"{bytes_max >> 20} MiB, or {STORED_BYTES_MAX >> 20} MiB after compression"
         raise ApiError(Reason.TOO_LARGE, f"the application's {subject} are larger than {limits}")
     return data

@@ -70,7 +70,32 @@ def keepable_services(record: ReleaseRecord) -> frozenset[str]:
 
 
 def _process_of(service: ApplicationService) -> object:
-    return service.image, service.resolvedImage.digest, [*service.entrypoint], [*service.command]
+    return _image_of(service), [*service.entrypoint], [*service.command]
+
+
+def _image_of(service: ApplicationService) -> tuple[str, str]:
+    return service.image, service.resolvedImage.digest
+
+
+def kept_services(record: ReleaseRecord, ready: Collection[str]) -> list[str]:
+    """Return the services that a rollback spares, among the `keepable_services` that were ready.
+
+    Those that share the image of a served one keep it together or not at all. It may well be the
+    application's own code, of which two versions must not stay side by side.
+    """
+    if record.fallback is None:
+        return []
+    fallback, spec = record.fallback.description.spec, record.description.spec
+    renamed = transitions.predecessors(fallback, spec)
+    earlier = {service.name: _image_of(service) for service in fallback.services}
+    served = {each.image for each in spec.services if each.HasField("http") or each.routes}
+    returning = {
+        each.image
+        for each in spec.services
+        if each.image in served and each.name not in ready
+        if earlier.get(renamed.get(each.name, each.name)) not in (None, _image_of(each))
+    }
+    return sorted(s.name for s in spec.services if s.name in ready and s.image not in returning)
 
 
 def inherited_upgrades(record: ReleaseRecord) -> list[ObjectName]:
@@ -95,7 +120,7 @@ def reversal_of(
     begun = records.lasting_changes(record.steps[: last_step + 1])
     unwritten = records.lasting_changes(record.steps[last_step + 1 :])
     trees = changes.taken_back(begun, unwritten, observed.live)
-    if (fallback := record.fallback) is None or not kept:
+    if (fallback := record.fallback) is None or not (kept := kept_services(record, kept)):
         return Reversal(fallback, trees)
     description = transitions.with_kept_images(fallback.description, record.description, kept)
     facts = compilation.facts_of(observed, fallback)

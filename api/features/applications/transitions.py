@@ -107,12 +107,17 @@ def predecessors(previous: ApplicationSpec, spec: ApplicationSpec) -> dict[str, 
     """
     old = {service.name: service for service in previous.services}
     new = {service.name: service for service in spec.services}
-    found: dict[str, str] = {}
-    for name in sorted(new.keys() - old.keys()):
-        likeness = {
+    scores = {
+        name: {
             other: _likeness(previous, old[other], spec, new[name])
-            for other in old.keys() - new.keys() - {*found.values()}
+            for other in old.keys() - new.keys()
         }
+        for name in sorted(new.keys() - old.keys())
+    }
+    found: dict[str, str] = {}
+    # The closest likeness chooses first, so that a new service does not take another's place.
+    for name in sorted(scores, key=lambda name: -max(scores[name].values(), default=0)):
+        likeness = {other: n for other, n in scores[name].items() if other not in found.values()}
         best = [other for other in likeness if likeness[other] == max(likeness.values()) > 0]
         if len(best) == 1:
             found[name] = best[0]

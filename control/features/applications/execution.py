@@ -48,6 +48,7 @@ from holdfast.control.features.applications import (
     surroundings,
 )
 from holdfast.control.features.applications.authorship import CONTROLLER
+from holdfast.control.features.applications.evaluation import StepResult
 from holdfast.control.features.applications.release_writes import POLL_S, set_message, with_phase
 from holdfast.control.features.backups import team_rules
 from holdfast.control.planning.diagnosis.context import load_rules
@@ -60,7 +61,7 @@ if TYPE_CHECKING:
     from holdfast.api.features.applications.names import ObjectName
     from holdfast.control.cache import CacheEntry
     from holdfast.control.controllers.reconcile import ClusterView
-    from holdfast.control.features.applications.evaluation import ReleaseEvaluator, StepResult
+    from holdfast.control.features.applications.evaluation import ReleaseEvaluator
 
 WRITES_MAX = ATOMIC_WRITES_MAX - 1
 """The most changes in one commit, which also has the release's status."""
@@ -281,7 +282,10 @@ class Execution:
         return replace(self._commit(unpinned, status), atomic=False)
 
     def _await_step(self, step: PlannedStep) -> Decision:
-        result, status = self._evaluate(step.awaited), copy_of(self._status)
+        # `compose up` awaits nothing, so no crash may fail it, however soon that comes.
+        awaits = any(s.awaited for s in self._record.steps if s.purpose is not StepPurpose.STOP)
+        result = self._evaluate(step.awaited) if awaits else StepResult(is_ready=True)
+        status = copy_of(self._status)
         self._note_ready(status, result)
         if result.failure:
             return self._fail(_describe_failure(step, result), result, status)
@@ -340,7 +344,8 @@ class Execution:
                 self._note_ready(status, self._evaluate(self._memory.inherited))
         if result is not None:
             status.failedService, status.failedPods = result.failed_service, result.failed_pods
-            status.keptServices[:] = [s for s in status.keptServices if s != status.failedService]
+        ready = {*status.keptServices} - {status.failedService}
+        status.keptServices[:] = rollbacks.kept_services(self._record, ready)
         if self._record.is_first:
             return self._end_in_place(status, "")
         return self._plan_rollback(status)
