@@ -95,7 +95,10 @@ def _of_commands(view: ClusterView, history: Sequence[ApplicationRelease]) -> It
     """Yield what release commands needed. The Job of the last release stays if that has failed."""
     for release in filter(records.is_finished, history):
         is_examined = release is history[-1] and release.status.phase == ReleasePhase.FAILED
-        for resource in ("secrets", "configmaps", *(() if is_examined else ("jobs.batch",))):
+        resources = ["secrets", "configmaps"]
+        if not is_examined:
+            resources.append("jobs.batch")
+        for resource in resources:
             yield from view.by_index(resource, "owner", release.metadata.uid)
 
 
