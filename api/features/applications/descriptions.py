@@ -23,6 +23,7 @@ from holdfast.api.applications.v1.applications_pb2 import (
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.applications import names, templates
 from holdfast.api.messages import copy_of
+from holdfast.api.objects import rollouts
 
 PROJECT, SITE = "Project", "Site"
 """The values of `spec.layout`."""
@@ -109,6 +110,13 @@ def values_of(description: Description, service: str) -> ServiceValues:
 def replicas_of(service: ApplicationService) -> int:
     """Return the described number of a service's pods."""
     return service.replicas if service.HasField("replicas") else 1
+
+
+def watch_s(spec: ApplicationSpec) -> float:
+    """Return how long a release watches its new pods, unless a Deployment was edited to differ."""
+    updates = (service.update for service in spec.services)
+    stated = [each.monitorSeconds for each in updates if each.HasField("monitorSeconds")]
+    return float(max(stated, default=rollouts.DEFAULT_WINDOW_S))
 
 
 def is_lasting(service: ApplicationService) -> bool:

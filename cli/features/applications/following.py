@@ -18,7 +18,7 @@ import click
 from holdfast.api import escapes, kinds
 from holdfast.api.concurrency import cancel_and_wait, shield
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.api.features.applications import operations, records
+from holdfast.api.features.applications import descriptions, operations, records
 from holdfast.api.features.applications.client import TRANSIENT
 from holdfast.api.features.applications.records import FAILING, ReleasePhase, StepPurpose
 from holdfast.api.rpc.v1.log_search_pb2 import LogSearchRequest
@@ -88,7 +88,7 @@ async def carry_out(
 ) -> ReleaseOutcome | None:
     """Submit a release and follow it. If it fails, print the reasons and return None.
 
-    `timeout_s` limits the wait for its turn, for each step and for the rollback window. Raises
+    `timeout_s` limits the wait for its turn, and for each step apart from the watch. Raises
     ApiError if the release is refused, or if its turn does not come.
     """
     release = await application.submit(request)
@@ -167,6 +167,19 @@ def _format_result(item: StepObject, release: ApplicationRelease) -> str:
     return write_results.format_line(kind, item.name, item.verb)
 
 
+def patience_s(release: ApplicationRelease, timeout_s: float) -> float:
+    """Return how long to wait for a release's present step.
+
+    The watch takes its time however quick the pods are, so a short timeout must not end it.
+    """
+    status = release.status
+    if status.phase == ReleasePhase.WATCHING:
+        return descriptions.watch_s(status.spec) + max(timeout_s, WRITES_S)
+    if status.phase == ReleasePhase.ROLLING_BACK or not records.is_written(release):
+        return max(timeout_s, WRITES_S)
+    return timeout_s
+
+
 class _Follower:
     """Follows one release."""
 
@@ -215,7 +228,8 @@ class _Follower:
                         position, since = self._position(), clock()
                     with tolerating(*TRANSIENT):
                         await self._show_wait(clock() - since)
-                    if clock() - since >= self._limit_s() and await self._gives_up():
+                    is_late = clock() - since >= patience_s(self._release, self._timeout_s)
+                    if is_late and await self._gives_up():
                         break
             finally:
                 await cancel_and_wait(update)
@@ -232,12 +246,6 @@ class _Follower:
     def _precedes(self, other: ApplicationRelease) -> bool:
         created = (each.metadata.creationTimestamp.seconds for each in (other, self._own))
         return other.status.phase not in _NOT_BEGUN or next(created) <= next(created)
-
-    def _limit_s(self) -> float:
-        is_rolling_back = self._release.status.phase == ReleasePhase.ROLLING_BACK
-        if is_rolling_back or not records.is_written(self._release):
-            return max(self._timeout_s, WRITES_S)
-        return self._timeout_s
 
     async def _gives_up(self) -> bool:
         """Return whether to stop waiting. A release whose turn has not come is withdrawn."""
