@@ -190,6 +190,15 @@ SUITES = (
         commands=("bin/sim --mutants",),
     ),
     LongSuite(
+        "release-histories",
+        40,
+        "10,000 generated histories of releases against a model, and faults that it must find",
+        commands=(
+            "python -m tests.features.applications.model --seeds 0..9999",
+            "python -m tests.features.applications.model.mutants",
+        ),
+    ),
+    LongSuite(
         "instructions",
         12,
         "instruction counts beside the last release's, as medians of three rounds",

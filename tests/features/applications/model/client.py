@@ -47,7 +47,7 @@ class Client:
         return records.history(self.releases)
 
     @property
-    def _running(self) -> ApplicationSpec | None:
+    def running(self) -> ApplicationSpec | None:
         release = records.in_effect(self.history)
         return release and release.status.spec
 
@@ -85,7 +85,7 @@ class Client:
             return pushed[-1]
 
         describe_options = DescribeOptions(
-            previous=self._running,
+            previous=self.running,
             rolls_back=project.migrates or not options.unwatched,
             claims={item.name for item in self._live if item.kind == names.CLAIM},
             pack=pack,
@@ -96,7 +96,7 @@ class Client:
         return ReleaseRequest(ApplicationReleaseSpec(description=spec, options=options), values)
 
     def setting(self, name: str, value: str) -> ReleaseRequest:
-        changed, values = overrides.changing_variables(self._running, {name: value.encode()})
+        changed, values = overrides.changing_variables(self.running, {name: value.encode()})
         return ReleaseRequest(ApplicationReleaseSpec(overrides=changed), values)
 
     def undoing(self, number: int) -> ReleaseRequest:

@@ -181,8 +181,8 @@ class History:
 
     async def _set(self) -> None:
         name, value = self._rng.choice(("DEBUG", "REGION")), f"value{self._next()}"
-        if (state := self._expected.state) is not None:
-            services = tuple(each for role, each in state.project.names.items() if role != "db")
+        if (spec := self._client.running) is not None:
+            services = tuple(each.name for each in spec.services if "db" not in each.name)
             command = Command("set", variables=((name, value),), services=services)
             await self._send(command, self._client.setting(name, value))
 

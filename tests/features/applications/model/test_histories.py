@@ -1,0 +1,25 @@
+"""The first generated histories. The long suite `release-histories` runs 10,000 of them."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+
+import pytest
+
+from tests.features.applications.model.mutants import MUTANTS, ROOT
+
+
+@pytest.mark.timeout(180)
+@pytest.mark.parametrize("seeds", ["0..99", "100..199"])
+def test_generated_histories_agree_with_the_model(seeds: str) -> None:
+    command = [sys.executable, "-m", __package__, "--seeds", seeds, "--workers", "1"]
+    result = subprocess.run(command, cwd=ROOT, check=False, text=True, capture_output=True)
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert "100 of 100 seeds pass" in result.stdout
+
+
+def test_each_planted_fault_fits_the_source() -> None:
+    edits = (mutant.edit for mutant in MUTANTS)
+    unfit = [edit for edit in edits if (ROOT / edit.file).read_text().count(edit.old) != 1]
+    assert not unfit, "update these in mutants.py"
