@@ -131,16 +131,22 @@ def test_a_migrated_application_loses_no_request_and_is_changed_and_undone(
             assert visitor.visit("/").text == f"{text} hunter2\n"
             assert not counts.failures
 
+        def restart(program: str, name: str) -> None:
+            lab.restart(program, name)
+            wanted = counts.answered + 20
+            until(lambda: counts.answered >= wanted, "further answers", 120, 0.5)
+            assert not counts.failures, f"while {name}'s {program} restarted"
+
         with steady_visits(visitor, read_page, read_data) as counts:
             lab.install(builds.CURRENT)
             for name in CONTROL_NODES:
                 holdfast("member", "wait", "--spare", name)
-                lab.restart("control", name)
+                restart("control", name)
                 holdfast("member", "wait", name)
             for node in NODES:
                 for program in ("node", "netproxy", "gateway"):
                     if lab.runs(program, node):
-                        lab.restart(program, node)
+                        restart(program, node)
             assert "upgrade finish" in lab.refused("app", "set", "COLOR=green", "--service=code")
             holdfast("upgrade", "finish")
             expect("second blue")
