@@ -11,10 +11,12 @@ from __future__ import annotations
 from collections.abc import Container, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.features.applications import descriptions, objects, transitions
+from holdfast.api.errors import ApiError
+from holdfast.api.features.applications import descriptions, objects, templates, transitions
 from holdfast.api.features.applications.compiler import CompileFacts, compile_application
 from holdfast.api.features.applications.names import CLAIM, ObjectName
 from holdfast.api.features.applications.records import RecordedObject, ReleaseRecord
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import rollouts
 from holdfast.api.objects.application_labels import holds_variables
 
@@ -67,7 +69,8 @@ def describe_objects(
         return compiled
     result = dict(compiled.objects)
     for source in reversed(sources):
-        earlier = _compile(_with_resolutions(source.description, description), facts).objects
+        comparable = _with_plain_words(source.description, description)
+        earlier = _compile(_with_resolutions(comparable, description), facts).objects
         for part in _unchanged_parts(earlier, compiled.objects, source.objects):
             result = {key: each for key, each in result.items() if _part_of(each) != part}
             for key in _with_sources(source.objects, part):
@@ -112,6 +115,24 @@ def _with_resolutions(earlier: Description, description: Description) -> Descrip
         if service.name not in pulled
     }
     return transitions.with_images(earlier, images)
+
+
+def _with_plain_words(earlier: Description, description: Description) -> Description:
+    """Spelling out the words of commands is no change. A migrated service has them all hidden."""
+    spec, services = copy_of(earlier.spec), {each.name: each for each in description.spec.services}
+    for service in (each for each in spec.services if each.name in services):
+        try:
+            expanded = descriptions.commands_of(earlier, service.name)
+        except ApiError:  # It does not compile, so it has changed.
+            continue
+        hooks = service.lifecycle.postStart.exec, service.lifecycle.preStop.exec
+        fields = [service.entrypoint, service.command, service.healthCheck.handler.exec.command]
+        fields += (hook.command for hook in hooks)
+        wanted = descriptions.command_templates(services[service.name])
+        for words, texts, new in zip(fields, expanded, wanted, strict=False):
+            if words and new == [*map(templates.literal, texts)]:
+                words[:] = new
+    return earlier._replace(spec=spec)
 
 
 def _part_of(described: RecordedObject) -> _Part:

@@ -236,6 +236,16 @@ async def test_overrides_and_edits_survive_the_next_deploy() -> None:
     assert not {("Deployment", "extra"), ("ConfigMap", "shop-settings")} & live.keys()
 
 
+async def test_the_next_deploy_leaves_an_unchanged_service_with_a_command_as_it_is() -> None:
+    shop = await migrated("failed")
+    before, project = shop.live, shop_files()["compose.yaml"]
+    project["services"]["web"]["x-holdfast"].pop("release")
+    await shop.deploy(describe(project.pop("services"), {"PASSWORD": "hunter2"}, **project))
+    await succeed(shop)
+    key = "Deployment", "worker"
+    assert objects.template_of(shop.live[key])["spec"] == objects.template_of(before[key])["spec"]
+
+
 async def test_a_host_is_added_and_removed_without_new_pods() -> None:
     shop = await migrated("project")
     pods, spec = pod_names(shop), shop.application.spec
