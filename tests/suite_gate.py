@@ -223,7 +223,7 @@ PROMISES = {
     "conformance": (10,),
     "gateway": (6,),
     "deploys": (15,),
-    "stacks": (20,),
+    "stacks": (20, 22),
     "visitors": (19,),
     "chaos": (1, 2, 3, 4, 5, 6, 7, 8, 9, 11, 12),
     "drills": (16, 17),

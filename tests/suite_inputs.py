@@ -15,7 +15,7 @@ ACROSS_FEATURES = ("year", "upgrades", "dashboard")
 """The suites in which features meet each other and the last release."""
 BY_FEATURE = {
     "alerts": "alert-delivery alerts quiet-hour",
-    "applications": "deploys applications stacks",
+    "applications": "deploys applications stacks release-histories",
     "backups": "data-protection drills replicated",
     "builtin_objects": "drills conformance",
     "changes": "observability",
@@ -33,9 +33,8 @@ BY_FEATURE = {
     "nodepools": "lifecycle seeds",
     "objectives": "applications gateway",
     "operations": "applications data-protection",
-    "releases": "deploys applications stacks",
     "rewinds": "drills seeds",
-    "rollouts": "applications deploys conformance stacks",
+    "rollouts": "applications deploys conformance stacks release-histories",
     "rotation": "credentials lifecycle",
     "storagepool": "storage-faults drills replicated external-storage storage-machines",
     "support": "lifecycle",

@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from holdfast.api.applications.v1.applications_pb2 import ApplicationRelease
     from holdfast.api.messages import ApiObject, ObjectView
 
 RELEASES = "applicationreleases.holdfast.dev"
@@ -28,12 +29,19 @@ def is_being_released(view: ObjectView, workload: ApiObject) -> bool:
 
     A release writes its objects together, so there is no need to wait for the rest of them.
     """
+    release = release_of(view, workload)
+    return release is not None and release.status.phase in UNFINISHED_PHASES
+
+
+def release_of(view: ObjectView, workload: ApiObject) -> ApplicationRelease | None:
+    """Return the release that has last written a workload, or the one that has taken that over."""
     namespace, name = workload.metadata.namespace, workload.metadata.annotations.get(RELEASE)
     if (entry := view.get(RELEASES, namespace, name) if name else None) is None:
-        return False
-    release = entry.message
+        return None
+    release: ApplicationRelease = entry.message
     if release.status.phase == "Superseded":
+        # The release that has taken over writes the workload only in its last step.
         others = (each.message for each in view.list(RELEASES, namespace))
         own = (each for each in others if each.spec.application == entry.message.spec.application)
         release = max(own, key=lambda each: each.status.number)
-    return release.status.phase in UNFINISHED_PHASES
+    return release

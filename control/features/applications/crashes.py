@@ -27,6 +27,7 @@ from holdfast.control.planning.diagnosis.pod_states import STABLE_AFTER_RESTART_
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationReleaseStatus
     from holdfast.api.core.v1 import core_pb2 as core
+    from holdfast.control.cache import CacheEntry
     from holdfast.control.controllers.reconcile import ClusterView
 
 START_UP_S = {
@@ -77,8 +78,9 @@ class CrashResult(NamedTuple):
 class CrashWatch:
     """The memory of one release. A new leader starts without it, and examines the last exits."""
 
-    def __init__(self, started_at: float) -> None:
-        self._started_at = started_at
+    def __init__(self, started_at: float, proven_before: int) -> None:
+        """`proven_before` is the store's revision of the first request after the last good one."""
+        self._started_at, self._proven_before = started_at, proven_before
         # Each of these has at most one run of each container, by the pod's uid and its name.
         self._excused: dict[tuple[str, str], float] = {}
         self._healthy: dict[tuple[str, str], float] = {}
@@ -123,10 +125,12 @@ class CrashWatch:
             if service.mode == descriptions.ServiceMode.FINITE
         }
         # Until a release has served, even the pods that were there before are unproven.
-        is_proven = bool(release.fallback) and workload.revision is workload.stable
-        for pod, node_ready_at in pod_checks.placed_pods(view, (p.message for p in workload.pods)):
-            if is_proven and pod.metadata.creationTimestamp.seconds < self._started_at:
-                continue
+        pods = (
+            each.message
+            for each in workload.pods
+            if not (release.fallback and self._is_proven(workload, each))
+        )
+        for pod, node_ready_at in pod_checks.placed_pods(view, pods):
             for status in terminations.statuses_to_blame(pod):
                 ended = status.lastState.terminated
                 ended_at = ended.finishedAt.seconds or now
@@ -137,6 +141,12 @@ class CrashWatch:
                     and (ended.exitCode or status.name not in finite)
                 ):
                     yield ContainerCrash(pod, status, ended.startedAt.seconds or ended_at, ended_at)
+
+    def _is_proven(self, workload: ReleasedWorkload, pod: CacheEntry[core.Pod]) -> bool:
+        """Return whether a good release has left a pod. `compose up` records no stable revision."""
+        is_older = pod.message.metadata.creationTimestamp.seconds < self._started_at
+        is_stable = workload.revision is workload.stable
+        return pod.created < self._proven_before or (is_older and is_stable)
 
     def _note_healthy(self, workload: ReleasedWorkload, now: float) -> None:
         if not workload.is_probed:

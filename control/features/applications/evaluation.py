@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.features.applications import descriptions, observation, records
+from holdfast.api.features.applications import descriptions, kinds, observation, records
 from holdfast.api.features.applications.compiler.workloads import START_S
 from holdfast.api.features.applications.records import ReleasePhase
 from holdfast.api.features.gateway.ingress.classes import INGRESSES
@@ -150,13 +150,22 @@ class ReleaseEvaluator:
         memory = self._releases.get(uid)
         if memory is None or memory.is_rollback != is_rollback:
             application = release.metadata.namespace, observation.owner_of(status.spec)
-            watches = CrashWatch(since), SiteWatch(release.metadata.namespace, since)
+            crashes = CrashWatch(since, _first_unproven(view, release))
+            watches = crashes, SiteWatch(release.metadata.namespace, since)
             memory = _ReleaseMemory(application, is_rollback, *watches)
             self._releases[uid] = self._by_application[application] = memory
         result = _Evaluation(view, release, memory, self._answers, since, now).run(awaited)
         is_watched = status.phase == ReleasePhase.WATCHING
         memory.looks_good = is_watched and not (result.failure or result.must_wait)
         return result
+
+
+def _first_unproven(view: ClusterView, release: ApplicationRelease) -> int:
+    """Return the store's revision at which the first release after the fallback was requested."""
+    key = f"{release.metadata.namespace}/{release.spec.application}"
+    releases = view.by_index(kinds.RELEASES, kinds.APPLICATION_INDEX, key)
+    later = (each for each in releases if each.message.status.number > release.status.fallback)
+    return min((each.created for each in later), default=0)
 
 
 class _Evaluation:

@@ -313,11 +313,9 @@ class Execution:
 
     def _window_s(self, awaited: Sequence[ObjectName]) -> float:
         """Return how long new pods are watched. An edit of a Deployment's annotation counts."""
-        updates = (service.update for service in self._status.spec.services)
-        stated = [each.monitorSeconds for each in updates if each.HasField("monitorSeconds")]
-        default_s, windows = max(stated, default=rollouts.DEFAULT_WINDOW_S), []
+        default_s, windows = descriptions.watch_s(self._status.spec), []
         for entry in filter(None, (self._live(key) for key in awaited if key[0] == "Deployment")):
-            windows.append(float(default_s))
+            windows.append(default_s)
             with contextlib.suppress(ValueError):
                 text = entry.message.metadata.annotations.get(rollouts.ROLLBACK_WINDOW, "")
                 windows[-1] = times.parse_field_duration_s(text) if text else default_s

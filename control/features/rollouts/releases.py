@@ -40,16 +40,8 @@ def release_of(
 
     `is_recorded` is whether the record of one of its revisions names a release.
     """
-    namespace = workload.metadata.namespace
-    name = workload.metadata.annotations.get(release_marks.RELEASE)
-    if not name or (entry := view.get(release_marks.RELEASES, namespace, name)) is None:
+    if (release := release_marks.release_of(view, workload)) is None:
         return None
-    release = entry.message
-    if release.status.phase == "Superseded":
-        # The release that has taken over writes the workload only in its last step.
-        others = (each.message for each in view.list(release_marks.RELEASES, namespace))
-        own = (each for each in others if each.spec.application == entry.message.spec.application)
-        release = max(own, key=lambda each: each.status.number)
     status = release.status
     is_open = status.phase in release_marks.UNFINISHED_PHASES
     has_failed = status.phase in ("RollingBack", "Failed")

@@ -349,8 +349,11 @@ class _Review:
         """Return the instructions while the new revision's rollout has not begun.
 
         If it is held, a failed or superseded canary revision gives way to the stable one meanwhile.
-        Pods that replaced the stable ones without failing stay.
+        Pods that replaced the stable ones without failing stay. During a release nothing gives way,
+        because the stable revision may have a volume that another service is using by now.
         """
+        if self.release is not None and self.release.is_open:
+            return Supervision(stable=self._stable)
         others = [old for old in self._workload.olds if old is not self._stable]
         abandoned = [
             old

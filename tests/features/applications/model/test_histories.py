@@ -19,6 +19,19 @@ def test_generated_histories_agree_with_the_model(seeds: str) -> None:
     assert "100 of 100 seeds pass" in result.stdout
 
 
+@pytest.mark.parametrize(
+    "seed",
+    [
+        pytest.param(235, id="a pod of `compose up` crashes during a later release"),
+        pytest.param(320, id="a revision with a volume returns while its successor stops"),
+    ],
+)
+def test_a_history_that_has_found_a_fault(seed: int) -> None:
+    command = [sys.executable, "-m", __package__, "--seeds", f"{seed}..{seed}"]
+    result = subprocess.run(command, cwd=ROOT, check=False, text=True, capture_output=True)
+    assert "1 of 1 seeds pass" in result.stdout, result.stdout + result.stderr
+
+
 def test_each_planted_fault_fits_the_source() -> None:
     edits = (mutant.edit for mutant in MUTANTS)
     unfit = [edit for edit in edits if (ROOT / edit.file).read_text().count(edit.old) != 1]
