@@ -48,6 +48,6 @@ async def test_import_timeout_gives_a_one_line_error(tmp_path, monkeypatch):
     ctr.write_text("#!/bin/sh\nexec sleep 60\n")
     ctr.chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:/usr/bin:/bin")
-    monkeypatch.setattr(containerd, "IMPORT_TIMEOUT_S", 0.1)
+    monkeypatch.setattr(containerd.ctr, "IMPORT_TIMEOUT_S", 0.1)
     with pytest.raises(RuntimeError, match=r"^app\.tar was not imported within 0\.1 s$"):
         await containerd.import_image(tmp_path / "socket", tmp_path / "app.tar")

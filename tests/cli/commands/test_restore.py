@@ -73,7 +73,10 @@ def test_a_missing_backup_is_named(local_cluster):
     assert "use `holdfast backup restore`" in local_cluster.refused("restore", __file__)
 
 
-@pytest.mark.parametrize(("content", "error"), [(b"\n", "is empty"), (b"\x80", "is not text")])
+@pytest.mark.parametrize(
+    ("content", "error"),
+    [(b"\n", "is empty"), (b"\x80", "cannot be read: line 1: this is not UTF-8")],
+)
 def test_an_unusable_password_file_is_named(local_cluster, tmp_path, content, error):
     (path := tmp_path / "password").write_bytes(content)
     result = local_cluster.attempt("restore", "--from=/backups", f"--password-file={path}")

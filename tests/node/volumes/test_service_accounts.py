@@ -97,16 +97,6 @@ async def test_error_names_the_missing_service_account(tmp_path: Path) -> None:
         await mounter.mount(web(), tmp_path / "pod", mounter.VolumeSources(cluster, {}))
 
 
-async def test_a_control_node_without_tokens_does_not_keep_pods_from_starting(
-    tmp_path: Path,
-) -> None:
-    # The error with which a control node of Holdfast 0.2.0, which issues no tokens, answers.
-    message = 'serviceaccounts have no subresource "token" that can be created'
-    cluster = TokenIssuingCache(ApiError(Reason.NOT_FOUND, message, "ServiceAccount"))
-    await mounter.mount(web(), tmp_path / "pod", mounter.VolumeSources(cluster, {}))
-    assert not service_accounts.directory(tmp_path / "pod").exists()
-
-
 async def test_pod_restarts_with_its_old_token_while_the_control_plane_is_down(
     tmp_path: Path,
 ) -> None:

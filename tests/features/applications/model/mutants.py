@@ -18,6 +18,7 @@ from typing import NamedTuple
 from tests.sim.mutants.planted import Edit
 
 ROOT = Path(__file__).parents[4]
+PACKAGE = "tests.features.applications.model"
 SEEDS = "0..999"
 """The seeds within which each fault must be found. The unchanged code passes them all."""
 _API, _CONTROL = "api/features/applications", "control/features/applications"
@@ -103,7 +104,7 @@ def _is_found(mutant: ReleaseMutant, directory: Path) -> bool:
     assert source.count(mutant.edit.old) == 1, f"it cannot be planted: {mutant.edit}"
     path.write_text(source.replace(mutant.edit.old, mutant.edit.new))
     output = subprocess.run(
-        [sys.executable, "-m", __package__, "--seeds", SEEDS, "--until", mutant.violation],
+        [sys.executable, "-m", PACKAGE, "--seeds", SEEDS, "--until", mutant.violation],
         cwd=directory,
         env={**os.environ, "PYTHONPATH": f"{directory}:{ROOT}", "PYTHONDONTWRITEBYTECODE": "1"},
         check=False,

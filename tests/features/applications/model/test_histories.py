@@ -7,13 +7,13 @@ import sys
 
 import pytest
 
-from tests.features.applications.model.mutants import MUTANTS, ROOT
+from tests.features.applications.model.mutants import MUTANTS, PACKAGE, ROOT
 
 
 @pytest.mark.timeout(180)
 @pytest.mark.parametrize("seeds", ["0..99", "100..199"])
 def test_generated_histories_agree_with_the_model(seeds: str) -> None:
-    command = [sys.executable, "-m", __package__, "--seeds", seeds, "--workers", "1"]
+    command = [sys.executable, "-m", PACKAGE, "--seeds", seeds, "--workers", "1"]
     result = subprocess.run(command, cwd=ROOT, check=False, text=True, capture_output=True)
     assert result.returncode == 0, result.stdout + result.stderr
     assert "100 of 100 seeds pass" in result.stdout
@@ -27,7 +27,7 @@ def test_generated_histories_agree_with_the_model(seeds: str) -> None:
     ],
 )
 def test_a_history_that_has_found_a_fault(seed: int) -> None:
-    command = [sys.executable, "-m", __package__, "--seeds", f"{seed}..{seed}"]
+    command = [sys.executable, "-m", PACKAGE, "--seeds", f"{seed}..{seed}"]
     result = subprocess.run(command, cwd=ROOT, check=False, text=True, capture_output=True)
     assert "1 of 1 seeds pass" in result.stdout, result.stdout + result.stderr
 
