@@ -36,6 +36,7 @@ def device(tmp_path: Path) -> Iterator[Path]:
 async def test_pods_share_a_device_that_is_formatted_once(device: Path, tmp_path: Path) -> None:
     pv = decoded(core.PersistentVolume, volume(node="n1", local={"path": str(device)}))
     pod, cluster = decoded(core.Pod, POD), cluster_with_bound_claim(pv)
+    pod.spec.automountServiceAccountToken = False
     pod.spec.securityContext.fsGroup = 1234
     first, second, third = (tmp_path / "pods" / uid for uid in "abc")
     await asyncio.gather(mount(pod, first, cluster), mount(pod, second, cluster))

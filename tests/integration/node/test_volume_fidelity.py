@@ -42,6 +42,7 @@ def pods(tmp_path):
 
 async def test_a_new_pod_and_its_sub_paths(pods):
     cluster, pod = cluster_with_bound_claim(local()), decoded(core.Pod, POD)
+    pod.spec.automountServiceAccountToken = False
     await mount(pod, pods / "first", cluster)
     path = mounter.paths(pod, pods / "first")["data"]
     written = fill(path)
@@ -57,6 +58,7 @@ async def test_a_new_pod_and_its_sub_paths(pods):
 @pytest.mark.parametrize("source", ["claim", "emptyDir"])
 async def test_an_agent_that_restarts_beside_a_pod_with_an_fs_group(pods, source):
     cluster, pod = cluster_with_bound_claim(local()), decoded(core.Pod, POD)
+    pod.spec.automountServiceAccountToken = False
     pod.spec.securityContext.fsGroup = 2000
     if source == "emptyDir":
         pod.spec.volumes[0].volumeSource.CopyFrom(core.VolumeSource(emptyDir={}))

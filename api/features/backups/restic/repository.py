@@ -83,6 +83,8 @@ class Restic:
         self._access = access
         self._work_dir = work_dir
         self._read_only = read_only
+        self.key_hint = ""
+        """The ID of the password's key. restic needs half a second for each key that it tries."""
 
     async def init(self) -> None:
         """Create the repository. The cause is EXISTS if there is one."""
@@ -98,6 +100,11 @@ class Restic:
         """Let another password open the repository."""
         # restic reads a line. It could not open /dev/stdin, which is a socket with uvloop.
         await self._change("key", "add", stdin=password + "\n")
+
+    async def learn_key_hint(self) -> None:
+        """Open the repository, and set `key_hint`."""
+        keys = self._parse(await self._run("key", "list", "--json", "--no-lock", timeout_s=OPEN_S))
+        self.key_hint = next((key["id"] for key in keys if key["current"]), "")
 
     async def snapshots(self, tags: Sequence[str] = ()) -> list[ResticSnapshot]:
         """Return the snapshots that have all of `tags`, the oldest first."""
@@ -285,7 +292,8 @@ class Restic:
     def _start(
         self, arguments: Sequence[str], launcher: Sequence[str] = ()
     ) -> contextlib.AbstractAsyncContextManager[ResticProcess]:
-        return process.start(self._access, self._work_dir, arguments, launcher)
+        hint = ("--key-hint", self.key_hint) if self.key_hint else ()
+        return process.start(self._access, self._work_dir, (*hint, *arguments), launcher)
 
     async def _run(
         self,
