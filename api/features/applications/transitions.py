@@ -78,7 +78,7 @@ def next_description(
 
 
 def selected_services(request: ApplicationReleaseSpec) -> set[str]:
-    """Return the services that a request describes anew, which only a description does."""
+    """Return the services that a request describes, which only a description does."""
     described = {service.name for service in request.description.services}
     if request.options.adopts:
         return set()

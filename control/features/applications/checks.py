@@ -182,7 +182,7 @@ class AdmissionCheck:
 def _ingress_errors(
     view: ClusterView, candidate: ReleaseCandidate, each: CandidateObject
 ) -> Iterator[str]:
-    """Check what an Ingress asks for anew. A host that was lost earlier blocks no other change."""
+    """Check what an Ingress newly asks for. A host that was lost earlier blocks no other change."""
     ingress, served = each.after, ingress_claims.stored_classes(view)
     if not isinstance(ingress, Ingress) or not served.serves(ingress):
         return
