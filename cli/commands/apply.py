@@ -11,7 +11,7 @@ such a field is a conflict, unless --force-conflicts takes it over.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -24,9 +24,6 @@ from holdfast.cli.input import manifests
 from holdfast.cli.input.manifests import ObjectManifest
 from holdfast.cli.output import write_results
 from holdfast.cli.session import ClusterTarget
-
-if TYPE_CHECKING:
-    pass
 
 MANAGER = "kubectl-client-side-apply"
 """The field manager for client-side apply, which is the same as kubectl's."""
