@@ -1,0 +1,71 @@
+"""`holdfast app host`: the host names under which an application is served."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import click
+
+from holdfast.api.features.applications import (
+    operations,
+)
+from holdfast.api.features.applications.client import ApplicationClient
+from holdfast.cli.features.applications import following, release_flags
+from holdfast.cli.features.applications.following import ChangeOptions
+from holdfast.cli.features.applications.selection import (
+    changing_application,
+    service_flag,
+    with_application,
+)
+from holdfast.cli.output import reports
+
+
+@click.group("host")
+def host_command() -> None:
+    """List, add and remove the host names of an application."""
+
+
+@host_command.command("list")
+@with_application
+async def list_hosts(application: ApplicationClient) -> None:
+    """List the hosts, and where they redirect to."""
+    served = operations.hosts_in(await application.objects(("Ingress",)))
+    reports.print_table(
+        ["HOST", "REDIRECT"], [[host, url or "<none>"] for host, url in served.items()]
+    )
+
+
+@host_command.command("add")
+@click.argument("host")
+@click.option(
+    "--redirect", is_flag=True, help="Redirect it to the main host instead of serving it."
+)
+@service_flag
+@release_flags.change
+@changing_application
+async def add_host(
+    application: ApplicationClient, host: str, service: str, *, redirect: bool, **flags: Any
+) -> None:
+    """Serve the application under another HOST, with a certificate if it has HTTPS."""
+    request = await operations.adding_host(application, host, service, redirects=redirect)
+    await following.change(application, request, ChangeOptions(**flags))
+    for (_, name), message in (await application.objects(("Ingress",))).items():
+        if any(rule.host == host for rule in message.spec.rules):
+            entries = message.status.loadBalancer.ingress
+            addresses = ", ".join(filter(None, (each.ip or each.hostname for each in entries)))
+            why = f"holdfast why ingress/{name} -n {application.namespace}"
+            click.echo(
+                f"Point {host} at {addresses or 'the gateway'} in DNS, and check it with: {why}",
+                err=True,
+            )
+
+
+@host_command.command("remove")
+@click.argument("host")
+@release_flags.change
+@changing_application
+async def remove_host(application: ApplicationClient, host: str, **flags: Any) -> None:
+    """Stop serving or redirecting HOST."""
+    await following.change(
+        application, await operations.removing_host(application, host), ChangeOptions(**flags)
+    )

@@ -1,0 +1,69 @@
+"""`holdfast app remove`: delete an application, with or without its data."""
+
+from __future__ import annotations
+
+import click
+
+from holdfast.api.features.applications import client as applications
+from holdfast.api.features.applications import (
+    inventory,
+    names,
+    removal,
+)
+from holdfast.api.features.applications.client import ApplicationClient
+from holdfast.api.features.applications.names import CLAIM
+from holdfast.api.features.applications.removal import RemovalScope
+from holdfast.api.objects.storage import deleted
+from holdfast.cli import confirmation, session
+from holdfast.cli.features.applications.selection import (
+    changing_application,
+)
+from holdfast.cli.progress import StatusLine
+
+
+@click.command("remove")
+@click.option("--delete-data", is_flag=True, help="Also delete the volumes and the variables.")
+@confirmation.yes_flag
+@changing_application
+async def remove(application: ApplicationClient, *, delete_data: bool, yes: bool) -> None:
+    """Delete the application, with its releases, certificates and images, but not its data."""
+    await application.check_changeable()
+    if delete_data:
+        await _check_no_namesake(application)
+        claims = await application.objects((CLAIM,))
+        data = ", ".join(("the variables", *(f"the volume {name}" for _, name in claims)))
+        confirmation.confirm(f"Delete {data}?", yes=yes, action="delete the data")
+    async with StatusLine(f"removing {application.name}") as progress:
+        scope = RemovalScope(with_data=delete_data, is_final=True)
+        result = await removal.remove(application, scope, progress)
+    if any(item.kind == CLAIM for item in result.doomed):
+        click.echo(deleted.way_back(application.namespace), err=True)
+    reason = f"To delete them: holdfast app remove --delete-data {application.flags}"
+    if result.kept_claims:
+        reason = "Other workloads mount them." if delete_data else reason
+        listed = ", ".join(result.kept_claims)
+        session.warn(f"the variables and these volumes were kept: {listed}. {reason}")
+    elif any(item.is_variables for item in result.staying):
+        session.warn(f"the variables were kept. {reason}")
+    if result.unstopped:
+        session.warn(removal.describe_unstopped(result.unstopped))
+
+
+async def _check_no_namesake(application: ApplicationClient) -> None:
+    """Refuse to delete data if the user may mean what a removal has left under the same name."""
+    name, namespace = application.name, application.namespace
+    namesake = await applications.locate(
+        application.client, namespace, name, is_site=not application.is_site
+    )
+    if not any(
+        item.is_variables
+        for item in inventory.listed(await namesake.objects(("Secret",)))
+        if namesake.is_named_by(item.message.metadata)
+    ):
+        return
+    step = f"holdfast compose -p {name} -n {namespace} down -v"
+    message = f"both a site and a project are named {name}. To delete the project: {step}"
+    if namesake.is_site:
+        step = f"holdfast delete secret {names.variables_secret(name)} -n {namespace}"
+        message += f". To delete the site's variables: {step}"
+    raise click.ClickException(message)

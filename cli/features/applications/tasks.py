@@ -1,0 +1,56 @@
+"""`holdfast app run` and `run-task`: work that runs in a pod of its own."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+import click
+
+from holdfast.api.features.applications import (
+    names,
+    one_off,
+    operations,
+)
+from holdfast.api.features.applications.client import ApplicationClient
+from holdfast.cli import waits
+from holdfast.cli.features.applications import following, one_off_pods
+from holdfast.cli.features.applications.one_off_pods import OneOffOptions
+from holdfast.cli.features.applications.selection import (
+    changing_application,
+    entering_application,
+    service_flag,
+)
+
+
+@click.command("run", context_settings={"allow_interspersed_args": False})
+@click.argument("arguments", metavar="[COMMAND [ARG...]]", nargs=-1, type=click.UNPROCESSED)
+@service_flag
+@one_off_pods.flags
+@entering_application
+async def run(
+    application: ApplicationClient, arguments: Sequence[str], service: str, **flags: Any
+) -> None:
+    """Run a command, or a shell, in a new pod with the same image, variables and volumes."""
+    spec = (await application.running()).status.spec
+    live = await application.objects(names.WORKLOADS)
+    workload, container = operations.find_workload(spec, live, service)
+    code = await one_off_pods.run(
+        application, workload, container, arguments or one_off.SHELL, OneOffOptions(**flags)
+    )
+    click.get_current_context().exit(code)
+
+
+@click.command("run-task")
+@click.argument("service")
+@waits.duration_option(
+    "--timeout", default="1h", help="How long to wait for the task, or 0 for no limit."
+)
+@changing_application
+async def run_task(application: ApplicationClient, service: str, timeout: float) -> None:
+    """Run the scheduled task SERVICE now, and print the end of its log."""
+    name = (await operations.run_task(application, service)).metadata.name
+    click.echo(f"job.batch/{name} created")
+    await following.wait_until_ready(application, [("Job", name)], timeout or None)
+    for line in await following.log_of(application, f"batch.kubernetes.io/job-name={name}"):
+        click.echo(line, err=True)

@@ -1,0 +1,72 @@
+"""`holdfast app undo`: return to an earlier release."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import click
+
+from holdfast.api.features.applications import (
+    operations,
+)
+from holdfast.api.features.applications.client import ApplicationClient
+from holdfast.cli import confirmation
+from holdfast.cli.features.applications import following, release_flags
+from holdfast.cli.features.applications.following import ChangeOptions
+from holdfast.cli.features.applications.selection import (
+    changing_application,
+)
+
+
+@click.command("undo")
+@click.argument("number", type=click.IntRange(1), required=False)
+@click.option(
+    "--restore-data",
+    is_flag=True,
+    help="Also return volumes to the backup from before the undone release command.",
+)
+@click.option(
+    "--volume",
+    multiple=True,
+    help="Volume to restore. Defaults to those of the services that the release command depends"
+    " on. May be repeated.",
+)
+@click.option("--backup", default="", help="Backup to restore instead.")
+@click.option(
+    "--variables",
+    "secret_variables",
+    type=click.Choice(["keep", "restore"]),
+    help="Whether the secret variables that have changed since keep their present values.",
+)
+@confirmation.yes_flag
+@release_flags.change
+@changing_application
+async def undo(
+    application: ApplicationClient,
+    number: int | None,
+    secret_variables: str | None,
+    *,
+    restore_data: bool,
+    **flags: Any,
+) -> None:
+    """Return to the images, variables and configuration of the previous release, or of NUMBER.
+
+    It runs no release command, and changes no data unless you give --restore-data. After a release
+    that has failed, that flag keeps the code that runs. If it is interrupted, run it again.
+    """
+    from holdfast.cli.features.applications import data
+
+    options = data.UndoOptions(number or 0, (secret_variables or "").capitalize(), **flags)
+    if not restore_data and (options.volume or options.backup):
+        raise click.UsageError("--volume and --backup need --restore-data")
+    await application.running()
+    if restore_data:
+        await data.restore(application, options)
+        return
+    history = await application.history()
+    request = operations.undoing(history, options.number, variables=options.variables)
+    await following.change(
+        application, request, ChangeOptions(options.timeout, options.allow_detach)
+    )
+    for line in await data.describe_offer(application, history, request.spec.undo.target):
+        click.echo(line, err=True)

@@ -1,0 +1,41 @@
+"""How a command prints what it lists or reports: as text for people, or as JSON for programs.
+
+A command that prints API objects takes `printer.flag` instead, which has more formats.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+import click
+
+from holdfast.api import escapes
+from holdfast.cli.output import printer
+
+flag = click.option(
+    "-o",
+    "--output",
+    "as_json",
+    type=click.Choice(["json"]),
+    callback=lambda _context, _parameter, value: value is not None,
+    help="Print JSON instead of text.",
+)
+"""Adds `-o json` to a command, which gets the argument `as_json`."""
+
+
+def print_json(report: Mapping[str, object]) -> None:
+    """Print one JSON object. Its keys are in camel case, and its times in RFC 3339."""
+    printer.print_json_value(report, printer.OutputFormat("json"))
+
+
+def print_items(items: Sequence[Mapping[str, object]]) -> None:
+    """Print a list as `{"items": [...]}`, also if it is empty."""
+    print_json({"items": list(items)})
+
+
+def print_table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
+    """Print aligned columns, without the control characters that a cell may hold."""
+    from holdfast.api.describe.table import format_table
+
+    printable = [[escapes.printable(cell) for cell in row] for row in rows]
+    click.echo("\n".join(format_table(header, printable)))
