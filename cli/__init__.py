@@ -2,7 +2,7 @@
 
 This package imports none of Holdfast's other programs: the commands `holdfast control`, `node` and
 `netproxy` start those programs with exec. To keep start-up fast, each command imports slow modules
-(grpc, rich, the schemas) only when it needs them.
+(grpc, the schemas) only when it needs them.
 """
 
 import gc

@@ -4,25 +4,25 @@
         progress.text("waiting for 2 objects")
         progress.echo("pod/web deleted")
 
-Print through `echo` and `note`, so that output and status line do not mix. rich is imported only
-when the line appears, so commands that finish within a second do not load it.
+Print through `echo` and `note`, so that output and status line do not mix. The text may have
+several lines. It is drawn with a few ANSI sequences, because rich would add 14 MB to the client.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import itertools
+import os
 import sys
+import textwrap
 from types import TracebackType
-from typing import TYPE_CHECKING, Self
+from typing import Self
 
 import click
 
 from holdfast.api import escapes
 from holdfast.cli.output import terminal_guard
-
-if TYPE_CHECKING:
-    from rich.live import Live
-    from rich.spinner import Spinner
 
 DELAY_S = 1.0
 """How long the work must take before the status line appears."""
@@ -32,6 +32,11 @@ ECHO_LINES_MAX = 1000
 
 Erasing and redrawing the status line costs more than the work behind one line of output.
 """
+FRAME_S = 0.1
+_FRAMES, _ASCII_FRAMES = "⠋⠙⠹⠸⠼⠴⠦⠧⠇⠏", "|/-\\"
+_ERASE_ROW, _ROW_UP = "\x1b[2K", "\x1b[1A"
+_HIDE_CURSOR, _SHOW_CURSOR = "\x1b[?25l", "\x1b[?25h"
+_STOP_WRAPPING, _RESUME_WRAPPING = "\x1b[?7l", "\x1b[?7h"
 
 
 class StatusLine:
@@ -44,12 +49,12 @@ class StatusLine:
 
     def __init__(self, text: str) -> None:
         self._text = text
-        self._live: Live | None = None
+        self._live: _LiveText | None = None
         self._show_timer: asyncio.TimerHandle | None = None
         self._lines: list[str] = []  # Buffered until the next `_flush`.
 
     async def __aenter__(self) -> Self:
-        if sys.stderr.isatty():
+        if sys.stderr.isatty() and os.environ.get("TERM") != "dumb":
             self._show_timer = asyncio.get_running_loop().call_later(DELAY_S, self._show)
         return self
 
@@ -68,7 +73,7 @@ class StatusLine:
         """Change the text of the status line."""
         self._text = text
         if self._live is not None:
-            self._live.update(_spinner(text))
+            self._live.text = text
 
     def echo(self, line: str) -> None:
         """Print a line to standard output, above the status line."""
@@ -110,23 +115,47 @@ class StatusLine:
         if StatusLine._visible:
             self._show_timer = asyncio.get_running_loop().call_later(DELAY_S, self._show)
             return
-        from rich.console import Console
-        from rich.live import Live
-
-        self._live = Live(
-            _spinner(self._text),
-            console=Console(file=terminal_guard.unguarded(sys.stderr)),
-            transient=True,
-            # Standard output may be a file, so rich must not redirect it to the terminal.
-            redirect_stdout=False,
-            redirect_stderr=False,
-        )
-        self._live.start()
+        self._live = _LiveText(self._text)
         StatusLine._visible = True
 
 
-def _spinner(text: str) -> Spinner:
-    from rich.spinner import Spinner
-    from rich.text import Text
+class _LiveText:
+    """Text behind a spinner, which is redrawn in place on standard error until `stop`."""
 
-    return Spinner("dots", text=Text(escapes.escape(text)))
+    def __init__(self, text: str) -> None:
+        self.text = text
+        self._stream = terminal_guard.unguarded(sys.stderr)
+        is_unicode = (self._stream.encoding or "").lower().startswith("utf")
+        self._frames = itertools.cycle(_FRAMES if is_unicode else _ASCII_FRAMES)
+        self._row_count = 0
+        self._write(_HIDE_CURSOR)
+        self._draw()
+
+    def stop(self) -> None:
+        """Erase the text, and leave the cursor where it began."""
+        self._timer.cancel()
+        self._write(_SHOW_CURSOR + self._erasure())
+
+    def _draw(self) -> None:
+        columns, height = self._terminal_size()
+        lines = f"{next(self._frames)} {escapes.escape(self.text)}".splitlines()
+        # Rows that have scrolled off the screen could not be erased.
+        rows = [row for line in lines for row in textwrap.wrap(line, columns) or [""]][:height]
+        # The terminal must not wrap a row of wide characters, because that would change the count.
+        self._write(self._erasure() + _STOP_WRAPPING + "\r\n".join(rows) + _RESUME_WRAPPING)
+        self._row_count = len(rows)
+        self._timer = asyncio.get_running_loop().call_later(FRAME_S, self._draw)
+
+    def _erasure(self) -> str:
+        return "\r" + _ROW_UP.join([_ERASE_ROW] * self._row_count)
+
+    def _terminal_size(self) -> tuple[int, int]:
+        columns = height = 0
+        with contextlib.suppress(OSError):
+            columns, height = os.get_terminal_size(self._stream.fileno())
+        return columns or 80, height or 24
+
+    def _write(self, text: str) -> None:
+        with contextlib.suppress(OSError):  # The work goes on if the terminal has been closed.
+            self._stream.write(text)
+            self._stream.flush()

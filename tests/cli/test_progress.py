@@ -66,6 +66,18 @@ async def test_a_note_gets_a_line_of_its_own_which_no_redraw_erases(
     assert line_up not in after.partition("0 of 1 ready")[0]
 
 
+async def test_text_is_cut_to_the_screen_and_each_row_is_erased(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    terminal = on_a_terminal(monkeypatch)
+    async with StatusLine("word " * 1000):
+        await until(lambda: "word" in terminal.getvalue())
+    drawn, _, erased = terminal.getvalue().rpartition("\x1b[?7l")[2].partition("\x1b[?7h")
+    rows = drawn.split("\r\n")
+    assert max(map(len, rows)) <= 80
+    assert len(rows) == erased.count("\x1b[2K") == 24
+
+
 async def test_status_line_is_not_redrawn_for_every_output_line(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
