@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import secrets
+import shlex
 from collections.abc import AsyncGenerator, Collection, Iterable
 from contextlib import aclosing
 from dataclasses import dataclass, replace
@@ -64,6 +65,10 @@ class ApplicationClient:
     """The name of its Application, or the one that its first release will give to that."""
     stored: Application | None = None
     """Its Application when it was located. Volumes and variables may be there without one."""
+    environment: str = ""
+    """The name of the Compose file's environment that the user has selected, if any."""
+    context: str = ""
+    """The kubeconfig's context, if a flag or that environment names one. Advice must repeat it."""
 
     @property
     def selector(self) -> str:
@@ -73,7 +78,13 @@ class ApplicationClient:
     @property
     def flags(self) -> str:
         """The flags that select it in `holdfast app`."""
-        return f"-a {self.name} -n {self.namespace}"
+        return f"-a {self.name} {self.namespace_flags}"
+
+    @property
+    def namespace_flags(self) -> str:
+        """The flags that select its cluster and namespace in any command."""
+        context = f" --context {shlex.quote(self.context)}" if self.context else ""
+        return f"-n {self.namespace}{context}"
 
     @property
     def title(self) -> str:
@@ -265,12 +276,16 @@ async def find_all(client: Client, namespace: str) -> list[ApplicationClient]:
     return sorted(found, key=lambda each: (each.namespace, each.name, each.is_site))
 
 
-async def find(client: Client, namespace: str, name: str = "") -> ApplicationClient:
-    """Return the application of that name, or the only one.
+async def find(
+    client: Client, namespace: str, name: str = "", *, preferred: str = ""
+) -> ApplicationClient:
+    """Return the application of that name, or else the `preferred` one, or the only one.
 
     One that has neither workloads nor volumes counts only if no other matches.
     """
     everything = await find_all(client, namespace)
+    if not name and any(each.name == preferred for each in everything):
+        name = preferred
     matching = [each for each in everything if name in ("", each.name)]
     if len(matching) > 1:
         matching = [

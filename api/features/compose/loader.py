@@ -11,13 +11,15 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, NamedTuple, Protocol
 
+from holdfast.api.errors import ApiError
 from holdfast.api.features.applications.templates import is_private
 from holdfast.api.features.applications.validation import SERVICES_MAX
-from holdfast.api.features.compose import documents, projects, schema, variables
+from holdfast.api.features.compose import documents, environments, projects, schema, variables
 from holdfast.api.features.compose.documents import ComposeDocument
+from holdfast.api.features.compose.environments import EnvironmentPart, Environments
 from holdfast.api.features.compose.errors import invalid, located
 from holdfast.api.features.compose.folders import FolderScan
 from holdfast.api.features.compose.projects import ComposeProject
@@ -94,6 +96,28 @@ class LoadOptions:
     directory: str = ""
     env_files: Sequence[str] = ()
     profiles: Sequence[str] = ()
+    target: str = ""
+    """The named environment that --to selects."""
+    finds_override: bool = True
+    """Whether compose.override.yaml counts without being named. It never does with a `target`."""
+
+
+class ProjectOutline(NamedTuple):
+    """What a command must know about a project before it turns to a cluster."""
+
+    name: str
+    is_name_given: bool
+    """Whether the name comes from a file, a flag or a variable, and not from the directory."""
+    directory: str
+    paths: Sequence[str]
+    variables: Mapping[str, str]
+    """Those of the shell and of `.env`."""
+    environments: Environments
+
+    @property
+    def source(self) -> str:
+        """The Compose files, for error messages."""
+        return ", ".join(self.paths)
 
 
 def find_files(options: LoadOptions, files: ProjectFiles) -> list[str]:
@@ -110,44 +134,39 @@ def find_files(options: LoadOptions, files: ProjectFiles) -> list[str]:
             for names in (FILE_NAMES, OVERRIDE_NAMES)
         )
         if main:
-            return main[:1] + override[:1]
+            return main[:1] + (
+                override[:1] if options.finds_override and not options.target else []
+            )
         if directory == posixpath.dirname(directory):
             return []
         directory = posixpath.dirname(directory)
 
 
+def outline(
+    options: LoadOptions, files: ProjectFiles, warn: Callable[[str], None]
+) -> ProjectOutline | None:
+    """Return the name and the environments of a project, or None if there is no Compose file.
+
+    This needs none of the services' variables and files. Raises ApiError.
+    """
+    return _Loader(files, warn, options.environment.get("HOME", "/")).outline(options)
+
+
 def load(options: LoadOptions, files: ProjectFiles, warn: Callable[[str], None]) -> ComposeProject:
     """Return the project with all its services. Raises ApiError that names the file and the key."""
     loader = _Loader(files, warn, options.environment.get("HOME", "/"))
-    cwd = options.working_directory
-    env_names = options.env_files or options.environment.get("COMPOSE_ENV_FILES", "").split(",")
-    env_files = [_absolute(cwd, path) for path in env_names if path]
-
-    def directory_of(paths: Sequence[str]) -> str:
-        if options.directory or not paths or paths[0] == STDIN:
-            return _absolute(cwd, options.directory)
-        return posixpath.dirname(paths[0])
-
-    # The env file can set COMPOSE_FILE, which can in turn change the project directory.
-    first_directory = directory_of(find_files(options, files) if options.files else ())
-    environment = loader.environment(options.environment, first_directory, env_files)
-    paths = find_files(LoadOptions(cwd, environment, options.files, "", options.directory), files)
-    if not paths:
-        raise invalid("", f"there is no compose.yaml in {cwd} or above it; name a file with -f")
-    directory = directory_of(paths)
-    if directory != first_directory and not env_files:
-        environment = loader.environment(environment, directory, ())
-    name = options.name or environment.get("COMPOSE_PROJECT_NAME", "")
-    if name:
-        check_name(name)
-    name = name or loader.declared_name(paths, environment) or posixpath.basename(directory)
-    name = re.sub(r"[^a-z0-9_-]", "", name.lower()).lstrip("_-")
-    if not name:
-        raise invalid(paths[0], "the project has no usable name; give it one with -p")
-    environment["COMPOSE_PROJECT_NAME"] = name
-    model = loader.model(paths, _Scope(directory, environment, ()))
+    if (found := loader.outline(options)) is None:
+        raise missing_file(options)
+    name, directory, source = found.name, found.directory, found.source
+    environment = {**found.variables, "COMPOSE_PROJECT_NAME": name}
     profiles = options.profiles or environment.get("COMPOSE_PROFILES", "").split(",")
-    source = ", ".join(paths)
+    parts: Sequence[EnvironmentPart] = ()
+    if options.target:
+        environments.check_known(found.environments, options.target, source)
+        parts = found.environments[options.target]
+        # What a laptop enables for development must not reach a named environment.
+        profiles = [*options.profiles, *environments.profiles_of(parts)]
+    model = loader.model(found.paths, _Scope(directory, environment, ()), parts)
     loader.remarks.cut_commands = [
         (service, key)
         for service, settings in model["services"].items()
@@ -164,6 +183,12 @@ def load(options: LoadOptions, files: ProjectFiles, warn: Callable[[str], None])
         model = projects.normalize(model, name)
     active = frozenset(profile.strip() for profile in profiles)
     return ComposeProject(name, directory, source, model, environment, active, loader.remarks)
+
+
+def missing_file(options: LoadOptions) -> ApiError:
+    """Return the error for options that select no Compose file."""
+    cwd = options.working_directory
+    return invalid("", f"there is no compose.yaml in {cwd} or above it; name a file with -f")
 
 
 def check_name(name: str) -> None:
@@ -194,6 +219,35 @@ class _Loader:
         self._count = 0
         self.remarks = LoadRemarks()
 
+    def outline(self, options: LoadOptions) -> ProjectOutline | None:
+        """Find the files, and return what they say about the whole project."""
+        cwd = options.working_directory
+        env_names = options.env_files or options.environment.get("COMPOSE_ENV_FILES", "").split(",")
+        env_files = [_absolute(cwd, path) for path in env_names if path]
+
+        def directory_of(paths: Sequence[str]) -> str:
+            if options.directory or not paths or paths[0] == STDIN:
+                return _absolute(cwd, options.directory)
+            return posixpath.dirname(paths[0])
+
+        # The env file can set COMPOSE_FILE, which can in turn change the project directory.
+        first_directory = directory_of(find_files(options, self._files) if options.files else ())
+        environment = self.environment(options.environment, first_directory, env_files)
+        if not (paths := find_files(replace(options, environment=environment), self._files)):
+            return None
+        directory = directory_of(paths)
+        if directory != first_directory and not env_files:
+            environment = self.environment(environment, directory, ())
+        given = options.name or environment.get("COMPOSE_PROJECT_NAME", "")
+        if given:
+            check_name(given)
+        given = given or self._declared_name(paths, environment)
+        name = re.sub(r"[^a-z0-9_-]", "", (given or posixpath.basename(directory)).lower())
+        if not (name := name.lstrip("_-")):
+            raise invalid(paths[0], "the project has no usable name; give it one with -p")
+        named = environments.collect((path, each) for path in paths for each in self._parse(path))
+        return ProjectOutline(name, bool(given), directory, paths, environment, named)
+
     def environment(
         self, inherited: Mapping[str, str], directory: str, env_files: Sequence[str]
     ) -> dict[str, str]:
@@ -204,7 +258,7 @@ class _Loader:
             assigned |= self._env_file(path, {**assigned, **inherited})
         return {**assigned, **inherited}
 
-    def declared_name(self, paths: Sequence[str], environment: Mapping[str, str]) -> str:
+    def _declared_name(self, paths: Sequence[str], environment: Mapping[str, str]) -> str:
         """Return the last top-level `name` of the files, or ""."""
         name = ""
         for path in paths:
@@ -216,28 +270,39 @@ class _Loader:
                     )
         return name
 
-    def model(self, paths: Sequence[str], scope: _Scope) -> dict[str, Any]:
-        """Return the merged files, with the variables of their services resolved."""
+    def model(
+        self, paths: Sequence[str], scope: _Scope, parts: Sequence[EnvironmentPart] = ()
+    ) -> dict[str, Any]:
+        """Return the merged files and parts of an environment, with the variables resolved."""
         model: dict[str, Any] = {}
         for path in paths:
             for document in self._documents(path, scope):
                 with located(path):
-                    tree = self._with_includes(document.tree, path, scope)
-                    bases: dict[str, ComposeDocument] = {
-                        path: ComposeDocument(tree, document.resets)
-                    }
-                    services = {
-                        name: self._extended(name, path, scope, bases, ())
-                        for name in tree.get("services", {})
-                    }
-                earlier = documents.without(model, document.resets)
-                model = documents.merge(earlier, tree | {"services": services})
+                    model = self._merged(model, document, path, scope)
+        for part in parts:
+            with located(part.location):
+                document = self._canonical(part.override, scope)
+                self._resolve_paths(document.tree, scope.directory)
+                model = documents.without(model, environments.replaced_hosts(document.tree))
+                model = self._merged(model, document, part.path, scope)
         if len(model["services"]) > SERVICES_MAX:
             raise invalid(paths[0], f"services: there are more than {SERVICES_MAX}")
         for name, service in model["services"].items():
             with located(f"{paths[0]}: services.{name}"):
                 self._resolve_variables(name, service, scope.environment)
         return model
+
+    def _merged(
+        self, model: dict[str, Any], document: ComposeDocument, path: str, scope: _Scope
+    ) -> dict[str, Any]:
+        tree = self._with_includes(document.tree, path, scope)
+        bases = {path: ComposeDocument(tree, document.resets)}
+        services = {
+            name: self._extended(name, path, scope, bases, ()) for name in tree.get("services", {})
+        }
+        earlier = documents.without(model, document.resets)
+        merged: dict[str, Any] = documents.merge(earlier, tree | {"services": services})
+        return merged
 
     def _parse(self, path: str) -> list[ComposeDocument]:
         if path not in self._parsed:
@@ -253,14 +318,19 @@ class _Loader:
             self._count += 1
             if self._count > FILES_MAX:
                 raise invalid(path, f"the project has more than {FILES_MAX} files")
-            interpolator = variables.FileInterpolator(scope.environment, self._warn)
             with located(path):
-                tree = schema.canonical(interpolator.tree(document.tree))
-            for value in interpolator.incomplete:
-                self._record_incomplete(value)
-            self._resolve_paths(tree, scope.directory)
-            canonical.append(ComposeDocument(tree, document.resets))
+                canonical.append(
+                    self._canonical(environments.without_environments(document), scope)
+                )
+            self._resolve_paths(canonical[-1].tree, scope.directory)
         return canonical
+
+    def _canonical(self, document: ComposeDocument, scope: _Scope) -> ComposeDocument:
+        interpolator = variables.FileInterpolator(scope.environment, self._warn)
+        tree = schema.canonical(interpolator.tree(document.tree))
+        for value in interpolator.incomplete:
+            self._record_incomplete(value)
+        return ComposeDocument(tree, document.resets)
 
     def _record_incomplete(self, value: variables.IncompleteValue) -> None:
         if (match := _PROCESS_PATH.match(value.path)) is None:

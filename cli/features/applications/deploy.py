@@ -7,7 +7,7 @@ import os
 import posixpath
 import re
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -25,7 +25,13 @@ from holdfast.api.features.compose.errors import located
 from holdfast.api.features.gateway import exposure
 from holdfast.cli import session, waits
 from holdfast.cli.commands.apply import MANAGER
-from holdfast.cli.features.applications import dry_runs, following, preparation, release_flags
+from holdfast.cli.features.applications import (
+    dry_runs,
+    following,
+    preparation,
+    release_flags,
+    targets,
+)
 from holdfast.cli.features.applications.builder import open_builder
 from holdfast.cli.features.compose import bind_flags, lifecycle, startup
 from holdfast.cli.features.compose.files import LocalFiles
@@ -106,6 +112,7 @@ class DeployOptions:
 @click.argument(
     "folder", required=False, type=click.Path(exists=True, file_okay=False, path_type=Path)
 )
+@targets.option
 @session.flags
 @click.option(
     "-f",
@@ -196,7 +203,19 @@ def command(target: ClusterTarget, folder: Path | None, **flags: Any) -> None:
     )
     if click.get_current_context().get_parameter_source("timeout") is not ParameterSource.DEFAULT:
         settings.startSeconds = min(math.ceil(options.timeout), 2**31 - 1) or UNLIMITED_START_S
-    locate = (_read_project if options.files else _read_site)(target, folder, options, warn)
+    env_names = [str(options.env_file)] if options.env_file else []
+    loading = replace(
+        targets.load_options(),
+        files=options.files,
+        name=options.name or "",
+        env_files=env_names,
+        finds_override=False,
+    )
+    if options.files or loading.target:
+        chosen = targets.resolve(target, loading, need=targets.EnvironmentNeed.ALWAYS)
+        target, locate = chosen.cluster, _read_project(chosen, loading, folder, options, warn)
+    else:
+        locate = _read_site(target, folder, options, warn)
 
     async def work(client: Client) -> None:
         application, source = await locate(client, settings)
@@ -214,7 +233,11 @@ def command(target: ClusterTarget, folder: Path | None, **flags: Any) -> None:
 
 
 def _read_project(
-    target: ClusterTarget, folder: Path | None, options: DeployOptions, warn: Callable[[str], None]
+    chosen: targets.ApplicationTarget,
+    loading: loader.LoadOptions,
+    folder: Path | None,
+    options: DeployOptions,
+    warn: Callable[[str], None],
 ) -> _Locator:
     if folder is not None:
         raise click.UsageError("-f names the Compose file, so it takes no folder")
@@ -222,10 +245,7 @@ def _read_project(
     if flag := next((flag for flag, value in given.items() if value or value is False), ""):
         spelled = flag.replace("_", "-")
         raise click.UsageError(f"--{spelled} is for a folder: set it in the Compose file")
-    env_names, files = [str(options.env_file)] if options.env_file else [], LocalFiles()
-    loading = loader.LoadOptions(
-        str(Path.cwd()), dict(os.environ), options.files, options.name or "", "", env_names
-    )
+    target, files = chosen.cluster, LocalFiles()
     project = loader.load(loading, files, warn)
     selected = startup.select(project, ())
     building = startup.ProjectBuildOptions(
@@ -242,6 +262,7 @@ def _read_project(
         client: Client, settings: ReleaseOptions
     ) -> tuple[ApplicationClient, ApplicationSource]:
         application = await lifecycle.locate(client, target, project.name, ProjectUse.DEPLOY)
+        await chosen.check_name(application := chosen.annotate(application))
         source = await startup.open_project(application, project, selected, building, warn)
         settings.inactiveServices.extend(source.left_out)
         return application, source

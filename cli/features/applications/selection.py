@@ -8,10 +8,9 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api.features.applications import client as applications
 from holdfast.cli import session
 from holdfast.cli.commands.apply import MANAGER
-from holdfast.cli.features.applications import one_off_pods
+from holdfast.cli.features.applications import one_off_pods, targets
 from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
@@ -32,26 +31,34 @@ services_flag = click.option(
 def with_application(
     function: Callable[..., Awaitable[None]],
     announce: Callable[[ClusterTarget, str, str], None] | None = None,
+    *,
+    may_be_new: bool = False,
 ) -> Callable[..., None]:
-    """Add -a and the connection flags to a coroutine `function(application, ...)`."""
+    """Add -a, --to and the connection flags to a coroutine `function(application, ...)`.
+
+    With `may_be_new`, a project that a flag or the Compose file names need not exist yet.
+    """
 
     @click.option(
         "-a",
         "--app",
         "app_name",
         default="",
-        help="Application. Defaults to the namespace's only one.",
+        help="Application. Defaults to the Compose file's, or to the namespace's only one.",
     )
+    @targets.option
     @session.flags
     @functools.wraps(function)
     def connected(target: ClusterTarget, app_name: str, **given: Any) -> None:
+        chosen = targets.resolve(target, targets.load_options(), app_name)
+
         async def work(client: Client) -> None:
-            application = await applications.find(client, target.namespace, app_name)
+            application = await chosen.find(client, may_be_new=may_be_new)
             if announce is not None:
-                announce(target, application.namespace, application.title)
+                announce(chosen.cluster, application.namespace, application.title)
             await function(application, **given)
 
-        session.run(target, work, MANAGER)
+        session.run(chosen.cluster, work, MANAGER)
 
     return connected
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import hashlib
 import io
 import os
@@ -10,6 +11,7 @@ import stat
 import sys
 from collections.abc import Collection, Iterator
 from pathlib import Path
+from typing import BinaryIO
 
 from holdfast.api.escapes import printable
 from holdfast.api.features.compose import folders
@@ -39,7 +41,7 @@ class LocalFiles:
         """Return the contents of a file, or of standard input for `STDIN`. Raises ApiError."""
         try:
             if path == STDIN:
-                data = sys.stdin.buffer.read(FILE_BYTES_MAX + 1)
+                data = _read_once(sys.stdin.buffer)
             else:
                 self._read.append(Path(path))
                 with Path(path).open("rb") as file:
@@ -90,6 +92,11 @@ class LocalFiles:
                 name = printable(str(error.filename or path))
                 raise ValueError(f"cannot be read: {name}: {error.strerror}") from None
         return self._scans[key]
+
+
+@functools.cache  # A command reads its project before it connects, and again afterwards.
+def _read_once(stream: BinaryIO) -> bytes:
+    return stream.read(FILE_BYTES_MAX + 1)
 
 
 def open_regular(path: Path) -> io.BufferedReader:
