@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import click
@@ -49,6 +50,7 @@ async def copy(application: ApplicationClient, destination: str, **flags: Any) -
     from holdfast.cli.features.applications.copy import CopyOptions, make_copy
 
     target = session.target_of(click.get_current_context())
+    target = replace(target, context=application.context or None)
     session.announce(target, destination, f"a copy of {application.namespace}/{application.name}")
     await make_copy(application, destination, CopyOptions(**flags))
 

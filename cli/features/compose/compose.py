@@ -11,7 +11,6 @@ import signal
 import time
 from collections.abc import Awaitable, Callable, Container, Sequence
 from dataclasses import replace
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -27,7 +26,7 @@ from holdfast.api.features.compose.projects import ComposeProject
 from holdfast.cli import confirmation, pods, session
 from holdfast.cli.commands import apply
 from holdfast.cli.commands.exec import run_in_pod
-from holdfast.cli.features.applications import one_off_pods, release_flags
+from holdfast.cli.features.applications import one_off_pods, release_flags, targets
 from holdfast.cli.features.applications.one_off_pods import OneOffOptions
 from holdfast.cli.features.compose import bind_flags, builds, lifecycle, status, teardown
 from holdfast.cli.features.compose.files import LocalFiles
@@ -69,6 +68,7 @@ _services = click.argument("services", metavar="[SERVICE...]", nargs=-1)
     help="File of variables to read instead of .env. May be repeated.",
 )
 @click.option("--profile", "profiles", multiple=True, help="Profile to enable. May be repeated.")
+@targets.option
 @session.options
 def command(**_options: Any) -> None:
     """Run a Docker Compose project on the cluster.
@@ -78,28 +78,13 @@ def command(**_options: Any) -> None:
     """
 
 
-def _load_options() -> loader.LoadOptions:
-    parent = click.get_current_context().parent
-    assert parent is not None
-    flags = parent.params
-    return loader.LoadOptions(
-        str(Path.cwd()),
-        dict(os.environ),
-        flags["files"],
-        flags["project_name"],
-        flags["project_directory"],
-        flags["env_files"],
-        flags["profiles"],
-    )
-
-
 def _load(files: LocalFiles | None = None) -> ComposeProject:
-    return loader.load(_load_options(), files or LocalFiles(), WarningPrinter().warn)
+    return loader.load(targets.load_options(), files or LocalFiles(), WarningPrinter().warn)
 
 
 def _identify(services: Sequence[str]) -> tuple[str, ComposeProject | None]:
     """Return the project's name, and the project unless -p without -f makes its files needless."""
-    options = _load_options()
+    options = targets.load_options()
     if options.name and not options.files:
         loader.check_name(options.name)
         return options.name, None
@@ -136,6 +121,7 @@ def _run(
     "--services", "names_only", is_flag=True, help="Print only the names of the services."
 )
 @click.option("-q", "--quiet", is_flag=True, help="Only check the files.")
+@targets.option
 def config(services: tuple[str, ...], output: str, *, names_only: bool, quiet: bool) -> None:
     """Print the project as it is read: merged, with variables replaced, and in long form."""
     project = _load()
@@ -160,7 +146,7 @@ def config(services: tuple[str, ...], output: str, *, names_only: bool, quiet: b
     help="Copy small bind mounts into ConfigMaps (the default), or mount the nodes' paths.",
 )
 @bind_flags.nodes
-@session.flags
+@targets.reading_project_flags
 def convert(
     target: ClusterTarget,
     services: tuple[str, ...],
@@ -204,7 +190,7 @@ def convert(
 @bind_flags.mode
 @bind_flags.nodes
 @release_flags.description
-@session.flags
+@targets.releasing_project_flags
 def up(
     target: ClusterTarget,
     services: tuple[str, ...],
@@ -242,7 +228,7 @@ def up(
 
 async def _check_no_override(cluster: ApplicationClient, project: ComposeProject) -> None:
     """Refuse to give a deployed project an override file that the user has not named."""
-    options = replace(_load_options(), environment=project.environment)
+    options = replace(targets.load_options(), environment=project.environment)
     if options.files or project.environment.get("COMPOSE_FILE"):
         return
     main, *overrides = loader.find_files(options, LocalFiles())
@@ -308,7 +294,7 @@ async def _is_interrupted(work: Awaitable[None]) -> bool:
 @click.option("-v", "--volumes", is_flag=True, help="Also delete the volumes and the variables.")
 @click.option("--remove-orphans", is_flag=True, help="Remove services that the files do not have.")
 @confirmation.yes_flag
-@session.flags
+@targets.project_flags
 def down(target: ClusterTarget, services: tuple[str, ...], **flags: bool) -> None:
     """Stop the services in reverse order of dependency, and delete their objects.
 
@@ -333,7 +319,7 @@ def down(target: ClusterTarget, services: tuple[str, ...], **flags: bool) -> Non
     help="Output format.",
 )
 @click.option("-q", "--quiet", is_flag=True, help="Print only the names of the pods.")
-@session.flags
+@targets.project_flags
 def ps(
     target: ClusterTarget, services: tuple[str, ...], output: str, *, everything: bool, quiet: bool
 ) -> None:
@@ -365,7 +351,7 @@ def ps(
 @click.option("-t", "--timestamps", is_flag=True, help="Include a timestamp on each line.")
 @click.option("--no-log-prefix", is_flag=True, help="Do not print the service before each line.")
 @click.option("--no-color", is_flag=True, help="Do not color the names of services.")
-@session.flags
+@targets.project_flags
 def logs(target: ClusterTarget, services: tuple[str, ...], tail: str, **flags: Any) -> None:
     """Print the logs of the project's containers."""
     from holdfast.cli.features.compose.logs import ComposeLogOptions, LogPrinter
@@ -396,7 +382,7 @@ def logs(target: ClusterTarget, services: tuple[str, ...], tail: str, **flags: A
 @click.option("--rm", is_flag=True, help="Delete the pod after it exits.")
 @click.option("--entrypoint", help="Program to run instead of the image's entry point.")
 @one_off_pods.flags
-@session.flags
+@targets.project_flags
 def run(
     target: ClusterTarget,
     service: str,
@@ -423,7 +409,7 @@ def run(
     "arguments", metavar="COMMAND [ARG...]", nargs=-1, required=True, type=click.UNPROCESSED
 )
 @one_off_pods.no_tty
-@session.flags
+@targets.project_flags
 def execute(
     target: ClusterTarget, service: str, arguments: tuple[str, ...], *, no_tty: bool
 ) -> None:

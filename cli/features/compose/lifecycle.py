@@ -6,6 +6,7 @@ role `view` in the project's namespace is enough.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from holdfast.api.errors import Reason, tolerating
@@ -32,7 +33,8 @@ async def locate(
     if not target.namespace_flag and namespace != named:
         places = [await _place(client, each, name) for each in (namespace, named)]
         namespace = targets.choose(use, name, *places)
-    return await applications.locate(client, namespace, name, is_site=False)
+    project = await applications.locate(client, namespace, name, is_site=False)
+    return replace(project, context=target.context or "")
 
 
 async def is_deployed(project: ApplicationClient) -> bool:
