@@ -69,6 +69,14 @@ class ReleasePlan(NamedTuple):
     """The number of the release to which a failure returns, or 0."""
     is_unchanged: bool
     """Whether there is nothing to release."""
+    kept: Sequence[str] = ()
+    """The stored variables that stay, although the request has other values for them."""
+    reused: Sequence[str] = ()
+    """The values that the request's author did not have, and that the previous release gave."""
+    staged: Sequence[str] = ()
+    """The staged variables that it releases."""
+    rotated: Sequence[str] = ()
+    """The stored passwords that a rollback keeps."""
 
     @property
     def changes(self) -> list[ObjectChange]:

@@ -42,7 +42,7 @@ SPEC_BYTES_MAX = 512 << 10
 """A release has its spec twice, and must fit into one object."""
 VALUE_SECRETS_MAX = 16
 TEXT_BYTES_MAX = 1024
-"""The limit on a release's summary and commit."""
+"""The limit on a release's summary, commit and message."""
 
 _APPLICATION_NAME = re.compile(r"[a-z0-9][a-z0-9._-]{0,252}")
 _COMPOSE_NAME = re.compile(r"[a-zA-Z0-9._-]{1,253}")
@@ -130,9 +130,9 @@ def validate_release(release: api.ApplicationRelease, errors: FieldErrors) -> No
     """Report the field errors of a defaulted ApplicationRelease."""
     spec = release.spec
     errors.name("spec.application", spec.application, name_rules.subdomain(spec.application))
-    for path, text in (("spec.summary", spec.summary), ("spec.commit", spec.commit)):
-        if len(text.encode()) > TEXT_BYTES_MAX:
-            errors.too_long(path, TEXT_BYTES_MAX)
+    for field in ("summary", "commit", "message"):
+        if len(getattr(spec, field).encode()) > TEXT_BYTES_MAX:
+            errors.too_long(f"spec.{field}", TEXT_BYTES_MAX)
     has_overrides = spec.HasField("overrides") and not spec.options.adopts
     if spec.HasField("description") + has_overrides + spec.HasField("undo") != 1:
         errors.invalid_unquoted("spec", "must have exactly one of description, overrides and undo")
