@@ -14,6 +14,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.network_probes import PROXY_SILENT
 from holdfast.api.objects.node_network import DIVERGED, NETPROXY_DOWN
 from holdfast.api.objects.pods import features
+from holdfast.api.objects.readiness import AGENT_NOT_READY
 from holdfast.api.objects.storage import deleted
 
 FEATURES = (*features.DECLARED, deleted.FEATURE)
@@ -181,7 +182,7 @@ def build_status(node_info: NodeDescription, health: NodeHealth, now: float) -> 
         _condition(node_status, health, NETWORK_UNAVAILABLE, PROXY_SILENT, silence, now)
     _add_divergence(node_status, health, now)
     if health.not_ready_message:
-        _condition(node_status, health, "Ready", "KubeletNotReady", health.not_ready_message, now)
+        _condition(node_status, health, "Ready", AGENT_NOT_READY, health.not_ready_message, now)
     else:
         _condition(
             node_status, health, "Ready", "KubeletReady", "kubelet is posting ready status", now

@@ -15,12 +15,15 @@ if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
 
 __all__ = [
+    "AGENT_NOT_READY",
     "FINISHED",
     "NODE_STOPPED",
     "POLICY_NOT_ENFORCED",
+    "SHUTTING_DOWN",
     "cannot_enforce_policy",
     "condition",
     "is_true",
+    "node_is_recovering",
     "node_ready",
     "pod_active",
     "pod_available",
@@ -36,6 +39,10 @@ NODE_STOPPED = "NodeStopped"
 
 Such a container restarts when the node starts again, whatever its exit code.
 """
+AGENT_NOT_READY = "KubeletNotReady"
+"""The reason with which a node's own agent reports that the node is not Ready."""
+SHUTTING_DOWN = "node is shutting down"
+"""The message of that condition while the node's machine shuts down."""
 POLICY_NOT_ENFORCED = "NetworkPolicyNotEnforced"
 """The reason of the Ready condition of a node that cannot enforce its pods' NetworkPolicies."""
 
@@ -61,6 +68,15 @@ def pod_finished(pod: core.Pod) -> bool:
 def pod_active(pod: core.Pod) -> bool:
     """Return whether the pod counts as a replica: it is neither finished nor being deleted."""
     return not pod_finished(pod) and not pod.metadata.HasField("deletionTimestamp")
+
+
+def node_is_recovering(node: core.Node) -> bool:
+    """Return whether the node's agent reports only that it cannot start pods.
+
+    It does so for a moment after it or the runtime restarts, while the node's programs run on.
+    """
+    ready = condition(node.status.conditions, "Ready")
+    return ready is not None and ready.reason == AGENT_NOT_READY and ready.message != SHUTTING_DOWN
 
 
 def node_ready(node: core.Node) -> bool:

@@ -22,6 +22,7 @@ import structlog
 from holdfast.api import podstop
 from holdfast.api.client import Client, Event, EventType, Reflector, watch_audit
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.objects import readiness
 from holdfast.api.objects.conditions import condition
 from holdfast.api.objects.node_network import NETPROXY_DOWN
 from holdfast.api.objects.owners import is_stateful
@@ -454,7 +455,7 @@ class NodeAgent:
 
     async def shut_down(self, grace_s: int) -> None:
         """Handle a host shutdown: mark the node as not Ready and terminate its pods in order."""
-        self._shutdown_reason = "node is shutting down"
+        self._shutdown_reason = readiness.SHUTTING_DOWN
         self._update_conditions()
         await shutdown.end_pods(self.pods, grace_s, lambda: self.writer.is_behind)
 

@@ -12,7 +12,7 @@ from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.ingress.classes import INGRESSES, is_default
 from holdfast.api.features.gateway.rules import CLASS_ANNOTATION
 from holdfast.api.meta.v1.meta_pb2 import OwnerReference
-from holdfast.api.objects import host_ports, load_balancer_pool
+from holdfast.api.objects import host_ports, load_balancer_pool, readiness
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL, GATEWAY_SWITCH_ANNOTATION
 from holdfast.control.controllers.crd import CrdController
 from holdfast.control.controllers.loadbalancer import LoadBalancerController
@@ -258,6 +258,27 @@ async def test_a_node_keeps_its_host_ports_until_it_is_lost() -> None:
     await world.do(Intent.update_of(entry, lost))
     assert await _listed(world) == ["n1"]
     assert "192.0.2.2" not in (await _expose(world, request)).addresses
+
+
+@pytest.mark.parametrize(
+    ("message", "stays"),
+    [("container runtime was not reached yet", True), (readiness.SHUTTING_DOWN, False)],
+)
+async def test_a_node_keeps_its_host_ports_while_its_agent_waits_for_the_runtime(
+    message: str, stays: bool
+) -> None:
+    world, request = await _cluster(), _ingress(80)
+    await annotate(world, host_ports.HOST_PORTS_ANNOTATION, "80")
+    port = (await _expose(world, request)).node_ports[80]
+    _lead(world, n1=_listening(port), n2=_listening(port))
+
+    def report(node) -> None:
+        (ready,) = node.status.conditions
+        ready.status, ready.reason, ready.message = "False", readiness.AGENT_NOT_READY, message
+
+    await world.change("nodes", "n2", report, "status")
+    assert ("n2" in await _listed(world)) == stays
+    assert ("192.0.2.2" in (await _expose(world, request)).addresses) == stays
 
 
 async def test_a_udp_host_port_needs_its_own_permission() -> None:

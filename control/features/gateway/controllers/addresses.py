@@ -92,12 +92,16 @@ class HostPortsController:
     def _addresses(self, service: core.Service) -> list[str]:
         """Return the addresses of the Ready gateway nodes, or of all if none is Ready.
 
-        A node whose agent only restarts stays, because it would refuse connections otherwise.
+        A node whose agent or runtime restarts stays, because it would refuse connections otherwise.
         """
         nodes = [node for _, node in sorted(self._inventory.nodes.items())]
-        nodes = ([node for node in nodes if node.ready or node.lacks_only_agent] or nodes)[
-            :NODES_MAX
+        held = {each.ip for each in service.status.loadBalancer.ingress}
+        serving = [
+            node
+            for node in nodes
+            if node.ready or (node.is_interrupted and not held.isdisjoint(node.internal_ips))
         ]
+        nodes = (serving or nodes)[:NODES_MAX]
         addresses = [address for node in nodes for address in node.external_ips]
         addresses += [address for node in nodes for address in node.internal_ips]
         families = ip_families_of(service)

@@ -5,7 +5,7 @@ listed while it is Ready and its gateway listens on the port. HAProxy keeps serv
 agent and without a leader, so a gateway that is not connected stays listed, but one is added only
 with a current table. If no Ready node listens on a port, the connected gateways of the other nodes
 are listed. Without those, as when all programs restart, the listed nodes stay until they are lost.
-A connected gateway also stays while only its node agent restarts.
+A connected gateway also stays while only its node agent or its runtime restarts.
 
 A gateway that has missed a change may send requests to pods that are gone. While another one is up
 to date, it is listed as terminating, so it gets only the outside traffic that reaches its own node.
@@ -264,7 +264,7 @@ class GatewayEndpointsController:
         healthy = [
             (name, node)
             for name, node in listening
-            if node.ready or (node.lacks_only_agent and name in connected)
+            if node.ready or (node.is_interrupted and name in connected)
         ]
         return (
             healthy

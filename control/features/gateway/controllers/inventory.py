@@ -35,8 +35,8 @@ class GatewayNode(NamedTuple):
     external_ips: tuple[str, ...]
     has_loopback_ip: bool
     """Whether it reports 127.0.0.1, as it does on a machine without a default route."""
-    lacks_only_agent: bool = False
-    """Whether its agent is silent but the machine is not considered lost, as in an upgrade."""
+    is_interrupted: bool = False
+    """Whether only its agent or its runtime is missing, as while they restart in an upgrade."""
     is_lost: bool = False
     """Whether it is tainted as unreachable."""
 
@@ -60,7 +60,7 @@ class GatewayInventory:
                 internal_ips=_ips(node, "InternalIP"),
                 external_ips=_ips(node, "ExternalIP"),
                 has_loopback_ip=any(item.address == "127.0.0.1" for item in node.status.addresses),
-                lacks_only_agent=_lacks_only_agent(node),
+                is_interrupted=_is_interrupted(node),
                 is_lost=taints.is_dead(node),
             )
         return self.nodes.get(name) != old
@@ -78,10 +78,11 @@ class GatewayInventory:
         return key
 
 
-def _lacks_only_agent(node: core.Node) -> bool:
+def _is_interrupted(node: core.Node) -> bool:
     ready = conditions.condition(node.status.conditions, "Ready")
     is_silent = ready is not None and ready.reason == node_updates.REASON
-    return is_silent and not (taints.is_dead(node) or is_leaving_for_reboot(node.metadata.labels))
+    is_gone = taints.is_dead(node) or is_leaving_for_reboot(node.metadata.labels)
+    return (is_silent or readiness.node_is_recovering(node)) and not is_gone
 
 
 def has_returned(old: core.Node, new: core.Node) -> bool:
