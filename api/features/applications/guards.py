@@ -71,6 +71,19 @@ def taken_names(
             )
 
 
+def deleted_volumes(
+    starting: Iterable[ObjectChange], observed: ObservedApplication
+) -> Iterator[str]:
+    """A claim that is being deleted goes when its last pod stops, and no new pod can mount it."""
+    for name in sorted({name for each in starting for name in objects.claims_of(each.after)}):
+        claim = observed.own.get((names.CLAIM, name))
+        if claim is not None and claim.metadata.HasField("deletionTimestamp"):
+            yield (
+                f"the volume {name} is being deleted, and goes when the pods that use it stop."
+                " Copy what you need of its data, and stop them first"
+            )
+
+
 def detached_volumes(changes: Iterable[ObjectChange], result: LiveTrees) -> Iterator[str]:
     """A workload that loses a claim would write into its container instead."""
     in_use = {claim for tree in result.values() for claim in objects.claims_of(tree)}

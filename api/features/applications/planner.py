@@ -133,6 +133,9 @@ class _Planner:
         self._is_description = self._request.HasField("description")
         self._is_site = description.spec.layout == descriptions.SITE
         selected = transitions.selected_services(self._request)
+        self._resumes = not self._is_description and self._is_half_written()
+        if self._resumes and self._request.HasField("overrides"):
+            selected = {service.name for service in description.spec.services}
         self._selected = compilation.pod_owners(description, selected)
         self._volumes = image_volumes.assign(
             description.spec,
@@ -216,6 +219,23 @@ class _Planner:
                 described.objects[key] = base._replace(tree=objects.emptied(base.tree))
         return described.objects
 
+    def _is_half_written(self) -> bool:
+        """Return whether a first release has failed before its last step, and is as it was left.
+
+        A variable may be all that it lacked, so the next change writes the rest of it.
+        """
+        previous, history = self._previous, self._basis.history
+        if (
+            previous is None
+            or not previous.is_first
+            or history[-1].status.phase != ReleasePhase.FAILED
+        ):
+            return False
+        begun = previous.steps[: history[-1].status.failedStep + 1]
+        workloads = (each for each in records.lasting_changes(begun) if each.kind in WORKLOADS)
+        is_intact = all(each.key in self._live for each in workloads if each.after)
+        return len(begun) < len(previous.steps) and is_intact
+
     def _has_command(self) -> bool:
         return any(
             each.releaseCommand for each in self._spec.services if each.name in self._selected
@@ -283,6 +303,8 @@ class _Planner:
         if key[0] == CLAIM:
             is_mounted = any(key[1] in objects.claims_of(each.after) for each in wanted.values())
             return is_mounted and (self._is_description or not self._was_created(key))
+        if self._resumes:
+            return True
         if self._is_description:
             return described.service in self._selected or not described.service
         is_new = key not in self._bases and key[0] != "Job" and self._has_workloads
@@ -402,6 +424,8 @@ class _Planner:
         yield from guards.taken_names(self._spec, everything, self._observed)
         if not options.allowDetach:
             yield from guards.detached_volumes(everything, result)
+        starting = [each for each in everything if each.key in replaced or not each.before]
+        yield from guards.deleted_volumes(starting, self._observed)
         renamed = transitions.predecessors(self._running, self._spec)
         for name, paths in self._volumes.unsaved.items():
             former = descriptions.service_of(self._running, renamed.get(name, name))

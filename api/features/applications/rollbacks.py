@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api.features.applications import (
     changes,
     compilation,
-    descriptions,
     handovers,
     names,
     objects,
@@ -96,18 +95,6 @@ def kept_services(record: ReleaseRecord, ready: Collection[str]) -> list[str]:
         if earlier.get(renamed.get(each.name, each.name)) not in (None, _image_of(each))
     }
     return sorted(s.name for s in spec.services if s.name in ready and s.image not in returning)
-
-
-def inherited_upgrades(record: ReleaseRecord) -> list[ObjectName]:
-    """Return the workloads of `keepable_services` that a superseded release has already changed."""
-    spec, keepable = record.description.spec, keepable_services(record)
-    keys = {descriptions.workload_of(spec, each) for each in spec.services if each.name in keepable}
-    return [
-        change.key
-        for change in records.lasting_changes(record.steps)
-        if change.key in keys and objects.has_pods(change.before)
-        if objects.template_of(change.before) == objects.template_of(change.after)
-    ]
 
 
 def reversal_of(

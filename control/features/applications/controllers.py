@@ -184,8 +184,7 @@ class ReleaseController:
             memory = self._executions.setdefault(release.metadata.uid, ExecutionMemory())
             execution = Execution(view, entry, memory, self._evaluator, now)
             decision = execution.run(history, is_followed=bool(queue))
-            is_held = records.is_busy(release) or release.status.phase == ReleasePhase.ROLLING_BACK
-            if decision.actions or decision.deferred or is_held:
+            if decision.actions or decision.deferred or execution.holds_queue():
                 return decision
         if not queue:
             return decision

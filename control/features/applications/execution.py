@@ -82,8 +82,7 @@ class ExecutionMemory:
 
     record: ReleaseRecord | None = None
     keepable: frozenset[str] = frozenset()
-    inherited: Sequence[ObjectName] = ()
-    """The results of `rollbacks.keepable_services` and `rollbacks.inherited_upgrades`."""
+    """The result of `rollbacks.keepable_services`."""
     rollback: Sequence[PlannedStep] = ()
     """The last steps in the status, if this leader has planned them."""
     amended: records.StoredRecord | None = None
@@ -139,6 +138,20 @@ class Execution:
         except ApiError as error:
             return self._fail(error.message)
 
+    def holds_queue(self) -> bool:
+        """Return whether the next release must wait.
+
+        It does not interrupt a database that starts on a new image, because a rollback must know
+        whether that has converted its files.
+        """
+        phase = self._status.phase
+        is_upgrading = not self._memory.keepable <= {*self._status.keptServices}
+        return (
+            records.is_busy(self._release)
+            or phase == ReleasePhase.ROLLING_BACK
+            or (phase == ReleasePhase.RELEASING and is_upgrading)
+        )
+
     def _load(self) -> Decision:
         secrets = surroundings.secrets_of(self._view, self._namespace, self._status.recordSecrets)
 
@@ -148,7 +161,6 @@ class Execution:
                 with release_writes.as_api_error():
                     record = records.load(self._release, secrets)
                     self._memory.keepable = rollbacks.keepable_services(record)
-                    self._memory.inherited = rollbacks.inherited_upgrades(record)
             except ApiError as error:
                 return self._end_in_place(self._status, error.message)
             self._memory.record = record
@@ -337,9 +349,6 @@ class Execution:
     ) -> Decision:
         status = with_phase(latest or self._status, ReleasePhase.ROLLING_BACK, self._now, message)
         status.failedStep = status.step
-        if self._memory.inherited:  # No step may have awaited them yet.
-            with contextlib.suppress(ApiError), release_writes.as_api_error():
-                self._note_ready(status, self._evaluate(self._memory.inherited))
         if result is not None:
             status.failedService, status.failedPods = result.failed_service, result.failed_pods
         ready = {*status.keptServices} - {status.failedService}

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from holdfast.control.registry.intents import Intent, IntentVerb
 from tests.features.applications.watched import DATA, WatchedShop, service, site
-from tests.support.releases import Shop
+from tests.support.releases import Shop, services
 
 
 async def test_a_release_that_takes_over_from_a_first_one_awaits_all_workloads() -> None:
@@ -49,3 +50,36 @@ async def test_a_new_service_does_not_take_the_variables_of_one_that_is_renamed(
     await shop.deploy({"api": service("app:1", command="api"), "www": site("app:1")})
     await shop.finish()
     assert shop.variable("www", "DEBUG") == "1"
+
+
+async def test_a_set_goes_on_with_a_first_release_whose_command_has_failed() -> None:
+    shop = await Shop.create()
+    await shop.deploy(services(release="migrate"))
+    await shop.end_command("Failed")
+    assert (await shop.finish()).phase == "Failed"
+    await shop.set({"COLOR": b"blue"})
+    await shop.end_command("Succeeded")
+    assert (await shop.finish()).phase == "Succeeded"
+    assert shop.running == ["app:1 blue"] * 3
+
+
+async def test_a_release_does_not_interrupt_the_start_of_a_new_database() -> None:
+    shop = await Shop.create()
+    await shop.deploy(services())
+    await shop.finish()
+    await shop.deploy(services(db="broken"))
+    waiting = await shop.deploy(services("app:2"))
+    assert shop.status(waiting).phase == "Queued"
+    await shop.finish()
+    assert shop.phases == ["Succeeded", "Failed", "Succeeded"]
+
+
+async def test_no_pod_is_replaced_whose_volume_is_being_deleted() -> None:
+    shop = await Shop.create()
+    await shop.deploy(services())
+    await shop.finish()
+    await shop.world.do(Intent(IntentVerb.DELETE, "persistentvolumeclaims", "default", "shop-data"))
+    refused = shop.status(await shop.deploy(services(db="db:2")))
+    assert (refused.phase, "shop-data is being deleted" in refused.message) == ("Refused", True)
+    await shop.deploy(services("app:2"))
+    assert (await shop.finish()).phase == "Succeeded"

@@ -348,18 +348,21 @@ async def test_a_rollback_leaves_a_database_on_the_image_that_has_its_data(
     assert shop.pods("db") == [pod]
 
 
-async def test_a_database_that_became_ready_after_a_takeover_keeps_its_image(shop):
+async def test_a_database_that_becomes_ready_before_a_takeover_keeps_its_image(shop):
     described = services("app:2", db="db:2")
     described["web"]["depends_on"], described["db"]["depends_on"] = [], ["worker"]
     await shop.deploy(described, settles=False)
     described["web"]["x-holdfast"]["release"] = "migrate"
     await shop.deploy(described, settles=False)
     await shop.world.settle(agents=False)
-    assert shop.phases[1:] == [SUPERSEDED, ReleasePhase.RELEASING]
+    assert shop.phases[1:] == [ReleasePhase.RELEASING]
     await shop.world.settle()
     await shop.world.wait(5)
     await shop.end_command("Failed")
-    assert (await shop.finish()).keptServices == ["db"]
+    await shop.finish()
+    assert shop.phases[1:] == [SUPERSEDED, FAILED]
+    assert [shop.version_of(pod.spec) for pod in shop.pods("db")] == ["db:2"]
+    assert shop.running == FIRST
 
 
 async def test_a_database_that_has_failed_goes_back(shop):

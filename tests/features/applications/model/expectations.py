@@ -76,6 +76,11 @@ class Expectation:
     owed: list[Command] = field(default_factory=list)
     """The `set` commands that a rollback took back although they had not failed."""
 
+    tried: set[Image] = field(default_factory=set)
+    """The images of the database in the releases of `unconfirmed`."""
+    owes_migration: bool = False
+    """Whether a first release has failed before its code started. A `set` then goes on with it."""
+
     def dismiss(self, command: Command, phase: str) -> None:
         """Take the result of a command that gets no release."""
         wanted = self._wanted_by(command)
@@ -94,6 +99,7 @@ class Expectation:
             self._confirm()
         self.state, self.number = wanted, number
         self.unconfirmed.append(command)
+        self.tried.add(wanted.database)
 
     def end(self, phase: str, number: int, converted: Image | None) -> None:
         """Take the result of a release. `converted` is the database that last became ready."""
@@ -101,9 +107,12 @@ class Expectation:
         if phase == "Superseded":
             return
         state, verb = self.state, self.unconfirmed[-1].verb
-        migrates = verb in ("deploy", "up") and state.project.migrates
+        resumes = verb == "set" and self.owes_migration
+        migrates = (resumes or verb in ("deploy", "up")) and state.project.migrates
         migration_fails = migrates and state.code.fault == "migrate fails"
         broken = state.broken(converted)
+        is_stuck = migration_fails or (migrates and any(each.role == "db" for each in broken))
+        self.owes_migration = is_stuck and self.good is None
         if phase == "Failed":
             assert broken or migration_fails, "the result is untrue: a sound release has failed"
             self._take_back(converted)
@@ -143,15 +152,17 @@ class Expectation:
     def _confirm(self) -> None:
         self.good, self.good_number = self.state, self.number
         self.unconfirmed.clear()
+        self.tried.clear()
 
     def _take_back(self, converted: Image | None) -> None:
         if self.good is not None:
-            for command in self.unconfirmed[:-1]:
-                if command.verb == "set":
+            for command in self.unconfirmed:
+                if command.verb == "set" and command is not self.unconfirmed[-1]:
                     self.owed.append(command)
                 elif command.verb == "undo":  # It was meant to take back what came before it.
                     self.owed.clear()
-            if converted is not None and converted.version > self.good.database.version:
+            if converted in self.tried and converted.version > self.good.database.version:
                 self.good = self.good._replace(database=converted)
             self.state, self.number = self.good, self.good_number
         self.unconfirmed.clear()
+        self.tried.clear()

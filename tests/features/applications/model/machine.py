@@ -216,9 +216,19 @@ class Machine(World):
 
     async def agents(self) -> bool:
         intents = [intent for entry in self.cache.list("pods") if (intent := self._advance(entry))]
+        intents += self._released_claims()
         for result in await self.registry.commit(intents, ADMIN) if intents else ():
             assert not isinstance(result, ApiError), result
         return bool(intents)
+
+    def _released_claims(self) -> Iterator[Intent]:
+        """Let the deleted claims go that no program uses."""
+        used = {s.uid for each in self._processes.values() for s in each.volumes.values()}
+        for entry in self.cache.list(_CLAIMS):
+            if entry.is_deleting and entry.message.metadata.uid not in used:
+                released = entry.copy_message()
+                released.metadata.ClearField("finalizers")
+                yield Intent.update_of(entry, released)
 
     @property
     def is_busy(self) -> bool:
