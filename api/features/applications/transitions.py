@@ -21,6 +21,7 @@ from holdfast.api.applications.v1.applications_pb2 import (
     ApplicationService,
     ApplicationSpec,
     ApplicationValues,
+    ReleaseOptions,
     ResolvedImage,
 )
 from holdfast.api.errors import ApiError, Reason
@@ -157,7 +158,7 @@ def _described(
     del result.spec.services[:]
     for service in request.description.services:
         if service.name in selected:
-            result.spec.services.append(_with_history(service, earlier, options.startSeconds))
+            result.spec.services.append(_with_history(service, earlier, options))
     result.values.services.extend(each for each in values.services if each.name in selected)
     for own in result.values.services:
         own.ClearField("overrides")
@@ -189,6 +190,7 @@ def _described(
         for service in description.spec.services
         if service.name in selected
         if not service.HasField("resolvedImage")
+        or service.resolvedImage != earlier.get(service.name, ApplicationService()).resolvedImage
         or descriptions.workload_of(description.spec, service) not in observed.own
     ]
     return NextDescription(description, warnings, unresolved)
@@ -221,14 +223,21 @@ def _keep_settings(site: Description, previous: Description, kept: Container[str
 
 
 def _with_history(
-    described: ApplicationService, earlier: Mapping[str, ApplicationService], start_s: int
+    described: ApplicationService,
+    earlier: Mapping[str, ApplicationService],
+    options: ReleaseOptions,
 ) -> ApplicationService:
     """Return a service with what its earlier releases have decided."""
     service, old = copy_of(described), earlier.get(described.name, ApplicationService())
-    service.ClearField("resolvedImage")
     is_same = (service.image, service.user) == (old.image, old.user)
-    if is_same and old.HasField("resolvedImage") and service.imagePullPolicy != "Always":
+    if options.exactImages and service.HasField("resolvedImage"):
+        is_same &= service.resolvedImage.digest == old.resolvedImage.digest
+    else:
+        service.ClearField("resolvedImage")
+        is_same &= service.imagePullPolicy != "Always"
+    if is_same and old.HasField("resolvedImage"):
         service.resolvedImage.CopyFrom(old.resolvedImage)
+    start_s = options.startSeconds
     if allowed_s := max(service.update.startSeconds, old.update.startSeconds, start_s):
         service.update.startSeconds = allowed_s
     return service

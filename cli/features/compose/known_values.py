@@ -19,7 +19,8 @@ async def load_project(
     warn: Callable[[str], None],
     *,
     is_deploy: bool,
+    keeps_values: bool = False,
 ) -> ComposeProject:
     """Return the project of an application. Raises ApiError."""
-    del application, is_deploy
+    del application, is_deploy, keeps_values
     return loader.load(options, files, warn)

@@ -78,7 +78,7 @@ MUTANTS = (
     ReleaseMutant(
         "a tag that has moved is not pulled",
         _UNTRUE,
-        Edit(f"{_API}/transitions.py", ' and service.imagePullPolicy != "Always"', ""),
+        Edit(f"{_API}/transitions.py", 'service.imagePullPolicy != "Always"', "True"),
     ),
     ReleaseMutant(
         "a clone without .env blanks a variable",
