@@ -5,8 +5,7 @@ from __future__ import annotations
 import math
 import os
 import posixpath
-import re
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -26,14 +25,16 @@ from holdfast.api.features.gateway import exposure
 from holdfast.cli import session, waits
 from holdfast.cli.commands.apply import MANAGER
 from holdfast.cli.features.applications import (
+    build_flags,
     dry_runs,
     following,
     preparation,
     release_flags,
+    sources,
     targets,
 )
 from holdfast.cli.features.applications.builder import open_builder
-from holdfast.cli.features.compose import bind_flags, lifecycle, startup
+from holdfast.cli.features.compose import bind_flags, builds, known_values, lifecycle, startup
 from holdfast.cli.features.compose.files import LocalFiles
 from holdfast.cli.features.compose.targets import ProjectUse
 from holdfast.cli.features.gateway import exposed_hosts
@@ -49,7 +50,6 @@ if TYPE_CHECKING:
     from holdfast.cli.features.applications.preparation import ApplicationSource, DeployedState
     from holdfast.cli.output.printer import OutputFormat
 
-DOCKERFILES = ("Dockerfile", "Containerfile")
 UNLIMITED_START_S = 86400
 """The time for the start of a pod that `--timeout 0` allows."""
 _SITE_FLAGS = (
@@ -88,7 +88,11 @@ class DeployOptions:
     update_order: str | None
     issuer: str | None
     backup: bool | None
+    profiles: Sequence[str]
     builder: str | None
+    build_args: Mapping[str, str]
+    no_cache: bool
+    no_build: bool
     bind_mounts: str
     bind_nodes: Sequence[str]
     allow_detach: bool
@@ -102,6 +106,29 @@ class DeployOptions:
     def is_dry_run(self) -> bool:
         """Whether images are only built, and nothing is written."""
         return self.dry_run != "none"
+
+    @property
+    def site_flag(self) -> str:
+        """The first of the given flags that only a folder or an image takes, or ""."""
+        given = {flag: getattr(self, flag) for flag in _SITE_FLAGS}
+        flag = next((flag for flag, value in given.items() if value or value is False), "")
+        return flag and f"--{flag.replace('_', '-')}"
+
+    @property
+    def project_flag(self) -> str:
+        """The first of the given flags that only a Compose file takes, or ""."""
+        given = {
+            "--profile": self.profiles,
+            "--bind-mounts": self.bind_mounts != "auto",
+            "--bind-node": self.bind_nodes,
+        }
+        return next(filter(given.get, given), "")
+
+    @property
+    def build_flag(self) -> str:
+        """The first of the given flags that only a build takes, or ""."""
+        given = {"--build-arg": self.build_args, "--no-cache": self.no_cache}
+        return "--builder" if self.builder else next(filter(given.get, given), "")
 
     def report_push(self, summary: str) -> None:
         """Print a line that must not get among the objects of `-o`."""
@@ -175,9 +202,8 @@ class DeployOptions:
     default=None,
     help="Back up the namespace before each release command of the Procfile.",
 )
-@click.option(
-    "--builder", type=click.Choice(builders.BUILDERS), help="Program that builds the images."
-)
+@click.option("--profile", "profiles", multiple=True, help="Profile to enable. May be repeated.")
+@build_flags.flags
 @bind_flags.mode
 @bind_flags.nodes
 @release_flags.description
@@ -189,6 +215,9 @@ class DeployOptions:
 @write_results.flags
 def command(target: ClusterTarget, folder: Path | None, **flags: Any) -> None:
     """Build the Dockerfile in FOLDER, or a Compose project, and serve it with HTTPS.
+
+    Without FOLDER or -f, it deploys the Compose file of this folder, unless there is none or the
+    application was deployed from the Dockerfile. A file with environments needs --to.
 
     A later deploy keeps your edits, and the settings that you omit. If any part of a release fails,
     all of it is rolled back. With `--dry-run=client -o yaml`, it prints the manifests, and pushes
@@ -209,11 +238,14 @@ def command(target: ClusterTarget, folder: Path | None, **flags: Any) -> None:
         files=options.files,
         name=options.name or "",
         env_files=env_names,
+        profiles=options.profiles,
         finds_override=False,
     )
-    if options.files or loading.target:
+    if options.no_build and options.build_flag:
+        raise click.UsageError(f"--no-build and {options.build_flag} cannot be used together")
+    if _is_project(target, loading, folder, options):
         chosen = targets.resolve(target, loading, need=targets.EnvironmentNeed.ALWAYS)
-        target, locate = chosen.cluster, _read_project(chosen, loading, folder, options, warn)
+        target, locate = chosen.cluster, _read_project(chosen, loading, options, warn)
     else:
         locate = _read_site(target, folder, options, warn)
 
@@ -232,37 +264,69 @@ def command(target: ClusterTarget, folder: Path | None, **flags: Any) -> None:
     session.run(target, work, MANAGER)
 
 
+def _is_project(
+    target: ClusterTarget, loading: loader.LoadOptions, folder: Path | None, options: DeployOptions
+) -> bool:
+    """Return whether to deploy a Compose file. Only a bare `deploy` beside one asks the cluster."""
+    if options.files or loading.target:
+        if folder is not None:
+            flag = "-f names" if options.files else "--to names an environment of"
+            raise click.UsageError(f"{flag} the Compose file, so it takes no folder")
+        return True
+    file, has_dockerfile = sources.compose_file_in(Path()), bool(sources.dockerfile_in(Path()))
+    if folder is not None or options.image or file is None:
+        return False
+    if options.project_flag or options.site_flag:
+        return bool(options.project_flag) or not has_dockerfile
+    outline = targets.read_outline(loading)
+    has_environments = bool(outline and outline.environments)
+    if has_environments and not has_dockerfile:
+        return True
+
+    async def observe(client: Client) -> sources.DeployedForms:
+        name = options.name or sources.site_name(Path.cwd())
+        deployed = await sources.observe_site(client, target.namespace, name)
+        if has_environments:  # The refusal that follows lists them.
+            return deployed._replace(has_project=True)
+        if outline is None or deployed.site_runs or not has_dockerfile:
+            return deployed
+        project = await lifecycle.locate(client, target, outline.name, ProjectUse.DEPLOY)
+        return deployed._replace(has_project=project.stored is not None)
+
+    deployed = session.run(target, observe)
+    return sources.means_project(deployed, str(file), has_dockerfile=has_dockerfile)
+
+
 def _read_project(
     chosen: targets.ApplicationTarget,
     loading: loader.LoadOptions,
-    folder: Path | None,
     options: DeployOptions,
     warn: Callable[[str], None],
 ) -> _Locator:
-    if folder is not None:
-        raise click.UsageError("-f names the Compose file, so it takes no folder")
-    given = {flag: getattr(options, flag) for flag in _SITE_FLAGS}
-    if flag := next((flag for flag, value in given.items() if value or value is False), ""):
-        spelled = flag.replace("_", "-")
-        raise click.UsageError(f"--{spelled} is for a folder: set it in the Compose file")
-    target, files = chosen.cluster, LocalFiles()
-    project = loader.load(loading, files, warn)
-    selected = startup.select(project, ())
-    building = startup.ProjectBuildOptions(
-        build=True,
-        builder=options.builder,
-        bind_mounts=options.bind_mounts,
-        bind_nodes=options.bind_nodes,
-        is_deploy=True,
-        report_push=None if options.is_dry_run else options.report_push,
-        private_files=[*files.env_files(), *target.files],
-    )
+    if options.site_flag:
+        raise click.UsageError(f"{options.site_flag} is for a folder: set it in the Compose file")
 
     async def locate(
         client: Client, settings: ReleaseOptions
     ) -> tuple[ApplicationClient, ApplicationSource]:
-        application = await lifecycle.locate(client, target, project.name, ProjectUse.DEPLOY)
+        application = await lifecycle.locate(client, chosen.cluster, chosen.name, ProjectUse.DEPLOY)
         await chosen.check_name(application := chosen.annotate(application))
+        files = LocalFiles()
+        project = await known_values.load_project(application, loading, files, warn, is_deploy=True)
+        startup.check_profiles(project, options.profiles)
+        building = startup.ProjectBuildOptions(
+            build=not options.no_build,
+            no_build=options.no_build,
+            builder=options.builder,
+            bind_mounts=options.bind_mounts,
+            bind_nodes=options.bind_nodes,
+            is_deploy=True,
+            report_push=None if options.is_dry_run else options.report_push,
+            private_files=[*files.env_files(), *chosen.cluster.files],
+            build_args=options.build_args,
+            no_cache=options.no_cache,
+        )
+        selected = startup.select(project, ())
         source = await startup.open_project(application, project, selected, building, warn)
         settings.inactiveServices.extend(source.left_out)
         return application, source
@@ -273,10 +337,10 @@ def _read_project(
 def _read_site(
     target: ClusterTarget, folder: Path | None, options: DeployOptions, warn: Callable[[str], None]
 ) -> _Locator:
-    if options.bind_mounts != "auto" or options.bind_nodes:
-        raise click.UsageError("--bind-mounts and --bind-node are for a Compose file: add -f")
+    if options.project_flag:
+        raise click.UsageError(f"{options.project_flag} is for a Compose file: add -f")
     site = _from_flags(target, folder, options)
-    dockerfile = None if site.image else _dockerfile(folder or Path())
+    dockerfile = None if site.image or options.no_build else _dockerfile(folder or Path())
     if dockerfile is not None:
         site = site._replace(processes=_read_procfile(dockerfile.parent), is_built=True)
     env_text = None if options.env_file is None else _read_text(options.env_file)
@@ -313,6 +377,10 @@ class _SiteSource:
 
     def describe(self, state: DeployedState) -> tuple[Description, list[str]]:
         site, previous = self.site, state.previous
+        if previous is None and self.options.no_build and not site.image:
+            raise click.UsageError(
+                f"the site {site.name} has no image yet: give --image, or omit --no-build"
+            )
         if previous is None and not site.host:
             raise click.UsageError("the first deploy needs --host, such as --host shop.example.com")
         if not site.image:
@@ -337,9 +405,11 @@ class _SiteSource:
         program = builders.find(options.builder, self.site.name, "--image")
         report = None if options.is_dry_run else options.report_push
         async with open_builder(program, self.application, report) as builder:
-            platform, flags = next(iter(builder.platforms), ""), [f"--tag={repository}"]
+            platform = next(iter(builder.platforms), "")
+            flags, environment = builds.pass_arguments(options.build_args)
+            flags += [f"--tag={repository}", *["--no-cache"] * options.no_cache]
             request = publisher.BuildRequest(
-                self.directory, self.dockerfile, flags, platform, private=self.private
+                self.directory, self.dockerfile, flags, platform, environment, self.private
             )
             image = await builder.build(request, repository)
         if options.is_dry_run:
@@ -351,6 +421,8 @@ def _from_flags(target: ClusterTarget, folder: Path | None, options: DeployOptio
     image, served = options.image, [*dict.fromkeys(options.host)]
     if image and (folder or options.builder):
         raise click.UsageError("--image builds nothing, so it takes no folder and no --builder")
+    if image and options.build_flag:
+        raise click.UsageError(f"--image builds nothing, so it takes no {options.build_flag}")
     for flag, hosts in (("host", served), ("redirect", options.redirect)):
         for host in hosts:
             if not exposure.is_host(host):
@@ -366,7 +438,7 @@ def _from_flags(target: ClusterTarget, folder: Path | None, options: DeployOptio
                 f'--volume: "{path}" is not a path in the container, such as /app/media'
             )
     source = Path(names.image_repository(image)) if image else (folder or Path()).resolve()
-    name = options.name or "-".join(re.findall("[a-z0-9]+", source.name.lower()))
+    name = options.name or sources.site_name(source)
     if names.label(name) or not name[0].isalpha():
         raise click.UsageError(f'"{name}" cannot name a Service: give --name, such as --name web')
     return SiteFlags(
@@ -388,13 +460,11 @@ def _from_flags(target: ClusterTarget, folder: Path | None, options: DeployOptio
 
 
 def _dockerfile(folder: Path) -> Path:
-    for name in DOCKERFILES:
-        if (folder / name).is_file():
-            return folder.resolve() / name
+    if found := sources.dockerfile_in(folder.resolve()):
+        return found
     hint = "name the folder that has one, or give --image"
-    for name in loader.FILE_NAMES:
-        if (folder / name).is_file():
-            hint = f"to deploy its Compose file, give -f {folder / name}"
+    if other := sources.compose_file_in(folder):
+        hint = f"to deploy its Compose file, give -f {other}"
     raise ApiError(Reason.BAD_REQUEST, f"{folder.resolve()} has no Dockerfile: {hint}")
 
 

@@ -23,6 +23,7 @@ from holdfast.api.features.applications import client as applications
 from holdfast.api.features.compose import environments, loader
 from holdfast.api.features.compose.errors import invalid
 from holdfast.cli import session
+from holdfast.cli.features.applications import sources
 from holdfast.cli.features.compose.files import LocalFiles
 
 if TYPE_CHECKING:
@@ -61,14 +62,18 @@ class ApplicationTarget:
     async def find(self, client: Client, *, may_be_new: bool = False) -> ApplicationClient:
         """Return the application. Raises ApiError.
 
-        With `may_be_new`, one that has a name and does not exist yet is taken to be a project.
+        With `may_be_new`, one that has a name need not exist yet. It is then what `deploy` would
+        make here: a site if there is only a Dockerfile, and otherwise a project.
         """
         namespace, nearby = self.cluster.namespace, self.outline.name if self.outline else ""
+        is_site = self.outline is None and sources.dockerfile_in(Path()) is not None
+        if is_site and may_be_new:
+            nearby = sources.site_name(Path.cwd())
         is_named = may_be_new and bool(self.name or nearby)
         with tolerating(*[Reason.NOT_FOUND] * is_named):
             found = await applications.find(client, namespace, self.name, preferred=nearby)
             return self.annotate(found)
-        new = await applications.locate(client, namespace, self.name or nearby, is_site=False)
+        new = await applications.locate(client, namespace, self.name or nearby, is_site=is_site)
         await self.check_name(new)
         return self.annotate(new)
 
@@ -141,15 +146,18 @@ def resolve(
         return _resolve_in_file(cluster, options, name)
     if not options.files:  # Then -p names a project that need not be the nearest file's.
         name, options = name or options.name, replace(options, name="")
-    outline = None
-    if need is EnvironmentNeed.UNLESS_NAMESPACE and not (name and cluster.namespace_flag):
-        # What runs can be managed without its file, and so beside a broken one.
-        with contextlib.suppress(ApiError):
-            outline = loader.outline(options, LocalFiles(), _ignore)
+    outline = read_outline(options) if need is EnvironmentNeed.UNLESS_NAMESPACE else None
     is_placed = cluster.namespace_flag is not None
     if outline and outline.environments and name in ("", outline.name) and not is_placed:
         raise _unnamed(outline)
     return ApplicationTarget(cluster, name, outline=outline)
+
+
+def read_outline(options: LoadOptions) -> ProjectOutline | None:
+    """Return the project, unless it is absent or broken. What runs can be managed without it."""
+    with contextlib.suppress(ApiError):
+        return loader.outline(options, LocalFiles(), _ignore)
+    return None
 
 
 def project_flags(

@@ -7,7 +7,7 @@ read a process's arguments.
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -62,12 +62,27 @@ def find_builder(preferred: str | None, services: Sequence[str]) -> str:
     return builders.find(preferred, ", ".join(services), "--no-build")
 
 
+def pass_arguments(arguments: Mapping[str, str]) -> tuple[list[str], dict[str, str]]:
+    """Return the flags and the environment that give build arguments to a builder."""
+    hidden = {k: v for k, v in arguments.items() if not _BUILDER_VARIABLE.fullmatch(k)}
+    words = (key if key in hidden else f"{key}={value}" for key, value in arguments.items())
+    return [f"--build-arg={word}" for word in words], hidden
+
+
 def request_of(
-    builder: str, project: ComposeProject, name: str, platform: str, private: Sequence[Path] = ()
+    builder: str,
+    project: ComposeProject,
+    name: str,
+    platform: str,
+    private: Sequence[Path] = (),
+    *,
+    build_args: Mapping[str, str] | None = None,
+    no_cache: bool = False,
 ) -> BuildRequest:
     """Return how to build a service, for `platform` unless it has its own. Raises ApiError.
 
-    The `private` files stay out of the image, and so do those of the project's secrets.
+    The `private` files stay out of the image, and so do those of the project's secrets. The
+    `build_args` win over those of the file.
     """
     build: dict[str, Any] = project.services[name]["build"]
     folder = build["context"] if build["context"].startswith("/") else ""
@@ -84,16 +99,11 @@ def request_of(
         "shm-size": [build.get("shm_size")],
     }
     arguments = [f"--{flag}={value}" for flag in values for value in values[flag] if value]
-    arguments += ["--no-cache"] if build.get("no_cache") else []
+    arguments += ["--no-cache"] if no_cache or build.get("no_cache") else []
     if build.get("pull"):
         arguments.append("--pull" if builder == "docker" else "--pull-always")
-    environment = {}
-    for key, value in build.get("args", {}).items():
-        if _BUILDER_VARIABLE.fullmatch(key):
-            arguments.append(f"--build-arg={key}={value}")
-        else:
-            arguments.append(f"--build-arg={key}")
-            environment[key] = value
+    flags, environment = pass_arguments({**build.get("args", {}), **(build_args or {})})
+    arguments += flags
     for index, secret in enumerate(build.get("secrets", ())):
         declared, variable = project.model["secrets"][secret["source"]], f"COMPOSE_SECRET_{index}"
         if "file" in declared:

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import os
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -58,6 +58,8 @@ class ProjectBuildOptions:
     """It gets the summary of each push. None stands for a dry run, which writes nothing."""
     private_files: Sequence[Path] = ()
     """The env files and kubeconfigs that the command has read, which no image may get unasked."""
+    build_args: Mapping[str, str] = field(default_factory=dict)
+    no_cache: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,6 +101,8 @@ class ProjectSource:
     def describe(self, state: DeployedState) -> tuple[Description, list[str]]:
         """Return the description and the warnings. Raises ApiError."""
         options = self._describe_options(state)
+        if self._options.is_deploy and self._options.no_build:
+            self._check_images(options)
         description, warnings = describe_project(self._project, self._files, options)
         if self.left_out:
             whole = self._with_left_out(description.spec, state)
@@ -154,6 +158,13 @@ class ProjectSource:
             nodes=nodes,
         )
 
+    def _check_images(self, options: DescribeOptions) -> None:
+        """Raise ApiError for a service that could get its image only from a build."""
+        for name in self.selected:
+            if name not in options.builds and "image" not in self._project.services[name]:
+                hint = "give it an image to pull, or deploy it once with a build"
+                raise invalid(f"services.{name}", f"it has no image yet: {hint}")
+
     def _kept_builds(self, state: DeployedState) -> dict[str, BuiltImage]:
         return {
             name: build
@@ -193,7 +204,13 @@ class ProjectSource:
                 inputs = service["build"], service.get("platform"), platform
                 with located(f"services.{name}.build"):
                     request = builds.request_of(
-                        program, project, name, platform, options.private_files
+                        program,
+                        project,
+                        name,
+                        platform,
+                        options.private_files,
+                        build_args=options.build_args,
+                        no_cache=options.no_cache,
                     )
                     repository = prefix + names.object_name(project.name, name)
                     image = await builder.build(request, repository, inputs)
@@ -268,6 +285,14 @@ def select(
         message = f"{project.source}: no service is defined or has an active profile"
         raise click.ClickException(message)
     return selected
+
+
+def check_profiles(project: ComposeProject, profiles: Sequence[str]) -> None:
+    """Raise ApiError for a profile that no service has, which would be enabled in vain."""
+    known = {each for service in project.services.values() for each in service.get("profiles", ())}
+    if unknown := sorted({*profiles} - known - {"*"}):
+        hint = f", only {', '.join(sorted(known))}" if known else ""
+        raise invalid(project.source, f'there is no profile "{unknown[0]}"{hint}')
 
 
 async def open_project(
