@@ -92,7 +92,7 @@ def state(
 ) -> str:
     """Evaluate an object after a wait that begins now."""
     context = DiagnosisContext(world.cache, world.now + waited_s)
-    context.is_brief, context.waited_s = True, waited_s
+    context.is_brief, context.is_wait, context.waited_s = True, True, waited_s
     context.proxies_revision = context.gateways_revision = programmed
     result = wait_result(context, WaitTarget(resource=resource, namespace="default", name=name))
     words = WaitState.Name(result.state).removeprefix("WAIT_").replace("_", " ").lower()

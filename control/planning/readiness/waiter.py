@@ -197,7 +197,7 @@ class ReadinessWaiter:
 
         confirmed = min(self._proxies_revision(), self._cache.revision)
         context = DiagnosisContext(self._cache, self._clock(), permits)
-        context.is_brief, context.waited_s = True, waited_s
+        context.is_brief, context.is_wait, context.waited_s = True, True, waited_s
         context.proxies_revision = max(int(confirmed), self._revision_before(SILENT_PROXY_S))
         context.gateways_revision = gateways_revision
         return context

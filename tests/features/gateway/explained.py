@@ -111,13 +111,13 @@ ISSUER = {gateway.ISSUER_ANNOTATION: "letsencrypt"}
 REFUSAL = "DNS problem: NXDOMAIN looking up A for shop.example"
 
 
-async def fail_order(world: ExplainedWorld, resource: str, name: str) -> None:
+async def fail_order(world: ExplainedWorld, resource: str, name: str, cause: str = REFUSAL) -> None:
     """Record that the issuer has refused the object's order. No issuer is contacted."""
     entry = world.cache.get(resource, "default", name)
     assert entry is not None
     [status] = certificate_statuses(world.cache, entry, world.now)
     assert status.order is not None
-    failed = orders.OrderHistory().with_failure(status.order, OrderFailedError(REFUSAL), world.now)
+    failed = orders.OrderHistory().with_failure(status.order, OrderFailedError(cause), world.now)
     metadata = {"namespace": "kube-system", "name": f"{orders.NAME_PREFIX}default"}
     data = {orders.DATA_KEY: failed.to_json()}
     await world.create("configmaps", {"metadata": metadata, "data": data})

@@ -18,10 +18,12 @@ from holdfast.control.controllers.reconcile import ClusterView, ReconcileKey, ac
 from holdfast.control.features.gateway.certificates import hosts, issuers, renewal_info, secrets
 from holdfast.control.features.gateway.certificates.orders import (
     HOSTS_MAX,
+    INTERRUPTED,
     CertificateOrder,
     OrderDelay,
     format_time,
     order_delay,
+    stored_history,
 )
 from holdfast.control.features.gateway.certificates.requesters import (
     NO_SECRET,
@@ -74,6 +76,8 @@ class CertificateStatus:
     """What it holds."""
     due_at: float | None = None
     """The time of the renewal if the state is VALID, or of the next attempt if it is DELAYED."""
+    may_be_ordering: bool = False
+    """Whether it is DELAYED by an order that has begun, and has no result yet."""
     requesters: list[CertificateRequester] = field(default_factory=list)
     """The objects that have a host in the order."""
     problems: list[CertificateProblem] = field(default_factory=list)
@@ -162,6 +166,8 @@ def evaluate(
         status.state, status.due_at = CertificateState.VALID, renew_at
     elif issuer.is_acme and (delay := order_delay(view, order, now)):
         status.state, status.due_at = CertificateState.DELAYED, delay.until
+        errors = stored_history(view, key.namespace).errors
+        status.may_be_ordering = errors.get(order.identity) == INTERRUPTED
         status.report(status.requesters, "CertificateFailed", describe_delay(order, delay))
     else:
         status.state = CertificateState.DUE

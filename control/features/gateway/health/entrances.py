@@ -25,6 +25,7 @@ from holdfast.control.features.gateway.certificates import renewal_info, secrets
 from holdfast.control.features.gateway.certificates.requesters import NO_SECRET, parse_requester
 from holdfast.control.features.gateway.certificates.status import (
     CertificateState,
+    CertificateStatus,
     certificate_statuses,
 )
 from holdfast.control.features.gateway.controllers.endpoints import SERVED
@@ -77,6 +78,10 @@ GATEWAY_START_S = 60.0
 """How long no gateway may accept connections."""
 GATEWAY_FAILURE_S = 30.0
 """The same, if the cause is known."""
+STATUS_LAG_S = 2.0
+"""How long a wait allows for the entrance's status to show that somebody has mended it."""
+RETRY_SOON_S = 30.0
+"""A wait goes on if a certificate whose order has failed is ordered again within this time."""
 ISSUANCE_S = 120.0
 """How long a new Ingress or Gateway may wait for its certificates."""
 PROBLEMS_MAX = 20
@@ -139,13 +144,10 @@ def check_entrance(
             cause = served.message if served is not None else ""
         steps = remedies.label_steps(context) if reason == remedies.NO_NODES else []
         hint = "" if steps else remedies.outage_hint(reason)
-        own.report(
-            "NoGateway",
-            "no gateway accepts connections",
-            hint,
-            state=ProblemState.IN_PROGRESS,
-            steps=steps,
-        )
+        state = ProblemState.IN_PROGRESS
+        if context.is_wait and reason in (remedies.NO_NODES, remedies.ONLY_LOOPBACK):
+            state = context.failed_after(duration_s=STATUS_LAG_S)
+        own.report("NoGateway", "no gateway accepts connections", hint, state=state, steps=steps)
     if needs_address and not exposure.addresses:
         tcp_ports = {*ports, *exposure.node_ports}
         can_serve = reason != remedies.ONLY_LOOPBACK  # Otherwise no address would help.
@@ -320,6 +322,13 @@ def check_issuance(
         if host and status.secret != NO_SECRET and names.isdisjoint(hosts):
             continue
         problems += [problem.message for problem in status.problems]
+        if context.is_wait and _is_stalled(status, context.now):
+            # The host may not resolve, for example. The wait reports that instead of the symptom.
+            diagnosis.update(
+                IngressReason.INVALID_CERTIFICATE,
+                state=context.failed_after(duration_s=STATUS_LAG_S),
+                detail=status.problems[-1].message,
+            )
         order, stored = status.order, status.certificate
         if order is None or status.state is CertificateState.VALID:
             continue
@@ -349,3 +358,12 @@ def check_issuance(
                 blocks=False,
                 topic=CERTIFICATE_TOPIC,
             )
+
+
+def _is_stalled(status: CertificateStatus, now: float) -> bool:
+    """Return whether a Secret has no certificate, and is not about to get one."""
+    if status.secret == NO_SECRET or status.certificate is not None or not status.problems:
+        return False
+    if status.state is CertificateState.DELAYED and not status.may_be_ordering:
+        return status.due_at is not None and status.due_at > now + RETRY_SOON_S
+    return status.state is CertificateState.BLOCKED
