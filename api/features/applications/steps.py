@@ -124,6 +124,11 @@ def _marked_if_new(change: ObjectChange, release: str) -> ObjectChange:
     return change._replace(after=objects.annotated(change.after, {RELEASE: release}))
 
 
+def command_job(spec: ApplicationSpec, service: str, number: int) -> str:
+    """Return the name of the Job that runs a service's release command in a release."""
+    return names.object_name(descriptions.container_name(spec, service), "release", str(number))
+
+
 def _command_step(
     description: Description,
     service: ApplicationService,
@@ -131,8 +136,7 @@ def _command_step(
     pending: Mapping[ObjectName, Tree],
     number: int,
 ) -> PlannedStep:
-    container = descriptions.container_name(description.spec, service.name)
-    name = names.object_name(container, "release", str(number))
+    name = command_job(description.spec, service.name, number)
     created: list[Tree] = []
     renames = {}
     for (kind, source), read_as in objects.sources_of(workload).items():
