@@ -15,7 +15,7 @@ import copy
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
+from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec, ServiceChange
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.applications import (
     changes,
@@ -29,6 +29,7 @@ from holdfast.api.features.applications import (
     records,
     restarts,
     rollbacks,
+    service_changes,
     steps,
     transitions,
 )
@@ -77,6 +78,8 @@ class ReleasePlan(NamedTuple):
     """The staged variables that it releases."""
     rotated: Sequence[str] = ()
     """The stored passwords that a rollback keeps."""
+    services: Sequence[ServiceChange] = ()
+    """What it does to each service, for its author."""
 
     @property
     def changes(self) -> list[ObjectChange]:
@@ -116,7 +119,8 @@ def plan(
             "the application's data is being restored. If that was interrupted, complete it:"
             f" holdfast app undo --restore-data -a {description.spec.name} -n {observed.namespace}",
         )
-    return _Planner(release, description, basis, observed).run()
+    result = _Planner(release, description, basis, observed).run()
+    return result._replace(services=service_changes.summarize(result, basis.previous))
 
 
 class _Planner:

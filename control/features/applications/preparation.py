@@ -210,6 +210,7 @@ class Preparation:
         status.spec.CopyFrom(record.description.spec)
         status.overrides.CopyFrom(record.description.overrides)
         status.steps.extend(map(steps.to_message, record.steps))
+        status.services.extend(plan.services)
         status.warnings.extend(phrases.list_first(plan.warnings, WARNINGS_MAX))
         if plan.fallback:
             status.fallback = plan.fallback
@@ -241,6 +242,7 @@ class Preparation:
             status.warnings.extend(phrases.list_first(plan.warnings, WARNINGS_MAX))
             lasting = records.PlannedStep(StepPurpose.ROLLOUT, "nothing has changed", plan.changes)
             status.steps.append(steps.to_message(lasting))
+            status.services.extend(plan.services)
         return release_writes.progress(self._entry, status, self._now)
 
 
