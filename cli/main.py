@@ -22,7 +22,7 @@ from click.shell_completion import CompletionItem
 
 from holdfast import _process
 from holdfast.api.feature_table import register_features
-from holdfast.cli import GC_THRESHOLD, help_sections, programs, session
+from holdfast.cli import GC_THRESHOLD, client_only, help_sections, programs, session
 from holdfast.cli.extensions import CommandTable, ExtensibleCommand
 from holdfast.cli.input import discovery, pflag
 from holdfast.cli.output import terminal_guard
@@ -134,12 +134,16 @@ class LazyCommandGroup(click.Group):
         """Return the sorted names of all commands, including the long-running `PROGRAMS`."""
         return sorted(_summaries())
 
-    def get_command(self, ctx: click.Context, name: str) -> click.Command | None:  # noqa: ARG002
+    def get_command(self, ctx: click.Context, name: str) -> click.Command | None:
         """Import and return a command, or return None if there is none of that name."""
         if name in PROGRAMS:
             return programs.command(name)
         if name not in _COMMANDS and name not in all_commands():
             return None
+        if name in client_only.LEFT_OUT_COMMANDS and client_only.is_client_only():
+            if ctx.resilient_parsing:  # The shell asks for completions.
+                return None
+            raise click.ClickException(client_only.missing_part_message(f"`holdfast {name}`"))
         path, _, attribute = _COMMANDS[name][0].partition(":")
         module = importlib.import_module(path)
         command: click.Command = getattr(module, attribute or "command")
@@ -190,6 +194,11 @@ class LazyCommandGroup(click.Group):
             return failures.EXIT_FAILURE
         except ApiError as error:
             failures.print_error(error.message)
+            return failures.EXIT_FAILURE
+        except ModuleNotFoundError:  # Such as cryptography, to renew an administrator's key.
+            if not client_only.is_client_only():
+                raise
+            failures.print_error(client_only.missing_part_message())
             return failures.EXIT_FAILURE
         except click.Abort:
             return failures.EXIT_INTERRUPTED
@@ -246,6 +255,10 @@ def cli(**_options: str | None) -> None:
 def main() -> None:
     """Run the `holdfast` script."""
     gc.set_threshold(GC_THRESHOLD)
+    if client_only.is_client_only():
+        from holdfast.cli import grpc_stand_in
+
+        grpc_stand_in.install()
     exit_codes: list[int] = []
     if _process.IS_OWN_PROGRAM:
         atexit.register(_exit_quickly, exit_codes)  # This runs after the handlers that follow it.

@@ -15,6 +15,7 @@ from typing import NoReturn
 
 import click
 
+from holdfast.cli import client_only
 from holdfast.cli.program_table import PROGRAMS
 
 
@@ -58,7 +59,12 @@ def program_environment() -> dict[str, str]:
 
 
 def module_argv(module: str, arguments: tuple[str, ...]) -> list[str]:
-    """Return the argument vector that runs a module with this Python."""
+    """Return the argument vector that runs a module with this Python.
+
+    Raises click.ClickException in the client-only wheel, which has no other programs.
+    """
+    if client_only.is_client_only():
+        raise click.ClickException(client_only.missing_part_message())
     return [sys.executable, "-m", module, *arguments]
 
 

@@ -75,6 +75,6 @@ def _walk_runtime(tree: ast.AST) -> list[ast.AST]:
     nodes: list[ast.AST] = []
     for child in ast.iter_child_nodes(tree):
         guard = isinstance(child, ast.If) and ast.unparse(child.test).endswith("TYPE_CHECKING")
-        if not guard:
+        if not guard and not isinstance(child, ast.expr):  # An import is a statement.
             nodes += [child, *_walk_runtime(child)]
     return nodes

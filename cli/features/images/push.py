@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import hashlib
+import sys
 import zlib
 from collections.abc import Callable, Iterator, Sequence
 from typing import IO, TYPE_CHECKING, Any
@@ -169,14 +170,18 @@ def _as_gzip(file: IO[bytes], diff_id: str) -> Iterator[tuple[bytes, int]]:
     """Compress a layer. It is verified, because later pushes would reuse a damaged one."""
     import gzip
 
-    import zstandard
-
     magic, position = file.read(len(oci.ZSTD_MAGIC)), file.seek(0)
     source: Any = gzip.GzipFile(fileobj=file) if magic.startswith(oci.GZIP_MAGIC) else file
+    damage: list[type[Exception]] = [OSError, EOFError, zlib.error]
     if magic == oci.ZSTD_MAGIC:
-        source = zstandard.ZstdDecompressor().stream_reader(file, read_across_frames=True)
+        if sys.version_info >= (3, 14):
+            from compression import zstd
+        else:
+            from backports import zstd
+        source = zstd.ZstdFile(file)
+        damage.append(zstd.ZstdError)
     compressor, checksum = zlib.compressobj(1, wbits=zlib.MAX_WBITS | 16), hashlib.sha256()
-    with contextlib.suppress(OSError, EOFError, zlib.error, zstandard.ZstdError):
+    with contextlib.suppress(*damage):
         while data := source.read(images.CHUNK_BYTES):
             checksum.update(data)
             yield compressor.compress(data), file.tell() - position

@@ -33,7 +33,6 @@ async def update_kubeconfig(client: Client, target: ClusterTarget) -> None:
     from holdfast.api.client import Client
     from holdfast.api.kubeconfig import edits
     from holdfast.api.rpc.v1.rotation_pb2 import TrustBundleReply, TrustBundleRequest
-    from holdfast.api.tls import bootstrap
 
     config = kubeconfig.read(target.files)
     before = target.endpoint
@@ -43,6 +42,8 @@ async def update_kubeconfig(client: Client, target: ClusterTarget) -> None:
     after = replace(before, ca_pem=bundle.ca_pem)
     try:
         if before.certificate_pem is not None:
+            from holdfast.api.tls import bootstrap  # The client-only wheel lacks cryptography.
+
             after = replace(await bootstrap.renew(before), addresses=before.addresses)
     except ApiError as error:
         if error.reason is not Reason.FORBIDDEN or after == before:
