@@ -24,6 +24,8 @@ _RECORD = re.compile(_STAMP.pattern + rb" std(out|err) F ([^\n]*)\n")
 _PATTERN_TOKEN = re.compile(
     r"\\Q.*?(?:\\E|\Z)|\\[pP]\{.*?\}|\\.|\[\^?\]?(?:\[:\^?[a-z]+:\]|\\.|[^\]])*\]|.", re.DOTALL
 )
+_TERMINAL_CODE = re.compile(rb"\x1b\[[0-9;?]*[A-Za-z]")
+_ESCAPE_IN_PATTERN = re.compile(r"\x1b|\\(?:x1b|x\{0*1b\}|033)", re.IGNORECASE)
 _ANCHORS_IN_BLOCK = {"^": "(?:)", r"\A": "(?:)", "$": "(?m:$)", r"\z": "(?m:$)"}
 
 
@@ -84,12 +86,16 @@ class LineJoiner:
 
 
 class LineMatcher:
-    """Selects the lines whose text contains a pattern. An empty pattern selects all lines."""
+    """Selects the lines whose text contains a pattern. An empty pattern selects all lines.
+
+    A line is matched as it is shown, without its color codes, unless the pattern looks for those.
+    """
 
     def __init__(self, pattern: str, *, ignore_case: bool) -> None:
         """Raises ApiError if the pattern is invalid."""
         self._in_text: Any = None
         self._in_block: Any = None
+        self._skips_codes = bool(pattern) and not _ESCAPE_IN_PATTERN.search(pattern)
         if pattern:
             self._in_text = log_patterns.compile_pattern(pattern, ignore_case=ignore_case)
             # In a block, the text follows the record's other fields and ends at a line break.
@@ -99,10 +105,25 @@ class LineMatcher:
 
     def matches(self, block: bytes) -> Iterator[tuple[int, bytes, bool]]:
         """Yield the time in nanoseconds, the text and "is stderr" of each matching F record."""
-        for record in self._candidates(block) if self._in_block else _RECORD.finditer(block):
+        is_colored = self._skips_codes and b"\x1b" in block
+        for record in self._matching_colored(block) if is_colored else self._matching(block):
             seconds, fraction, zone, stream, text = record.groups()
-            if self._in_text is None or self._in_text.search(text):
-                yield _to_ns(seconds, fraction, zone), text[: 2 * LINE_BYTES_MAX], stream == b"err"
+            yield _to_ns(seconds, fraction, zone), text[: 2 * LINE_BYTES_MAX], stream == b"err"
+
+    def _matching(self, block: bytes) -> Iterator[re.Match[bytes]]:
+        if self._in_text is None:
+            return _RECORD.finditer(block)
+        return (record for record in self._candidates(block) if self._in_text.search(record[5]))
+
+    def _matching_colored(self, block: bytes) -> Iterator[re.Match[bytes]]:
+        """Search a copy without the codes, which has the same lines, and yield the originals."""
+        plain, lines = _TERMINAL_CODE.sub(b"", block), block.split(b"\n")
+        number = position = 0
+        for match in self._matching(plain):
+            number += plain.count(b"\n", position, match.start())
+            position = match.start()
+            if record := _RECORD.search(lines[number] + b"\n"):
+                yield record
 
     def _candidates(self, block: bytes) -> Iterator[re.Match[bytes]]:
         position = 0

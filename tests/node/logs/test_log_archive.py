@@ -81,6 +81,18 @@ def test_patterns_match_only_the_text(pattern, expected):
     assert [text.decode() for _, text, _ in matches] == expected
 
 
+@pytest.mark.parametrize(
+    ("pattern", "expected"),
+    [("^error: disk", [1]), ("disk", [0, 1, 3]), ("31m", []), (r"\x1b\[31m", [1]), ("ok$", [3])],
+)
+def test_a_pattern_matches_what_a_terminal_shows(pattern, expected):
+    lines = ["disk", "\x1b[31merror\x1b[0m: disk", "\x1b[0m", "disk \x1b[1;32mok\x1b[m"]
+    matches = LineMatcher(pattern, ignore_case=False).matches(
+        b"".join(map(record, range(4), lines))
+    )
+    assert [text.decode() for _, text, _ in matches] == [lines[index] for index in expected]
+
+
 def test_deleted_pods_are_found_after_a_restart(node):
     original = node.write(WEB, record(1, "one"), record(3, "three")).read_bytes()
     node.write(DB, record(2, "two"))
