@@ -91,6 +91,12 @@ def canonical(text: str) -> str:
 
 
 @sized_cache(CACHED)
+def in_binary(text: str) -> str:
+    """Return a plain number of bytes as people write it, "64Mi" for "67108864", or else `text`."""
+    is_plain = text.isdecimal() and len(text) <= LENGTH_MAX and not int(text) % 1024
+    return _print(Fraction(text), _Format.BINARY) if is_plain else text
+
+
 def _read(text: str) -> tuple[Fraction, _Format]:
     match = _FORM.fullmatch(text) if len(text) <= LENGTH_MAX else None
     if match is None:

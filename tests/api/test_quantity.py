@@ -87,6 +87,13 @@ def test_canonical_forms(text: str, wanted: str) -> None:
 
 
 @pytest.mark.parametrize(
+    ("text", "wanted"), [("67108864", "64Mi"), ("1000", "1000"), ("0", "0"), ("500M", "500M")]
+)
+def test_a_plain_number_of_bytes_gets_a_binary_suffix(text: str, wanted: str) -> None:
+    assert quantity.in_binary(text) == wanted
+
+
+@pytest.mark.parametrize(
     "text",
     ["", " ", "x", "1x", "1 ", " 1", "1..5", ".", "-", "+", "1e", "1e+", "1ki", "1K", "1KI", "1mi",
      "0x1", "1_000", "١", "1e100", "1e-100", "1" * 65, "1\n", "--1", "inf", "nan", "1,5"],

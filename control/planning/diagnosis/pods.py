@@ -14,6 +14,7 @@ from dataclasses import replace
 from itertools import chain, islice
 from typing import TYPE_CHECKING
 
+from holdfast.api import quantity
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.kinds.columns import pods as pod_columns
 from holdfast.api.messages import copy_of
@@ -364,7 +365,7 @@ def _exit_hint(
     name = container.name
     if termination.reason == "OOMKilled":
         limit = container.resources.limits.get("memory")
-        current_limit = f" (now {limit.string})" if limit is not None else ""
+        current_limit = f" (now {quantity.in_binary(limit.string)})" if limit is not None else ""
         return f"raise the memory limit of container {name}{current_limit}"
     if termination.reason == "StartError" or terminations.is_exec_failure(termination.message):
         fallback = f"check the command, the mounts and the securityContext of container {name}"
