@@ -12,7 +12,7 @@ import click
 from holdfast.api import codec, kubeconfig, names, times, users
 from holdfast.api.authentication.v1.authentication_pb2 import TokenRequestSpec
 from holdfast.api.describe.table import format_table
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.kubeconfig import files
 from holdfast.api.users import bindings, operations
 from holdfast.cli import session, waits
@@ -118,16 +118,24 @@ async def isolate(client: Client, target: ClusterTarget) -> None:
 @command.command("list")
 @session.connected
 async def list_users(client: Client, _target: ClusterTarget) -> None:
-    """List the users that were added with `user add` or in the dashboard, and their roles."""
+    """List the users that were added with `user add` or in the dashboard, and their roles.
+
+    One whom a team has added in the dashboard is listed as NAMESPACE:NAME.
+    """
     by_user: dict[str, list[bindings.Binding]] = {}
     for binding in await operations.list_bindings(client, users.HOME):
         for user in {subject.user for subject in bindings.subjects_of(binding)}:
             by_user.setdefault(user, []).append(binding)
     rows = []
-    for account in (await client.list(operations.ACCOUNTS, users.HOME)).objects:
-        subject = _subject(account.metadata.name)
+    accounts = (await client.list(operations.ACCOUNTS, users.HOME)).objects
+    with tolerating(Reason.FORBIDDEN):
+        labelled = (await client.list(operations.ACCOUNTS, labels=users.LABEL)).objects
+        accounts += [each for each in labelled if each.metadata.namespace != users.HOME]
+    for account in accounts:
+        name = f"{account.metadata.namespace}:{account.metadata.name}"
+        subject, name = _subject(name), name.removeprefix(f"{users.HOME}:")
         if bindings.is_user(subject, account, own := by_user.get(subject.user, [])):
-            rows.append([subject.name, bindings.describe_roles(own) or "<none>"])
+            rows.append([name, bindings.describe_roles(own) or "<none>"])
     if rows:
         click.echo("\n".join(format_table(["NAME", "ROLES"], rows)))
     else:
@@ -155,4 +163,5 @@ async def remove(client: Client, target: ClusterTarget, name: str) -> None:
 
 
 def _subject(name: str) -> bindings.SubjectKey:
-    return bindings.SubjectKey(bindings.ACCOUNT, users.HOME, name)
+    namespace, _, name = name.rpartition(":")
+    return bindings.SubjectKey(bindings.ACCOUNT, namespace or users.HOME, name)

@@ -18,7 +18,7 @@ async def act(page, verb, **fields):
 
 async def roles(page, name):
     rows = (await act(page, "users", search=name))["subjects"]
-    return [grant["role"] for row in rows for grant in row["grants"]]
+    return [grant["role"] for row in rows if row["name"] == name for grant in row["grants"]]
 
 
 @pytest.fixture
@@ -53,6 +53,15 @@ async def test_a_teams_administrator_cannot_take_a_name_with_other_roles(page, b
         await act(team, "add-user", **own | {"name": "other"}, role="edit")
         await act(team, "revoke", **own | {"name": "other"})
         assert await roles(page, "other") == []
+
+
+async def test_the_command_line_finds_a_teams_user_without_roles(page, user, run):
+    user, name = user | {"namespace": user["scope"], "name": "ada"}, f"{user['scope']}:ada"
+    await act(page, "add-user", **user, role="view")
+    await run("delete", "rolebindings", "--all")
+    assert [name, "<none>"] in map(str.split, (await run("user", "list")).splitlines())
+    await run("user", "remove", name)
+    assert name not in await run("user", "list")
 
 
 @pytest.mark.parametrize(("keep", "left"), [(False, []), (True, ["view"])])
