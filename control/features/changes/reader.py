@@ -7,13 +7,15 @@ namespace of the same name are shown to nobody, because its owners may have been
 from __future__ import annotations
 
 import heapq
-from collections.abc import Callable, Collection, Iterator
+import math
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from holdfast.api.objects import references
 from holdfast.api.objects.pods import sources
 from holdfast.api.rpc.v1 import changes_pb2 as wire
+from holdfast.api.searches import RowSearch
 from holdfast.control.features.changes import rows
 from holdfast.control.features.changes.rows import HistoryRow
 from holdfast.control.timeslice import Slices, collect
@@ -43,6 +45,10 @@ class ChangeQuery:
     """Selects the changes that this user made, also while impersonating another."""
     rows_max: int | None = None
     """How many of the newest rows are searched, or None for all."""
+    search: str = ""
+    """Words that a change must have."""
+    before: tuple[float, int] = (math.inf, 0)
+    """Selects the changes whose time and revision come before these."""
 
 
 async def read(view: ClusterView, query: ChangeQuery, may_read: MayRead) -> wire.ChangeHistoryReply:
@@ -53,22 +59,23 @@ async def read(view: ClusterView, query: ChangeQuery, may_read: MayRead) -> wire
     gaps = (row for row in stored if row.is_gap and may_read("pods", row.key.namespace, ""))
     reply.incomplete_until_time = next((row.last_time for row in gaps), 0.0)
     words = [(name or resource).encode() for resource, name in query.objects]
+    search = RowSearch(query.search)
+    # Most rows can be ruled out without parsing them. A slash may stand between two fields.
+    parts = [it.encode() for word in search.words for it in word.split("/") if it.isascii()]
     newest: list[tuple[float, int, bytes]] = []  # a heap with one change more than the limit
     seen: set[tuple[int, str]] = set()  # a request that was sent twice at once is recorded twice
     for row in stored[: query.rows_max]:
         if len(newest) > query.limit and row.last_time < newest[0][0]:
             break
         await slices.pause()
-        content = row.content()
-        if query.user.encode() not in content or (words and not any(w in content for w in words)):
-            continue
-        for change in reversed(wire.ChangeHistoryReply.FromString(content).changes):
+        for change in reversed(_candidates(row, query, words, parts)):
             if len(newest) > query.limit and change.time < newest[0][0]:
                 continue
             if not _matches(change, query) or (change.revision, change.name) in seen:
                 continue
             await slices.pause()
-            if may_read(change.resource, change.namespace, change.name):
+            is_readable = may_read(change.resource, change.namespace, change.name)
+            if is_readable and search.matches(_texts(change)):
                 seen.add((change.revision, change.name))
                 add = heapq.heappushpop if len(newest) > query.limit else heapq.heappush
                 add(newest, (change.time, change.revision, change.SerializeToString()))
@@ -103,6 +110,27 @@ def _current_rows(view: ClusterView, query: ChangeQuery) -> Iterator[HistoryRow 
         yield row if is_current and row.last_time >= query.since_time else None
 
 
+def _candidates(
+    row: HistoryRow, query: ChangeQuery, names: list[bytes], parts: list[bytes]
+) -> Sequence[wire.ObjectChange]:
+    """Return a row's changes, or none if it lacks the user, all `names` or one of `parts`."""
+    if row.first_time > query.before[0]:
+        return ()
+    content = row.content()
+    if query.user.encode() not in content or (names and not any(it in content for it in names)):
+        return ()
+    if parts and not all(map(content.lower().__contains__, parts)):
+        return ()
+    return wire.ChangeHistoryReply.FromString(content).changes
+
+
+def _texts(change: wire.ObjectChange) -> Iterator[str]:
+    yield from (change.action, change.kind, f"{change.namespace}/{change.name}")
+    yield from (change.user, change.impersonator, change.operation)
+    for field in change.fields:
+        yield from (field.path, field.before, field.after)
+
+
 def _matches(change: wire.ObjectChange, query: ChangeQuery) -> bool:
     objects = query.objects
     return (
@@ -112,5 +140,6 @@ def _matches(change: wire.ObjectChange, query: ChangeQuery) -> bool:
             or (change.resource, "") in objects
         )
         and change.time >= query.since_time
+        and (change.time, change.revision) < query.before
         and (not query.user or query.user in (change.user, change.impersonator))
     )

@@ -28,6 +28,7 @@ from holdfast.control.verbs.verbs import RequireLeader
 NAME = "holdfast.api.rpc.v1.ChangeHistory"
 LIMIT_DEFAULT = 500
 LIMIT_MAX = 5000
+SEARCH_CHARACTERS_MAX = 256
 REPLY_BYTES_MAX = 3 << 20
 """A reply stays below the usual limit of gRPC clients by leaving out the oldest changes."""
 
@@ -64,14 +65,21 @@ class ChangeHistoryService:
             raise ApiError(Reason.BAD_REQUEST, text)
         if request.limit > LIMIT_MAX:
             raise ApiError(Reason.BAD_REQUEST, f"limit must be at most {LIMIT_MAX}")
-        if not math.isfinite(request.since_time):
-            raise ApiError(Reason.BAD_REQUEST, "since_time must be a finite number")
+        for field in ("since_time", "before_time"):
+            if not math.isfinite(getattr(request, field)):
+                raise ApiError(Reason.BAD_REQUEST, f"{field} must be a finite number")
+        if len(request.search) > SEARCH_CHARACTERS_MAX:
+            text = f"search may have at most {SEARCH_CHARACTERS_MAX} characters"
+            raise ApiError(Reason.BAD_REQUEST, text)
         may_read = self._may_read(identity)
         namespace, objects = self._scope(request, identity, may_read)
         await self._recorder.flush()
         kept_since = self._clock() - self._recorder.age_s_max
         since, limit = max(request.since_time, kept_since), request.limit or LIMIT_DEFAULT
-        query = reader.ChangeQuery(namespace, since, limit, objects, request.user)
+        before = request.before_time or math.inf, request.before_revision
+        query = reader.ChangeQuery(
+            namespace, since, limit, objects, request.user, search=request.search, before=before
+        )
         reply = await reader.read(self._cache, query, may_read)
         reply.kept_since_time = kept_since
         while reply.ByteSize() > REPLY_BYTES_MAX:

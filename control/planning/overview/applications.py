@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
@@ -18,7 +19,8 @@ from holdfast.control.planning.overview.scope import (
     HealthState,
     OverviewScope,
     health_of,
-    matches,
+    search_of,
+    texts_of,
     window,
 )
 
@@ -164,12 +166,22 @@ def summarize(scope: OverviewScope, state: ApplicationState) -> wire.Application
     )
 
 
+def searched_texts(scope: OverviewScope, state: ApplicationState) -> Iterator[str]:
+    """Yield what a list shows of a workload. It is summarized only if a search reads on."""
+    yield state.entry.key.name
+    summary = summarize(scope, state)
+    yield from (*texts_of(summary.object), *summary.images)
+
+
 async def list_applications(
     scope: OverviewScope, request: wire.OverviewRequest
 ) -> wire.ApplicationsReply:
     """Return the requested part of the list of workloads."""
-    states = await examine_workloads(scope, await examine_pods(scope))
-    states = [state for state in states if matches(request, state.entry.key)]
+    search, states = search_of(request), []
+    for state in await examine_workloads(scope, await examine_pods(scope)):
+        await scope.slices.pause()
+        if search.matches(searched_texts(scope, state), [state.entry.labels]):
+            states.append(state)
     states.sort(key=lambda state: (HEALTH_ORDER[state.health], state.entry.key[1:]))
     reply = wire.ApplicationsReply(total=len(states))
     for state in window(request, states):

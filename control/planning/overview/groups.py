@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from bisect import insort
+from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
 from holdfast.api.objects.application_labels import PROJECTS, SITES, application_in
@@ -17,7 +19,8 @@ from holdfast.control.planning.overview.scope import (
     TEXT_MAX,
     HealthState,
     OverviewScope,
-    matches,
+    search_of,
+    texts_of,
     window,
 )
 from holdfast.control.store.commands import Key
@@ -33,28 +36,19 @@ async def list_groups(
     scope: OverviewScope, request: wire.OverviewRequest
 ) -> wire.ApplicationsReply:
     """Return the requested part of the list of applications, and of workloads that have none."""
-    groups: dict[Key, list[ApplicationState]] = {}
-    for state in await applications.examine_workloads(
-        scope, await applications.examine_pods(scope)
-    ):
-        await scope.slices.pause()
-        if not _is_one_off(state.entry):
-            groups.setdefault(_application_of(state.entry) or state.entry.key, []).append(state)
-    created: dict[Key, float] = {}
-    async for claim in scope.entries(claims.CLAIMS):
-        if (key := _application_of(claim)) and not groups.setdefault(key, []):
-            created[key] = claim.message.metadata.creationTimestamp.seconds
-    order = []
+    pods = await applications.examine_pods(scope)
+    groups, created = await _group(scope, await applications.examine_workloads(scope, pods))
+    search, order = search_of(request), []
     for key, states in groups.items():
         await scope.slices.pause()
-        if request.application in ("", f"{key.resource}/{key.name}") and any(
-            matches(request, each) for each in (key, *(state.entry.key for state in states))
+        if request.application in ("", f"{key.resource}/{key.name}") and search.matches(
+            _searched_texts(scope, key, states), (state.entry.labels for state in states)
         ):
             order.append((HEALTH_ORDER[_health_of(states)], key[1:], key))
     reply = wire.ApplicationsReply(total=len(order))
     for _, _, key in window(request, sorted(order)):
         services = []
-        for state in sorted(groups[key], key=lambda state: HEALTH_ORDER[state.health]):
+        for state in groups[key]:
             await scope.slices.pause()
             services.append(applications.summarize(scope, state))
         if key.resource not in _KINDS:
@@ -64,6 +58,47 @@ async def list_groups(
         summary.services.extend(services[:LIMIT_MAX] if request.application else ())
         reply.applications.append(summary)
     return reply
+
+
+async def count_groups(
+    scope: OverviewScope, states: Iterable[ApplicationState]
+) -> wire.HealthCount:
+    """Count the items that `list_groups` would list for these workloads."""
+    groups, _ = await _group(scope, states)
+    count = wire.HealthCount(group="applications", total=len(groups))
+    for members in groups.values():
+        await scope.slices.pause()
+        count.healthy += _health_of(members) is not HealthState.DEGRADED
+    return count
+
+
+async def _group(
+    scope: OverviewScope, states: Iterable[ApplicationState]
+) -> tuple[dict[Key, list[ApplicationState]], dict[Key, float]]:
+    """Return each item's workloads, the least healthy first, and the age of those without any."""
+    groups: dict[Key, list[ApplicationState]] = {}
+    for state in states:
+        await scope.slices.pause()
+        if not _is_one_off(state.entry):
+            members = groups.setdefault(_application_of(state.entry) or state.entry.key, [])
+            insort(members, state, key=lambda each: HEALTH_ORDER[each.health])
+    created: dict[Key, float] = {}
+    async for claim in scope.entries(claims.CLAIMS):
+        if (key := _application_of(claim)) and not groups.setdefault(key, []):
+            created[key] = claim.message.metadata.creationTimestamp.seconds
+    return groups, created
+
+
+def _searched_texts(
+    scope: OverviewScope, key: Key, states: list[ApplicationState]
+) -> Iterator[str]:
+    """Yield what an item's row shows, and the names of its workloads."""
+    yield from (key.name, *(state.entry.key.name for state in states))
+    services = [applications.summarize(scope, state) for state in states[:LIMIT_MAX]]
+    row = (
+        _summarize(key, _health_of(states), services, 0) if key.resource in _KINDS else services[0]
+    )
+    yield from (*texts_of(row.object), *row.images)
 
 
 def _application_of(entry: CacheEntry) -> Key | None:

@@ -12,7 +12,8 @@ from holdfast.control.planning.overview.scope import (
     HealthState,
     OverviewScope,
     health_of,
-    matches,
+    search_of,
+    texts_of,
     window,
 )
 
@@ -35,6 +36,7 @@ async def list_nodes(
 ) -> wire.NodeSummariesReply:
     """Return the requested part of the list of nodes. `table` is the scheduler's."""
     reply, summaries = wire.NodeSummariesReply(), []
+    search = search_of(request)
     reply.sum.SetInParent()
     for entry in scope.cache.list("nodes"):
         await scope.slices.pause()
@@ -43,7 +45,8 @@ async def list_nodes(
             total = getattr(reply.sum, name)
             for amount, value in getattr(summary, name).ListFields():
                 setattr(total, amount.name, getattr(total, amount.name) + value)
-        if matches(request, entry.key):
+        shown = (summary.address, summary.version, "Cordoned" if summary.unschedulable else "")
+        if search.matches((*texts_of(summary.object), *shown), [entry.labels]):
             summaries.append((HEALTH_ORDER[HealthState(summary.object.health)], summary))
     summaries.sort(key=lambda pair: pair[0])
     reply.total = len(summaries)

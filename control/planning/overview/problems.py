@@ -23,6 +23,7 @@ from holdfast.control.planning.diagnosis.result import Diagnosis, HealthProblem,
 from holdfast.control.planning.diagnosis.rules import CLUSTER, ProblemRank
 from holdfast.control.planning.overview import applications
 from holdfast.control.planning.overview.applications import SuspectPods
+from holdfast.control.planning.overview.groups import count_groups
 from holdfast.control.planning.overview.root_causes import CauseGraph, ProblemKey, RootCause
 from holdfast.control.planning.overview.scope import (
     LIMIT_MAX,
@@ -233,6 +234,7 @@ async def _examine_all(
     states = await applications.examine_workloads(scope, groups)
     degraded = [state for state in states if state.health is HealthState.DEGRADED]
     reply.counts.add(group="workloads", total=len(states), healthy=len(states) - len(degraded))
+    reply.counts.append(await count_groups(scope, states))
     await _count_pods(scope, sum(len(pods.unready) for pods in groups.values()), reply)
     for state in states:
         if state.health is HealthState.DEGRADED or state.diagnosis.unmeasured:

@@ -10,6 +10,7 @@ import structlog
 
 from holdfast.api.objects import owners
 from holdfast.api.rpc.v1 import overview_pb2 as wire
+from holdfast.api.searches import RowSearch
 from holdfast.control.cache.served_kinds import by_resource
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis.result import Diagnosis, HealthProblem, first_of
@@ -143,6 +144,16 @@ def matches(request: wire.OverviewRequest, key: Key) -> bool:
     """Return whether an object's name or namespace contains the request's search text."""
     text = request.search.strip().lower()
     return text in key.name or text in key.namespace
+
+
+def search_of(request: wire.OverviewRequest) -> RowSearch:
+    """Return the search of a list of applications or nodes."""
+    return RowSearch(request.search, has_labels=True)
+
+
+def texts_of(health: wire.ObjectHealth) -> tuple[str, ...]:
+    """Return what a list shows of any object, for a search."""
+    return f"{health.namespace}/{health.name}", health.kind, health.health, health.summary
 
 
 def window(request: wire.OverviewRequest, items: Sequence[Item]) -> Sequence[Item]:

@@ -42,7 +42,7 @@ async def test_crashing_pods_are_one_problem_of_their_workload() -> None:
     assert problem.cause.startswith("container main ended with exit code 3")
     assert problem.why.troubles[0].count == 3
     counts = {count.group: (count.healthy, count.total) for count in reply.counts}
-    assert counts == {"nodes": (1, 1), "workloads": (0, 1), "pods": (0, 3)}
+    assert counts == {"nodes": (1, 1), "workloads": (0, 1), "applications": (0, 1), "pods": (0, 3)}
 
 
 @pytest.mark.parametrize(
@@ -209,7 +209,8 @@ async def test_a_viewer_sees_one_namespace_until_the_role_is_taken_away() -> Non
             await lab.first(method, request, VIEWER)
     async with lab.stream("problems", identity=VIEWER) as replies:
         reply = await anext(replies)
-        assert reply.total == 1 and [count.group for count in reply.counts] == ["workloads", "pods"]
+        assert reply.total == 1
+        assert [count.group for count in reply.counts] == ["workloads", "applications", "pods"]
         await world.change(BINDINGS, "viewer", lambda binding: binding.ClearField("subjects"))
         with pytest.raises(ApiError, match="forbidden"):
             await anext(replies)

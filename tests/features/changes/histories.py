@@ -38,10 +38,12 @@ class RecordedWorld:
         assert not isinstance(result, ApiError), result
         return result.entry
 
-    async def read(self, namespace: str = "", user: str = "", limit: int = 5000) -> Any:
+    async def read(
+        self, namespace: str = "", user: str = "", limit: int = 5000, **more: Any
+    ) -> Any:
         """Store the queued changes, and return those that match."""
         await self.recorder.flush()
-        query = reader.ChangeQuery(namespace, 0.0, limit, user=user)
+        query = reader.ChangeQuery(namespace, 0.0, limit, user=user, **more)
         return await reader.read(self.world.cache, query, lambda *_: True)
 
 

@@ -55,6 +55,19 @@ async def test_dry_runs_no_ops_and_repeated_requests_are_not_recorded(world):
         ]
 
 
+async def test_the_history_is_searched_and_read_in_pages(world):
+    async with recording(world) as history:
+        for name, mode in (("a", "x"), ("b", "x"), ("a", "Größer"), ("c", "x")):
+            await history.put(config_map(name, MODE=mode))
+        for search in ("default/a mode", "GRÖßER", "configmap changed"):
+            found = await history.read(search=search)
+            assert summary(found) == [("changed", "", "a", "data.MODE")]
+        newest = await history.read(limit=3)
+        last = newest.changes[-1]
+        rest = await history.read(limit=3, before=(last.time, last.revision))
+        assert (newest.more, rest.more, summary(rest)) == (True, False, [("created", "", "a")])
+
+
 async def test_only_some_decisions_of_controllers_are_recorded(world):
     node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n"}}
     controller = for_controller("deployment-controller")
