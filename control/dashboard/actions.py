@@ -8,10 +8,10 @@ from datetime import UTC, datetime
 from typing import Any
 
 from holdfast.api import drain
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.kinds import Kind
 from holdfast.api.rollout import history
-from holdfast.api.rollout.status import CHANGE_CAUSE
+from holdfast.api.rollout.status import CHANGE_CAUSE, find_revision
 from holdfast.control.cache.served_kinds import by_resource
 from holdfast.control.dashboard import users
 from holdfast.control.dashboard.extensions import extensions
@@ -57,7 +57,10 @@ async def _undo(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None
 
 
 async def _revisions(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
-    _, revisions = await history.fetch_revisions(viewer.client, *_workload(viewer, fields))
+    workload, revisions = await history.fetch_revisions(viewer.client, *_workload(viewer, fields))
+    previous = None
+    with tolerating(Reason.NOT_FOUND):
+        previous = find_revision(workload, revisions, 0)
     rows = [
         {
             "revision": number,
@@ -66,6 +69,7 @@ async def _revisions(viewer: DashboardViewer, fields: JsonFields, send: Send) ->
             "images": _images(history.pod_template(revision)),
             "created": revision.metadata.creationTimestamp.seconds,
             "current": number == revisions[-1][0],
+            "isPrevious": revision is previous,
         }
         for number, revision in revisions
     ]

@@ -14,6 +14,7 @@ from google.protobuf.message import Message
 from holdfast.api.errors import ApiError, Reason
 
 TEXT_CHARACTERS_MAX = 4096
+TEXTS_MAX = 300
 
 
 class JsonFields:
@@ -47,6 +48,14 @@ class JsonFields:
         if not (value := self.text(name)):
             raise ApiError(Reason.BAD_REQUEST, f"{name} is required")
         return value
+
+    def texts(self, name: str) -> list[str]:
+        """Return a field that lists strings, or an empty list if it is absent."""
+        values = self.tree.get(name, [])
+        if not isinstance(values, list) or len(values) > TEXTS_MAX:
+            message = f"{name} must be a list of at most {TEXTS_MAX} strings"
+            raise ApiError(Reason.BAD_REQUEST, message)
+        return [JsonFields({name: value}).required_text(name) for value in values]
 
     def integer(self, name: str, lowest: int, highest: int, default: int) -> int:
         """Return an integer field, whose range includes both bounds."""

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api import times
 from holdfast.api.kinds.kind import AGE
+from holdfast.api.searches import RowSearch
 from holdfast.api.sized_caches import sized_cache
 
 if TYPE_CHECKING:
@@ -25,6 +26,8 @@ if TYPE_CHECKING:
 RUN_ROWS = 1000
 """How many rows are sorted in one step. It takes about a millisecond."""
 _NUMBER = re.compile(r"([0-9]{1,18})")
+_EMPTY_CELLS = ("<none>", "<unset>")
+"""The page shows these as a dash."""
 _EVENT_TIMES = ("First Seen", "Last Seen")
 
 SortValue = tuple[Any, ...] | float
@@ -36,10 +39,21 @@ class RowOrder:
     Without a column, and among equal cells, the order is by namespace and name.
     """
 
-    def __init__(self, selection: RequestSelection, search: str, column: Column | None) -> None:
-        """An object matches `search` if each word is in its name, its namespace or a label."""
+    def __init__(
+        self,
+        selection: RequestSelection,
+        search: str,
+        column: Column | None,
+        *,
+        skips_cells: bool = False,
+    ) -> None:
+        """The words of `search` are looked for in the name, namespace, labels and cells."""
+        kind = selection.kind
         self._selection = selection
-        self._words = search.lower().split()
+        # An Event has no labels, and its message may well contain an equals sign.
+        self._search = RowSearch(search, has_labels=kind.kind != "Event")
+        # The order is updated only when an object changes, and not as it ages.
+        self._searched = [] if skips_cells else [it for it in kind.columns if not _is_time(it)]
         self._column = column
         self._rows: list[tuple[SortValue, Key]] = []
         self._values: dict[Key, SortValue] = {}
@@ -51,7 +65,7 @@ class RowOrder:
         """Fill an empty order from entries in the cache's order. It yields after each step."""
         rows = []
         for count, entry in enumerate(entries):
-            if self._matches(entry):
+            if self._matches(entry, now):
                 value = self._values[entry.key] = self._sort_value(entry.message, now)
                 rows.append((value, entry.key))
             if not count % 32:
@@ -71,7 +85,7 @@ class RowOrder:
     def update(self, key: Key, entry: CacheEntry | None, now: float) -> None:
         """Record an object's present state. `entry` is None if it was deleted."""
         old = self._values.pop(key, None)
-        new = self._sort_value(entry.message, now) if entry and self._matches(entry) else None
+        new = self._sort_value(entry.message, now) if entry and self._matches(entry, now) else None
         if old is not None and old != new:
             del self._rows[bisect_left(self._rows, (old, key))]
         if new is not None:
@@ -83,15 +97,20 @@ class RowOrder:
         """Return the keys at these positions."""
         return [key for _, key in self._rows[start:stop]]
 
-    def _matches(self, entry: CacheEntry) -> bool:
+    def _matches(self, entry: CacheEntry, now: float) -> bool:
         if entry.is_opaque or not self._selection.selects(entry):
             return False
-        text = f"{entry.key.namespace}/{entry.key.name}".lower()
-        if not (missing := [word for word in self._words if word not in text]):
-            return True
+        search = self._search
+        return search.is_empty or search.matches(self._texts(entry, now), [entry.labels])
+
+    def _texts(self, entry: CacheEntry, now: float) -> Iterator[str]:
+        """Yield what a search looks at, the cheapest first."""
+        yield f"{entry.key.namespace}/{entry.key.name}"
         labels = entry.labels
-        text = " ".join([f"{key}={labels[key]}" for key in labels]).lower()
-        return all(word in text for word in missing)
+        yield " ".join([f"{key}={labels[key]}" for key in labels])
+        for column in self._searched:
+            if (text := column.getter(entry.message, now)) not in _EMPTY_CELLS:
+                yield text
 
     def _sort_value(self, message: Any, now: float) -> SortValue:
         """Return a value that stays the same while only the time passes, as far as possible."""
@@ -101,9 +120,13 @@ class RowOrder:
         if column is AGE:
             return -int(message.metadata.creationTimestamp.seconds)
         text = column.getter(message, now)
-        if column.type == "date" or column.name in _EVENT_TIMES:
+        if _is_time(column):
             return times.duration_value_ns(text[:64]) / 1e9 - now
         return _natural_order(text[:256])
+
+
+def _is_time(column: Column) -> bool:
+    return column is AGE or column.type == "date" or column.name in _EVENT_TIMES
 
 
 @sized_cache(1024)

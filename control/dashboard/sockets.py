@@ -2,8 +2,9 @@
 
 The page first sends `{"token": ...}`, and gets `{"hello": ...}`. Each later message has an `id` and
 one of the keys `table`, `object`, `call`, `edit`, `action` and `cancel`. The replies have the same
-`id` and `data`, until one has `done` or `error`. A client certificate of the connection is never
-used, because a browser would present it for other sites' pages too.
+`id` and `data`, until one has `done` or `error`. `{"changed": ...}` replaces the hello. A client
+certificate of the connection is never used, because a browser would present it for other sites'
+pages too.
 """
 
 from __future__ import annotations
@@ -19,19 +20,17 @@ import orjson
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity
-from holdfast.control.access import RequestCredentials, decide, long_running
-from holdfast.control.access.rbac.authorizer import grants
+from holdfast.control.access import RequestCredentials, long_running
 from holdfast.control.audit import recording
 from holdfast.control.audit.auditor import Auditor
 from holdfast.control.cache import Cache
-from holdfast.control.dashboard import actions, calls, edits, objects
+from holdfast.control.dashboard import actions, calls, edits, greeting, objects
 from holdfast.control.dashboard.fields import JsonFields
 from holdfast.control.dashboard.tables import LiveTable, TableBudget, parse_table
 from holdfast.control.dashboard.viewer import FIELD_MANAGER, DashboardViewer, Send
 from holdfast.control.rest import statuses
 from holdfast.control.rest.leader_client import LeaderClient
 from holdfast.control.rest.messages import UpgradedSocket, UpgradeResponse
-from holdfast.control.timeslice import Slices
 from holdfast.control.verbs.errors import to_api_error
 from holdfast.control.verbs.flowcontrol.controller import FlowController
 
@@ -143,10 +142,12 @@ class _PageSocket:
 
     async def run(self) -> None:
         """Serve until the page disconnects. Raises ApiError and ConnectionError."""
-        await self._send({"hello": await _hello(self._viewer)})
+        hello = await greeting.describe(self._viewer)
+        await self._send({"hello": hello})
         try:
             async with self._tasks:
                 self._tasks.create_task(self._ping())
+                self._tasks.create_task(self._follow_greeting(hello))
                 while (data := await self._socket.receive()) is not None:
                     await self._dispatch(JsonFields.parse(data), len(data))
                     await asyncio.sleep(0)  # Buffered messages would not yield the event loop.
@@ -158,6 +159,12 @@ class _PageSocket:
         while True:
             await asyncio.sleep(PING_S)
             await self._send({"ping": True})
+
+    async def _follow_greeting(self, hello: dict[str, Any]) -> None:
+        read = partial(greeting.describe, self._viewer)
+        await self._viewer.follow(
+            greeting.RESOURCES, "", read, lambda data: self._send({"changed": data}), hello
+        )
 
     async def _send(self, message: dict[str, Any]) -> None:
         """Send a message, unless the token has expired or was revoked. Raises ApiError then."""
@@ -253,24 +260,3 @@ class _PageSocket:
             raise
         finally:
             call.end()
-
-
-async def _hello(viewer: DashboardViewer) -> dict[str, Any]:
-    """Return who the user is, and the namespaces to offer."""
-    identity, cache = viewer.identity, viewer.cache
-    everywhere = decide(identity, "list", "pods", view=cache).allowed
-    sees_all = everywhere or decide(identity, "list", "namespaces", view=cache).allowed
-    names, slices = [], Slices()
-    for entry in cache.list("namespaces"):
-        name = entry.key.name
-        if sees_all or any(
-            grant.binding.metadata.namespace for grant in grants(cache, identity, name)
-        ):
-            names.append(name)
-        await slices.pause()
-    return {
-        "user": identity.name,
-        "groups": identity.groups,
-        "namespaces": names,
-        "allNamespaces": everywhere,
-    }

@@ -6,6 +6,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
     from holdfast.api.certificates.v1.certificates_pb2 import CertificateSigningRequest
     from holdfast.api.core.v1.core_pb2 import ServiceAccount
     from holdfast.api.rbac.v1.rbac_pb2 import ClusterRoleBinding, RoleBinding
+    from holdfast.api.searches import RowSearch
 
 GRANTS_MAX = 20
 """The most roles that are sent for one subject."""
@@ -28,8 +30,8 @@ _CLIENT_SIGNER = "kubernetes.io/kube-apiserver-client"
 @dataclass(slots=True)
 class _Access:
     grants: list[dict[str, Any]] = field(default_factory=list)
-    has_account: bool = False
-    certificate_expiry: float = 0
+    issued: list[tuple[int, float]] = field(default_factory=list)
+    """For each known certificate, when it was issued in milliseconds, and its expiry in seconds."""
     is_built_in: bool = True
     """Whether everything that mentions the subject came with the cluster."""
 
@@ -63,7 +65,6 @@ class SubjectDirectory:
         """Add a service account, which may have no role."""
         metadata = account.metadata
         access = self._subjects[SubjectKey(ACCOUNT, metadata.namespace, metadata.name)]
-        access.has_account = True
         access.is_built_in &= metadata.name == "default"
 
     def add_request(self, request: CertificateSigningRequest) -> None:
@@ -73,32 +74,43 @@ class SubjectDirectory:
         with tolerating(Reason.BAD_REQUEST):
             certificate = certificates.from_pem(request.status.certificate)
             access = self._subjects[SubjectKey(USER, "", certificate.identity.name)]
-            access.certificate_expiry = max(access.certificate_expiry, certificate.not_after)
+            access.issued.append((certificate.issued_at_ms, certificate.not_after))
             access.is_built_in = False
 
-    def matching(self, search: str, *, built_in: bool) -> list[SubjectKey]:
-        """Return the subjects whose name or role contains a lowercase text, with people first."""
+    def matching(self, search: RowSearch, *, built_in: bool) -> list[SubjectKey]:
+        """Return the subjects whose row matches, with people first."""
         keys = (
             key
             for key, access in self._subjects.items()
             if built_in or not access.is_built_in
-            if search in key.name.lower() or any(search in item["role"] for item in access.grants)
+            if search.matches(_texts(key, access))
         )
         return sorted(keys, key=lambda key: (SUBJECT_KINDS.index(key.kind), key.name, key))
 
-    def row(self, key: SubjectKey, accounts_of: str | None) -> dict[str, Any]:
+    def row(self, key: SubjectKey, *, is_missing: bool, revoked_at_ms: int) -> dict[str, Any]:
         """Return a subject as the page expects it.
 
-        `accounts_of` is the namespace whose service accounts were all added: "" for every
-        namespace, and None for none.
+        `is_missing` says that its service account does not exist. Its certificates up to
+        `revoked_at_ms` are revoked, or none for 0.
         """
         access = self._subjects[key]
-        is_checked = key.kind == ACCOUNT and accounts_of in ("", key.namespace)
+        expiries = (
+            expiry for issued_at_ms, expiry in access.issued if issued_at_ms > revoked_at_ms
+        )
         return {
             **key._asdict(),
             "user": key.user,
-            "isMissing": is_checked and not access.has_account,
-            "certificateExpiry": access.certificate_expiry,
+            "isMissing": is_missing,
+            "revokedTime": revoked_at_ms / 1000,
+            "certificateExpiry": max(expiries, default=0),
             "grants": access.grants[:GRANTS_MAX],
             "grantCount": len(access.grants),
         }
+
+
+def _texts(key: SubjectKey, access: _Access) -> Iterator[str]:
+    """Yield what the page shows of a subject."""
+    yield key.name
+    yield f"service account in {key.namespace}" if key.kind == ACCOUNT else key.kind
+    for grant in access.grants:
+        yield f"{grant['role']} in {grant['namespace'] or 'the whole cluster'}"

@@ -54,6 +54,8 @@ class TableQuery(NamedTuple):
     search: str
     sort_column: int
     """An index into the kind's columns, or -1 for the order by namespace and name."""
+    skips_cells: bool = False
+    """Whether the search looks only at names and labels."""
 
 
 class TableWindow(NamedTuple):
@@ -73,6 +75,7 @@ def parse_table(fields: JsonFields) -> tuple[TableQuery, TableWindow]:
         fields.text("fieldSelector"),
         fields.text("search", SEARCH_CHARACTERS_MAX).strip(),
         fields.integer("sortColumn", -1, 1000, -1),
+        fields.flag("skipsCells"),
     )
     window = TableWindow(
         fields.integer("offset", 0, 1 << 31, 0),
@@ -227,7 +230,10 @@ class LiveTable:
         seats = costs.seats(self._count(), self.query.field_selector, 0)
         with await self._budget.flow_control.acquire(viewer.identity, seats):
             column = self._kind.columns[index] if index >= 0 else None
-            self._order, self._changed = RowOrder(self._selection, self.query.search, column), {}
+            self._order = RowOrder(
+                self._selection, self.query.search, column, skips_cells=self.query.skips_cells
+            )
+            self._changed = {}
             entries: list[CacheEntry] = []
             slices = Slices()
             for name in self._namespaces:

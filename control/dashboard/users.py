@@ -15,13 +15,15 @@ from holdfast.api import codec, kubeconfig, login_links, names, users
 from holdfast.api.authentication.v1.authentication_pb2 import TokenRequestSpec
 from holdfast.api.client import Endpoint
 from holdfast.api.errors import Reason
+from holdfast.api.identity import ADMINS
 from holdfast.api.objects.rbac_subjects import BINDINGS, CLUSTER_BINDINGS, CLUSTER_ROLES
 from holdfast.api.rbac.v1.rbac_pb2 import ClusterRole
 from holdfast.api.rpc.v1 import cluster_pb2, dashboard_pb2
+from holdfast.api.searches import RowSearch
 from holdfast.api.users import bindings, operations
 from holdfast.api.users.bindings import ACCOUNT, GROUP, SUBJECT_KINDS, USER, SubjectKey
 from holdfast.api.users.operations import ACCOUNTS
-from holdfast.control.access import authorize
+from holdfast.control.access import authorize, revocations
 from holdfast.control.access.rbac.defaults import BOOTSTRAPPING
 from holdfast.control.dashboard.fields import JsonFields
 from holdfast.control.dashboard.forms import blaming, check_fields, form_error
@@ -42,7 +44,7 @@ _REVOKE = "/holdfast.api.rpc.v1.Access/RevokeCertificate"
 async def _list_users(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
     """Send the subjects. It needs the RoleBindings, and adds whatever else the user may list."""
     namespace = fields.text("namespace")
-    search = fields.text("search", SEARCH_CHARACTERS_MAX).strip().lower()
+    search = RowSearch(fields.text("search", SEARCH_CHARACTERS_MAX))
     directory, roles, slices = SubjectDirectory(), dict.fromkeys(_USER_FACING_ROLES), Slices()
     warnings: list[str] = []
 
@@ -65,15 +67,36 @@ async def _list_users(viewer: DashboardViewer, fields: JsonFields, send: Send) -
     await read(BINDINGS, namespace, directory.add_binding)
     if not await read(CLUSTER_BINDINGS, "", directory.add_binding):
         warnings.append("others may have access through cluster-wide roles that are not shown")
-    has_accounts = await read(ACCOUNTS, namespace, directory.add_account)
+    await read(ACCOUNTS, namespace, directory.add_account)
     await read(CLUSTER_ROLES, "", add_role)
     if not namespace:
         await read(_REQUESTS, "", directory.add_request)
     keys = directory.matching(search, built_in=fields.flag("system"))
     if len(keys) > SUBJECTS_MAX:
         warnings.append(f"only {SUBJECTS_MAX} of {len(keys)} are shown: search for the others")
-    rows = [directory.row(key, namespace if has_accounts else None) for key in keys[:SUBJECTS_MAX]]
+    rows = []
+    for key in keys[:SUBJECTS_MAX]:
+        is_missing, revoked_at_ms = _is_missing(viewer, key), _revoked_at_ms(viewer, key)
+        rows.append(directory.row(key, is_missing=is_missing, revoked_at_ms=revoked_at_ms))
+        await slices.pause()
     await send({"subjects": rows, "roles": list(roles), "warnings": warnings})
+
+
+def _is_missing(viewer: DashboardViewer, key: SubjectKey) -> bool:
+    """Return whether a subject is a service account that the user would find to be gone."""
+    return (
+        key.kind == ACCOUNT
+        and viewer.cache.get(ACCOUNTS, key.namespace, key.name) is None
+        and viewer.may("get", ACCOUNTS, key.namespace)
+    )
+
+
+def _revoked_at_ms(viewer: DashboardViewer, key: SubjectKey) -> int:
+    """Return when a user's certificates were revoked, or 0. Only those who may revoke learn it."""
+    if key.kind != USER or ADMINS not in viewer.identity.groups:
+        return 0
+    row = viewer.cache.get(revocations.RESOURCE, "", key.name)
+    return 0 if row is None else revocations.time_ms(row.data)
 
 
 def _subject(fields: JsonFields) -> SubjectKey:

@@ -9,6 +9,8 @@ interface Hello {
   groups: string[];
   namespaces: string[];
   allNamespaces: boolean;
+  rights: string;
+  kinds: string;
 }
 /** An error from the socket or the REST API. `code` is an HTTP status, or 0 without a reply. */
 interface Failure {
@@ -54,6 +56,7 @@ interface WorkloadRevision {
   images: string[];
   created: number;
   current: boolean;
+  isPrevious: boolean;
 }
 
 interface RoleGrant {
@@ -69,6 +72,7 @@ interface AccessSubject {
   name: string;
   user: string;
   isMissing: boolean;
+  revokedTime: number;
   certificateExpiry: number;
   grants: RoleGrant[];
   grantCount: number;
@@ -240,11 +244,23 @@ interface ReleaseRow {
   commit: string;
   description: string;
   failure: string;
+  failedPods: string;
+  undoneBy: number;
 }
 interface ReleasesReply {
   releases: ReleaseRow[];
   previous: number | null;
   request: ReleaseRow | null;
+  site: Record<string, string> | null;
+}
+interface VariableRow {
+  name: string;
+  services: string[];
+}
+interface VariablesReply {
+  services: string[];
+  variables: VariableRow[];
+  total: number;
 }
 interface ReleaseStarted {
   name: string;
@@ -358,6 +374,7 @@ interface ObjectChange extends Target {
   omittedFields: number;
   impersonator: string;
   operation: string;
+  revision: number;
 }
 interface ChangeHistoryReply {
   changes: ObjectChange[];

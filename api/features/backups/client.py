@@ -6,6 +6,7 @@ All functions raise ApiError.
 from __future__ import annotations
 
 import asyncio
+import json
 from collections.abc import AsyncGenerator, Sequence
 from typing import TYPE_CHECKING, Any
 
@@ -13,7 +14,8 @@ import grpc
 
 from holdfast.api.authorization.v1.authorization_pb2 import SelfSubjectAccessReview
 from holdfast.api.backups.v1.backups_pb2 import Backup
-from holdfast.api.errors import Reason
+from holdfast.api.errors import ApiError, Reason, tolerating
+from holdfast.api.features.backups import backups
 from holdfast.api.rpc.v1 import backups_pb2 as wire
 from holdfast.api.rpc.v1.backups_pb2_grpc import BackupsStub
 
@@ -32,6 +34,23 @@ async def list_backups(client: Client, name: str = "") -> list[Backup]:
     """Return what the user may see of all backups or of one, the oldest first."""
     replies = _stream(client, "List", wire.BackupListRequest(name=name))
     return [Backup.FromString(reply.backup) async for reply in replies]
+
+
+async def require_writable(client: Client, backup: Backup) -> None:
+    """Refuse to delete a backup in a read-only repository, where it would be found again."""
+    name, is_read_only = backup.spec.repository, False
+    with tolerating(Reason.NOT_FOUND, Reason.FORBIDDEN):
+        is_read_only = (await client.get(backups.REPOSITORIES, name)).spec.readOnly
+    if is_read_only and backup.status.id:
+        message = f'backup "{backup.metadata.name}" is in the read-only repository "{name}"'
+        raise ApiError(Reason.BAD_REQUEST, message)
+
+
+async def delete_with_data(client: Client, name: str, uid: str) -> None:
+    """Begin to delete a backup and its data in the repository. Call `require_writable` first."""
+    confirmation = {"metadata": {"uid": uid, "annotations": {backups.DELETE_DATA: "true"}}}
+    await client.patch(backups.BACKUPS, name, "", "merge", json.dumps(confirmation).encode())
+    await client.delete(backups.BACKUPS, name, uid=uid)
 
 
 def read_objects(

@@ -368,16 +368,14 @@ async def delete(
     client: Client, _target: ClusterTarget, names: tuple[str, ...], wait: bool
 ) -> None:
     """Delete backups, and their data in the repository. This cannot be undone."""
+    from holdfast.api.features.backups.client import delete_with_data, require_writable
     from holdfast.cli.features.backups import following
 
     selected = [await client.get(backups.BACKUPS, name) for name in dict.fromkeys(names)]
     for backup in selected:
-        await repositories.require_writable(client, backup)
+        await require_writable(client, backup)
     for backup in selected:
-        name, uid = backup.metadata.name, backup.metadata.uid
-        confirmation = {"metadata": {"uid": uid, "annotations": {backups.DELETE_DATA: "true"}}}
-        await client.patch(backups.BACKUPS, name, "", "merge", json.dumps(confirmation).encode())
-        await client.delete(backups.BACKUPS, name, uid=uid)
+        await delete_with_data(client, backup.metadata.name, backup.metadata.uid)
     for backup in selected:
         if wait:
             await following.until_gone(client, backup)

@@ -23,7 +23,7 @@ from holdfast.cli import session
 from holdfast.cli.progress import StatusLine
 
 if TYPE_CHECKING:
-    from holdfast.api.backups.v1.backups_pb2 import Backup, BackupRepository
+    from holdfast.api.backups.v1.backups_pb2 import BackupRepository
     from holdfast.api.client import Client
     from holdfast.api.core.v1.core_pb2 import Secret
 
@@ -260,13 +260,3 @@ async def remove(client: Client, name: str) -> None:
     if all(other.spec.secretRef != reference for other in others):
         fields = f"metadata.name={reference.name}"
         await client.delete_collection("secrets", reference.namespace, labels=LABEL, fields=fields)
-
-
-async def require_writable(client: Client, backup: Backup) -> None:
-    """Raise ApiError if a backup is in a read-only repository, where it would be found again."""
-    name, is_read_only = backup.spec.repository, False
-    with tolerating(Reason.NOT_FOUND, Reason.FORBIDDEN):
-        is_read_only = (await client.get(backups.REPOSITORIES, name)).spec.readOnly
-    if is_read_only and backup.status.id:
-        message = f'backup "{backup.metadata.name}" is in the read-only repository "{name}"'
-        raise ApiError(Reason.BAD_REQUEST, message)

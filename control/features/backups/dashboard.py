@@ -1,4 +1,4 @@
-"""Send the page a part of the backups that `Backups.List` shows to the user."""
+"""Send the page a part of the backups that `Backups.List` shows to the user, and delete one."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import contextlib
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api.features.backups import backups
+from holdfast.api.searches import RowSearch
 from holdfast.control.dashboard.calls import stream_replies
 from holdfast.control.dashboard.extensions import DashboardExtensions
 from holdfast.control.dashboard.fields import JsonFields
@@ -23,8 +24,19 @@ _LIST = "/holdfast.api.rpc.v1.Backups/List"
 
 
 def register(dashboard: DashboardExtensions) -> None:
-    """Add the list of backups."""
+    """Add the actions."""
     dashboard.actions["backups"] = list_backups
+    dashboard.actions["delete-backup"] = delete_backup
+
+
+async def delete_backup(viewer: DashboardViewer, fields: JsonFields, _send: Send) -> None:
+    """Delete the backup `name` with its data, if it still has this `uid`. Raises ApiError."""
+    from holdfast.api.features.backups.client import delete_with_data, require_writable
+
+    name, uid = fields.required_text("name"), fields.required_text("uid")
+    await require_writable(viewer.client, await viewer.client.get(backups.BACKUPS, name))
+    if not fields.flag("dryRun"):
+        await delete_with_data(viewer.client, name, uid)
 
 
 async def list_backups(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
@@ -33,7 +45,7 @@ async def list_backups(viewer: DashboardViewer, fields: JsonFields, send: Send) 
     from holdfast.api.rpc.v1 import backups_pb2 as wire
 
     namespace = fields.text("namespace")
-    search = fields.text("search", SEARCH_CHARACTERS_MAX).strip().lower()
+    search = RowSearch(fields.text("search", SEARCH_CHARACTERS_MAX))
     offset = fields.integer("offset", 0, 1 << 31, 0)
     limit = fields.integer("limit", 0, ROWS_MAX, ROWS_MAX)
     matching, slices = [], Slices()
@@ -51,13 +63,14 @@ async def list_backups(viewer: DashboardViewer, fields: JsonFields, send: Send) 
     await send({"backups": rows, "total": len(matching)})
 
 
-def _matches(backup: Backup, namespace: str, search: str) -> bool:
+def _matches(backup: Backup, namespace: str, search: RowSearch) -> bool:
     spec = backup.spec
     namespaces = backup.status.namespaces or spec.namespaces
     if namespace and namespaces and namespace not in namespaces:
         return False
     texts = (backup.metadata.name, spec.schedule, spec.repository, backups.shown_phase(backup))
-    return any(search in text.lower() for text in texts)
+    scope = f"namespace {' '.join(spec.namespaces)}" if spec.namespaces else "whole cluster"
+    return search.matches((*texts, scope, backups.damage(backup) or backup.status.message))
 
 
 def _row(backup: Backup) -> dict[str, Any]:

@@ -54,6 +54,17 @@ async def listed(page, namespace, condition=lambda _: True, **request):
     ]
 
 
+async def variables(page, target):
+    """Return the name and the services of each row."""
+    rows = (await first(page, action={"verb": "variables", **target}))["variables"]
+    return [(row["name"], *row["services"]) for row in rows]
+
+
+async def value(page, target, variable, service):
+    action = {"verb": "variable", **target, "variable": variable, "service": service}
+    return (await first(page, action=action))["value"]
+
+
 async def succeeded(page, target, number):
     """Wait until a release has succeeded, and return the history."""
 
@@ -79,13 +90,12 @@ async def test_a_project_is_changed_taken_back_and_removed(editor, cluster, run,
     assert [volume["services"] for volume in summary["volumes"]] == [["db"]]
     assert (await succeeded(editor, shop, 1))["previous"] is None
 
-    assert (await act(editor, "variables", **shop))["names"] == ["PASSWORD"]
+    assert await variables(editor, shop) == [("PASSWORD", "task", "worker")]
     for text in ("", "A='hunter2"):
         errors = await rejected(editor, "set-variables", **shop, environment=text)
         assert "hunter2" not in errors["environment"]
     assert (await act(editor, "set-variable", **shop, variable="A", value="$b #c"))["release"] == 2
-    assert await act(editor, "variable", **shop, variable="A", service="task") == {"value": "$b #c"}
-    assert (await act(editor, "variables", **shop, service="db"))["names"] == []
+    assert await value(editor, shop, "A", "task") == "$b #c"
     assert not (await act(editor, "set-variables", **shop, environment="A='$b #c'"))["isChanged"]
     history = await succeeded(editor, shop, 2)
     newest = history["releases"][0]
@@ -93,10 +103,10 @@ async def test_a_project_is_changed_taken_back_and_removed(editor, cluster, run,
     assert newest["author"].endswith(":dev") and "hunter2" not in json.dumps(history)
 
     await act(editor, "unset-variable", **shop, variable="PASSWORD")
-    assert (await act(editor, "variables", **shop))["names"] == ["A"]
+    assert await variables(editor, shop) == [("A", "task", "worker")]
     assert (await editor.error(action={"verb": "undo-release", **shop, "number": 9}))[0] == 404
     await act(editor, "undo-release", **shop, number=1, variables="Restore")
-    assert (await act(editor, "variables", **shop))["names"] == ["PASSWORD"]
+    assert await variables(editor, shop) == [("PASSWORD", "task", "worker")]
 
     assert (await act(editor, "run-task", **shop, service="task"))["job"].startswith("task-manual")
     assert (await editor.error(action={"verb": "run-task", **shop, "service": "db"}))[0] == 400
@@ -139,8 +149,8 @@ async def test_an_undo_asks_about_a_password_that_has_changed(editor, cluster, r
     _, message = await editor.error(action={"verb": "undo-release", **shop, "number": 1})
     assert "PASSWORD" in message and "rotated" not in message
     await act(editor, "undo-release", **shop, number=1, variables="Keep")
-    assert (await act(editor, "variables", **shop))["names"] == ["PASSWORD"]
-    assert await act(editor, "variable", **shop, variable="PASSWORD") == {"value": "rotated"}
+    assert await variables(editor, shop) == [("PASSWORD", "worker")]
+    assert await value(editor, shop, "PASSWORD", "worker") == "rotated"
 
 
 async def test_hosts_are_added_and_removed(editor, page, site):
@@ -191,7 +201,7 @@ async def test_a_viewer_sees_the_application_but_nothing_from_its_secrets(browse
         for verb in (
             *("undo-release", "add-host", "remove-host", "remove-application"),
             *("variables", "variable", "set-variables", "set-variable", "unset-variable"),
-            *("run", "run-task"),
+            *("run", "run-task", "edit-site"),
         ):
             assert (await page.error(action={"verb": verb, **fields}))[0] == 403, verb
         for change, code in (

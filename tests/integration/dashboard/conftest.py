@@ -1,22 +1,28 @@
-"""One real cluster and one browser for all tests of the dashboard.
+"""One real cluster with a browser, and one with hollow nodes, for the tests of the dashboard.
 
-The cluster runs examples/shop and objects.yaml. A test that changes something creates its own
-objects, so that the tests can run in any order.
+The real cluster runs examples/shop and objects.yaml. A test that changes something creates its
+own objects, so that the tests can run in any order.
 """
 
 from __future__ import annotations
 
+import contextlib
+import itertools
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 from playwright.sync_api import Browser, expect
 
+from tests.integration.dashboard.tabs import in_thread
 from tests.machines.light.browsers import BrowserTab, browser_tab, chromium
 from tests.machines.namespaces import ROOT
 from tests.support.cluster import HOLDFAST, Cluster, cluster, node_address
+from tests.support.hollow_cluster import HollowCluster, hollow_cluster
 
 ROLLOUT_S = 360
+_numbers = itertools.count(1)
 
 
 @pytest.fixture(scope="session")
@@ -41,6 +47,23 @@ def lab() -> Iterator[Cluster]:
         lab.holdfast("patch", "-n", "shop", "configmap/checkout", "--as=dana", "-p", change)
         lab.run(*status, "deployment/customers", timeout_s=ROLLOUT_S)
         yield lab
+
+
+@pytest.fixture(scope="session")
+def hollow(tmp_path_factory: pytest.TempPathFactory) -> Iterator[HollowCluster]:
+    """The cluster for tests that need no real container. They must be `threaded`."""
+    starting = hollow_cluster(tmp_path_factory.mktemp("hollow"))
+    # The cluster's processes end with the thread that started them.
+    with ThreadPoolExecutor(1) as thread, contextlib.ExitStack() as stack:
+        yield thread.submit(stack.enter_context, starting).result()
+
+
+@pytest.fixture
+def team(hollow: HollowCluster) -> Iterator[HollowCluster]:
+    """The hollow cluster, in a namespace of the test's own."""
+    inside: HollowCluster = in_thread(hollow.inside, f"team-{next(_numbers)}")
+    yield inside
+    in_thread(hollow.run, "delete", "namespace", inside.namespace, "--wait=false")
 
 
 @pytest.fixture(scope="session")

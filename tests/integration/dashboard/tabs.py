@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from playwright.sync_api import expect
 
-from tests.machines.light.browsers import browser_tab
+from tests.machines.light.browsers import browser_tab, chromium
 
 
 def in_thread(function, *arguments, **options):
@@ -35,6 +35,13 @@ def tab_of(browser, cluster, account="", *, phone=False):
             tab.open(next(word for word in words if "#/login" in word).partition("#")[2])
             expect(tab.page.get_by_role("heading", name="Overview")).to_be_visible()
         yield tab
+
+
+@contextlib.contextmanager
+def admin_of(cluster, *, phone=False):
+    """Yield the administrator's tab in a new browser, and a function that runs a command."""
+    with chromium() as browser, tab_of(browser, cluster, phone=phone) as tab:
+        yield tab, functools.partial(in_thread, cluster.run)
 
 
 def row(tab, table, text):

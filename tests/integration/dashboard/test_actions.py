@@ -131,7 +131,7 @@ def test_cordon_and_drain(admin, run, namespace):
     page = admin.page
     run("apply", "-f", "-", stdin=SPARE_NODE)
     admin.open("/resources/nodes/-/spare")
-    button(page, "Cordon").click()
+    confirm(open_dialog(page, "Cordon"), "Cordon")
     admin.shows("Cordoned")
     button(page, "Uncordon").click()
     expect(button(page, "Cordon")).to_be_visible()

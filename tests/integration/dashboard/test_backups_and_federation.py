@@ -10,7 +10,7 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.cli.federated import federated_clusters
-from tests.integration.dashboard.tabs import click, row, tab_of, threaded
+from tests.integration.dashboard.tabs import admin_of, click, row, tab_of, threaded
 from tests.machines.light.browsers import chromium
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
@@ -78,6 +78,29 @@ def test_an_administrator_takes_a_backup_and_a_tenant_finds_it(clusters):
             stranger.shows("You do not have access")
             sections = stranger.page.get_by_role("navigation", name="Sections")
             expect(sections.get_by_role("link")).to_have_text(["Overview", "Changes", "All kinds"])
+
+
+@threaded
+def test_a_backup_is_deleted_unless_its_repository_is_read_only(clusters):
+    def set_read_only(value):
+        run("patch", "backuprepository/main", "--type=merge", "-p", f"spec: {{readOnly: {value}}}")
+
+    with admin_of(clusters["eu"]) as (admin, run):
+        page, dialog = admin.page, admin.page.get_by_role("dialog")
+        run("backup", "create", "doomed", "--repository=main", "-n", "kube-node-lease")
+        admin.open("/resources/backups.holdfast.dev/-/doomed")
+        set_read_only("true")
+        try:
+            click(page, "Delete")
+            expect(dialog.get_by_role("alert")).to_contain_text("read-only repository")
+            expect(dialog.get_by_role("button", name="Delete")).to_be_disabled()
+            admin.inspect("backup-not-deletable")
+            click(dialog, "Cancel")
+        finally:
+            set_read_only("false")
+        click(page, "Delete")
+        click(dialog, "Delete")
+        admin.shows("This Backup does not exist.")
 
 
 @threaded

@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-import contextlib
-from concurrent.futures import ThreadPoolExecutor
-
 import pytest
 from playwright.sync_api import expect
 
-from tests.integration.dashboard.tabs import click, in_thread, row, tab_of, threaded
+from tests.integration.dashboard.tabs import admin_of, click, in_thread, row, tab_of, threaded
 from tests.machines.light.browsers import chromium
-from tests.support import hollow_cluster
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 
@@ -23,16 +19,9 @@ DELAY_ACTIONS = """() => {
 }"""
 
 
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory):
-    starting = hollow_cluster.hollow_cluster(tmp_path_factory.mktemp("cluster"))
-    with ThreadPoolExecutor(1) as thread, contextlib.ExitStack() as stack:
-        yield thread.submit(stack.enter_context, starting).result()
-
-
 @threaded
-def test_cancelling_a_waiting_form_says_that_it_is_too_late(cluster):
-    with chromium() as browser, tab_of(browser, cluster) as admin:
+def test_cancelling_a_waiting_form_says_that_it_is_too_late(hollow):
+    with chromium() as browser, tab_of(browser, hollow) as admin:
         page, dialog = admin.page, admin.page.get_by_role("dialog")
         admin.open("/users")
         page.evaluate(DELAY_ACTIONS)
@@ -68,9 +57,26 @@ def test_cancelling_a_waiting_form_says_that_it_is_too_late(cluster):
 
 
 @threaded
-def test_a_conflict_stops_apply_and_shows_what_would_be_lost(cluster):
+def test_a_click_beside_a_dialog_keeps_what_was_typed(hollow):
+    with admin_of(hollow) as (admin, _):
+        page, dialog = admin.page, admin.page.get_by_role("dialog")
+        admin.open("/users")
+        click(page, "Grant a role")
+        page.mouse.click(2, 2)
+        expect(dialog).to_have_count(0)
+        # The second half of this double click lands beside the dialog.
+        page.get_by_role("button", name="Grant a role").dblclick()
+        dialog.get_by_label("Name", exact=True).fill("typed")
+        page.mouse.click(2, 2)
+        expect(dialog.get_by_label("Name", exact=True)).to_have_value("typed")
+        click(dialog, "Cancel")
+        expect(dialog).to_have_count(0)
+
+
+@threaded
+def test_a_conflict_stops_apply_and_shows_what_would_be_lost(hollow):
     def run(*words):
-        return in_thread(cluster.run, *words, "-n", "default")
+        return in_thread(hollow.run, *words, "-n", "default")
 
     def append(text):
         page.locator(".cm-editor [contenteditable=true]").get_by_text("hosts:").click()
@@ -79,7 +85,7 @@ def test_a_conflict_stops_apply_and_shows_what_would_be_lost(cluster):
         click(page, "Review changes")
 
     run("create", "configmap", "site", "--from-literal=hosts=shop")
-    with chromium() as browser, tab_of(browser, cluster) as admin:
+    with chromium() as browser, tab_of(browser, hollow) as admin:
         page, dialog = admin.page, admin.page.get_by_role("dialog")
         admin.open("/resources/configmaps/default/site?tab=yaml")
         append(",mine")
@@ -98,8 +104,8 @@ def test_a_conflict_stops_apply_and_shows_what_would_be_lost(cluster):
 
 
 @threaded
-def test_a_failed_sign_out_says_so_and_can_be_repeated(cluster):
-    with chromium() as browser, tab_of(browser, cluster) as admin:
+def test_a_failed_sign_out_says_so_and_can_be_repeated(hollow):
+    with chromium() as browser, tab_of(browser, hollow) as admin:
         page = admin.page
         token = page.evaluate("localStorage.getItem('holdfast.token')")
         page.route("**/api/logout", lambda route: route.fulfill(status=503, body="no leader"))
@@ -112,4 +118,4 @@ def test_a_failed_sign_out_says_so_and_can_be_repeated(cluster):
             click(page, "Try again")
         expect(page.get_by_role("main")).not_to_contain_text("Signing out")
         assert "status of 503" in admin.errors.pop()
-    assert "has ended" in in_thread(cluster.refused, "auth", "whoami", f"--token={token}")
+    assert "has ended" in in_thread(hollow.refused, "auth", "whoami", f"--token={token}")

@@ -129,3 +129,12 @@ def test_logs_are_bounded_searched_and_outlive_their_pod(lab: Cluster, admin: Br
     admin.page.get_by_role("searchbox").fill("LINE 17.")
     expect(lines).to_have_text([re.compile(r"counterline 17\.$")])
     admin.inspect("admin-logs-search")
+
+
+def test_colored_log_text_is_found_as_it_is_shown(lab: Cluster, admin: BrowserTab) -> None:
+    script = r"printf '\033[31mERROR\033[0m: disk full\nINFO: disk\n'; sleep 999"
+    apply(lab, "colors", pod("painter", script))
+    admin.open("/logs?ns=colors")
+    admin.shows("INFO: disk")
+    admin.page.get_by_role("searchbox").fill("error: disk")
+    expect(admin.page.locator(".log-line")).to_have_text([re.compile("painterERROR: disk full$")])

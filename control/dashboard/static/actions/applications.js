@@ -5,7 +5,6 @@ import { request } from "../client/socket.js";
 import { Snippet } from "../panels/diagnosis.js";
 import { href, navigate, objectHref, route } from "../shell/router.js";
 import { Field, useForm } from "../ui/form.js";
-import { sentence } from "../ui/format.js";
 import { Notice } from "../ui/states.js";
 import { Age } from "../ui/text.js";
 import { html, signal, useState } from "../vendor/core.js";
@@ -50,7 +49,7 @@ export function released(target, { isChanged, release, warnings }) {
 export const flagsOf = ({ name, namespace }) => `-a ${name} -n ${namespace}`;
 
 /** @param {{checked: boolean, onChange: (checked: boolean) => void, children: Markup}} props */
-function Checkbox({ checked, onChange, children }) {
+export function Checkbox({ checked, onChange, children }) {
   return html`
     <div class="choices">
       <label class="choice">
@@ -89,6 +88,7 @@ export function UndoReleaseDialog({ target, summary, history, number, onClose })
               <span class="row">
                 <strong>Release ${item.number}</strong>
                 ${item.isCurrent && html`<span class="badge info">Current</span>`}
+                ${item.undoneBy > 0 && html`<span class="badge">Undone by release ${item.undoneBy}</span>`}
                 <span class="spacer" />
                 <span class="muted"><${Age} time=${item.created} suffix=" ago" /></span>
               </span>
@@ -98,7 +98,7 @@ export function UndoReleaseDialog({ target, summary, history, number, onClose })
         `,
         )}
       </div>
-      ${chosen === null && html`<${Notice} tone="info">There is no earlier release.<//>`}
+      ${chosen === null && html`<${Notice} tone="info">${choices.some(({ isCurrent }) => !isCurrent) ? "The last release was an undo. Choose the release to return to." : "There is no earlier release."}<//>`}
       ${
         chosen !== null &&
         html`<${Field} label="Passwords that have changed since" value=${variables} onChange=${setVariables} options=${CHANGED_SECRETS}
@@ -119,46 +119,45 @@ export function UndoReleaseDialog({ target, summary, history, number, onClose })
   `;
 }
 
-/** @param {TaskProps & {service: string}} props */
-export function SetVariablesDialog({ target, service, onClose }) {
-  const { field, submit } = useForm({ environment: "" });
-  const run = async () => released(target, await submit("set-variables", { ...target, service }));
+/** @type {Record<string, string>} */
+const ISSUER_HINTS = {
+  "": "Requests and answers are not encrypted.",
+  letsencrypt:
+    "The host must be reachable from the internet on port 80. You accept the terms of Let's Encrypt.",
+  "letsencrypt-staging":
+    "For tests: browsers do not trust it. You accept the terms of Let's Encrypt.",
+  "cluster-ca": "For internal names. Clients must trust the cluster's own issuer.",
+};
+
+/** @param {{namespace: string, field: ReturnType<ReturnType<typeof useForm>["field"]>}} props */
+export function IssuerField({ namespace, field }) {
+  const offered = useLive({ action: { verb: "issuers", namespace } }).data?.issuers ?? [];
+  const issuers = [...new Set([...offered, field.value])].filter(Boolean);
   return html`
-    <${Confirmation} title="Set variables of ${service || target.name}" verb="Set and release" run=${run} onClose=${onClose}>
-      <${Field} label="Variables" ...${field("environment")} rows=${6} autofocus placeholder="NAME=value" hint=${ENVIRONMENT_HINT} />
-      <p>The other variables stay. If the new pods fail, the old values return.</p>
-    <//>
+    <${Field} label="HTTPS" ...${field} hint=${ISSUER_HINTS[field.value]}
+      options=${[...issuers.map((name) => [name, `Certificate from ${name}`]), ["", "Off"]]} />
   `;
 }
 
-/** @param {TaskProps & {service: string, variable: string}} props */
-export function ChangeVariableDialog({ target, service, variable, onClose }) {
-  const { values, field, submit } = useForm({ value: "" });
-  const run = async () =>
-    released(target, await submit("set-variable", { ...target, service, variable }));
+/** @param {TaskProps & {history: ReleasesReply}} props */
+export function EditSiteDialog({ target, history, onClose }) {
+  const [shown] = useState(history.site ?? {});
+  const { values, field, submit } = useForm(shown);
+  /** What the user has not changed is left out, because another release may have. @param {string} name */
+  const changed = (name) => (values[name] === shown[name] ? undefined : values[name]);
+  async function run() {
+    const [image, issuer, port] = ["image", "issuer", "port"].map(changed);
+    const settings = { image, issuer, port: port === undefined ? port : Number(port) };
+    return released(target, await submit("edit-site", { ...target, ...settings }));
+  }
   return html`
-    <${Confirmation} title="Change ${variable}" verb=${values.value ? "Set and release" : "Empty and release"} run=${run} onClose=${onClose}>
-      <${Field} label="New value" ...${field("value")} rows=${3} autofocus hint="It is stored exactly as you type it, without quoting." />
+    <${Confirmation} title="Edit ${target.name}" verb="Release" run=${run} onClose=${onClose}>
+      <${Field} label="Image" ...${field("image")} autofocus inputmode="url" />
+      <${Field} label="Port" ...${field("port")} inputmode="numeric" hint="Where the container serves HTTP." />
+      <${IssuerField} namespace=${target.namespace} field=${field("issuer")} />
+      <p>This deploys the site again, with its variables, hosts and volumes. A release command runs again.</p>
     <//>
   `;
-}
-
-/** @param {TaskProps & {service: string, variable: string}} props */
-export function UnsetVariableDialog({ target, service, variable, onClose }) {
-  const action = { verb: "unset-variable", ...target, service, variable };
-  const run = async () => released(target, await request({ action }));
-  return html`
-    <${Confirmation} danger title="Unset ${variable}?" verb="Unset and release" run=${run} onClose=${onClose}>
-      <p>This releases <strong>${service || target.name}</strong> without the variable. An undo brings it back.</p>
-    <//>
-  `;
-}
-
-/** The value of a variable, which is requested only while this is shown. @param {{action: object}} props */
-export function VariableValue({ action }) {
-  const { data, error } = useLive({ action: { ...action, verb: "variable" } });
-  if (data?.value) return html`<code class="wrapped">${data.value}</code>`;
-  return html`<span class="muted">${error ? sentence(error.message) : data ? "Empty" : "…"}</span>`;
 }
 
 /** @param {TaskProps} props */

@@ -1,6 +1,6 @@
 // The dialog that asks before an action, runs it, and shows the control node's error if it fails.
 import { Button } from "../ui/controls.js";
-import { Dialog } from "../ui/dialog.js";
+import { Dialog, InView } from "../ui/dialog.js";
 import { FieldsRejected } from "../ui/form.js";
 import { sentence } from "../ui/format.js";
 import { Notice } from "../ui/states.js";
@@ -41,7 +41,7 @@ export function useSubmission(run) {
     }
     setBusy(false);
   }
-  const notice = error && html`<${Notice} tone="bad">${error}<//>`;
+  const notice = error && html`<${InView}><${Notice} tone="bad">${error}<//><//>`;
   return { submit, busy, notice, isShown: () => shown.current };
 }
 
@@ -63,7 +63,7 @@ export function FormDialog({ title, verb, submission, onClose, danger, disabled,
     <${Button} type="submit" variant=${danger ? "danger" : "primary"} busy=${busy} disabled=${disabled}>${verb}<//>
   `;
   return html`
-    <${Dialog} title=${title} wide=${wide} footer=${footer} onClose=${cancel} onSubmit=${submit}>
+    <${Dialog} title=${title} wide=${wide} busy=${busy} footer=${footer} onClose=${cancel} onSubmit=${submit}>
       ${children}
       ${notice}
       ${isTooLate && html`<${TooLate} onClose=${onClose} />`}
@@ -73,15 +73,15 @@ export function FormDialog({ title, verb, submission, onClose, danger, disabled,
 
 /** @param {{onClose: () => void}} props */
 function TooLate({ onClose }) {
-  const ref = useRef(/** @type {HTMLElement | null} */ (null));
-  useLayoutEffect(() => ref.current?.scrollIntoView({ block: "nearest" }), []);
   return html`
-    <div ref=${ref} role="alert">
-      <${Notice}>
-        It is too late to cancel: the request was sent, and takes effect unless it fails.${" "}
-        <button type="button" class="text-button" onClick=${onClose}>Continue in the background</button>
-      <//>
-    </div>
+    <${InView}>
+      <div role="alert">
+        <${Notice}>
+          It is too late to cancel: the request was sent, and takes effect unless it fails.${" "}
+          <button type="button" class="text-button" onClick=${onClose}>Continue in the background</button>
+        <//>
+      </div>
+    <//>
   `;
 }
 

@@ -65,11 +65,13 @@ export function DrainDialog({ target, onClose }) {
       <${Button} key="end" variant="danger" disabled=${!progress.done} onClick=${() => setStage("started")}>Drain<//>
     `;
   return html`
-    <${Dialog} title=${dryRun ? `Drain ${target.name}?` : `Drain ${target.name}`} footer=${footer} onClose=${onClose} persistent=${isRunning}>
+    <${Dialog} title=${dryRun ? `Drain ${target.name}?` : `Drain ${target.name}`} footer=${footer} onClose=${onClose} 
+      persistent=${isRunning && "Leaving this page would stop the drain. To do that, press “Stop draining” first."}>
       ${
         dryRun
           ? html`
         <p>This cordons the node <strong>${target.name}</strong> and evicts its pods, within their disruption budgets. Pods of DaemonSets stay.</p>
+        <${Consequences} ...${progress} command=${["holdfast drain", target.name, "--move-volumes --ignore-daemonsets", ...flags].join(" ")} />
         <div class="choices">
           ${OPTIONS.map(
             ([name, flag, text]) => html`
@@ -80,7 +82,7 @@ export function DrainDialog({ target, onClose }) {
           `,
           )}
         </div>
-        <${DryRun} ...${progress} command=${["holdfast drain", target.name, "--move-volumes --ignore-daemonsets", ...flags].join(" ")} />
+        <${DryRun} ...${progress} />
       `
           : html`<${DrainProgress} ...${progress} isRunning=${isRunning} />`
       }
@@ -88,25 +90,35 @@ export function DrainDialog({ target, onClose }) {
   `;
 }
 
-/** @param {Progress & {command: string}} props */
-function DryRun({ lines, claims, done, error, command }) {
+/**
+ * What the user must know before a drain. It comes first, so that a phone shows it.
+ * @param {Progress & {command: string}} props
+ */
+function Consequences({ lines, claims, done, command }) {
+  if (!done) return null;
+  return html`
+    ${
+      claims &&
+      html`
+      <${Notice}>
+        <strong>${plural(claims.length, "volume")} would stay on this node.</strong> ${claims.length === 1 ? "Its" : "Their"} pods, such as a database's, cannot run elsewhere, and are down until you uncordon it.
+      <//>
+      <pre class="code output short" tabindex="0" role="region" aria-label="Volumes that stay">${claims.join("\n")}</pre>
+    `
+    }
+    <${Warnings} warnings=${lines.flatMap(({ warning }) => warning ?? [])} />
+    ${claims && html`<p>To move the data first, run this instead:</p><${Snippet} text=${command} />`}
+  `;
+}
+
+/** @param {Progress} props */
+function DryRun({ lines, done, error }) {
   if (error) return html`<${Notice} tone="bad">${sentence(error.message)}<//>`;
   if (!done) return html`<${Loading} />`;
-  const warnings = lines.flatMap(({ warning }) => warning ?? []);
   const pods = lines.flatMap(({ pod }) => pod ?? []);
   return html`
     <h3>Dry run: ${pods.length ? plural(pods.length, "pod") : "no pods"} would be evicted</h3>
     ${pods.length > 0 && html`<pre class="code output" tabindex="0" role="region" aria-label="Pods to evict">${pods.join("\n")}</pre>`}
-    ${
-      claims &&
-      html`
-      <h3>${plural(claims.length, "volume")} would stay on this node</h3>
-      <pre class="code output" tabindex="0" role="region" aria-label="Volumes that stay">${claims.join("\n")}</pre>
-      <p>Their pods cannot run on other nodes. To move the data first, run this instead:</p>
-      <${Snippet} text=${command} />
-    `
-    }
-    <${Warnings} warnings=${warnings} />
   `;
 }
 

@@ -145,7 +145,7 @@ function IssueDialog({ title, verb, action, form, account, onClose, children }) 
   });
   if (issued)
     return html`
-      <${Dialog} title=${title} persistent footer=${html`<${Button} variant="primary" onClick=${onClose}>Done<//>`} onClose=${onClose}>
+      <${Dialog} title=${title} persistent="The token cannot be shown again. Copy it, and press “Done”." footer=${html`<${Button} variant="primary" onClick=${onClose}>Done<//>`} onClose=${onClose}>
         <p>This token is shown only now. Until ${date(issued.expiry)}, it works on the login page.</p>
         <${Snippet} text=${issued.token} />
         <p><a download="holdfast.kubeconfig" href="data:application/yaml,${encodeURIComponent(issued.kubeconfig)}">Download a kubeconfig</a> with this token for holdfast, kubectl and helm.</p>

@@ -63,7 +63,7 @@ export function UndoDialog({ kind, target, object, onClose }) {
   const loaded = useLive({ action: { verb: "revisions", ...target } });
   const revisions = loaded.data?.revisions.toReversed() ?? [];
   const [chosen, setChosen] = useState(0);
-  const revision = chosen || revisions.find((item) => !item.current)?.revision;
+  const revision = chosen || revisions.find((item) => item.isPrevious)?.revision;
   async function run() {
     await request({ action: { verb: "undo", ...target, revision } });
     return `${kind.kind} ${target.name} was rolled back to revision ${revision}.`;
@@ -79,7 +79,7 @@ export function UndoDialog({ kind, target, object, onClose }) {
         <div class="choices" role="radiogroup" aria-label="Revision">
           ${revisions.map((item) => html`<${RevisionChoice} key=${item.revision} item=${item} checked=${item.revision === revision} onChoose=${() => setChosen(item.revision)} />`)}
         </div>
-        ${!revision && html`<${Notice} tone="info">There is no earlier revision.<//>`}
+        ${!revision && html`<${Notice} tone="info">There is no earlier revision${revisions.length > 1 && " that has not failed"}.<//>`}
       `,
       )}
     <//>

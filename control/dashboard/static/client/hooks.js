@@ -1,6 +1,6 @@
 // Hooks that load data for a component, and stop when the component goes away.
 import { useEffect, useRef, useState } from "../vendor/core.js";
-import { isTemporary, subscribe } from "./socket.js";
+import { isTemporary, rightsVersion, subscribe } from "./socket.js";
 
 const LISTING_REFRESH_MS = 5_000;
 
@@ -21,6 +21,18 @@ function useResult(key) {
 }
 
 /**
+ * Return a number that grows when the user's permissions change while a request stands refused.
+ * @param {Failure} [error] That of the request.
+ */
+export function useAttempt(error) {
+  const version = rightsVersion.value;
+  const last = useRef({ version, attempt: 0 });
+  if (last.current.version !== version)
+    last.current = { version, attempt: last.current.attempt + Number(error?.code === 403) };
+  return last.current.attempt;
+}
+
+/**
  * Return the latest reply to a message on the socket.
  * @param {object | null} message Null sends nothing.
  * @param {object} [options]
@@ -38,6 +50,7 @@ export function useLive(message, { identity, refreshMs } = {}) {
   const hasData = useRef(false);
   hasData.current = result.data !== undefined;
   const isTable = message !== null && "table" in message;
+  const attempt = useAttempt(result.error);
 
   useEffect(() => {
     if (!message) return;
@@ -64,7 +77,7 @@ export function useLive(message, { identity, refreshMs } = {}) {
       clearTimeout(timer);
       subscription.current?.cancel();
     };
-  }, [key, isTable || text]);
+  }, [key, isTable || text, attempt]);
 
   // The server moves a table's window without starting over.
   useEffect(() => {

@@ -4,18 +4,19 @@ import { effect, signal } from "../vendor/core.js";
 import { kindOf } from "./discovery.js";
 import { rest } from "./rest.js";
 import { token } from "./session.js";
-import { hello } from "./socket.js";
+import { hello, rightsVersion } from "./socket.js";
 
 const REVIEWS = "/apis/authorization.k8s.io/v1/selfsubjectrulesreviews";
 /** No namespace can have this name, so its review holds only the cluster-wide rules. */
 const CLUSTER = "-";
+/** The control node reports a change of roles, but not of what another authorizer allows. */
 const AGE_MS_MAX = 60_000;
 const NAMESPACES_MAX = 64;
 const EVERYTHING = [{ verbs: ["*"], apiGroups: ["*"], resources: ["*"] }];
 
 /** @typedef {{verbs: string[], apiGroups?: string[], resources?: string[], resourceNames?: string[]}} Rule */
 
-/** @type {Map<string, {requestedMs: number, rules: {value: Rule[] | null}}>} */
+/** @type {Map<string, {requestedMs: number, version: string, rules: {value: Rule[] | null}}>} */
 const reviews = new Map();
 effect(() => {
   token.value;
@@ -27,9 +28,10 @@ effect(() => {
  * @param {string} namespace
  */
 function rulesIn(namespace) {
-  const review = reviews.get(namespace) ?? { requestedMs: 0, rules: signal(null) };
-  if (Date.now() - review.requestedMs > AGE_MS_MAX) {
-    review.requestedMs = Date.now();
+  const review = reviews.get(namespace) ?? { requestedMs: 0, version: "", rules: signal(null) };
+  const version = rightsVersion.value;
+  if (review.version !== version || Date.now() - review.requestedMs > AGE_MS_MAX) {
+    Object.assign(review, { requestedMs: Date.now(), version });
     reviews.delete(namespace);
     reviews.set(namespace, review);
     if (reviews.size > NAMESPACES_MAX) reviews.delete([...reviews.keys()][0]);
@@ -40,8 +42,10 @@ function rulesIn(namespace) {
     };
     // If the rules are unknown, everything is offered, and the control node's answer is shown.
     rest(REVIEWS, { body }).then(
-      ({ status }) =>
-        (review.rules.value = status.incomplete ? EVERYTHING : (status.resourceRules ?? [])),
+      ({ status }) => {
+        if (review.version !== version) return;
+        review.rules.value = status.incomplete ? EVERYTHING : (status.resourceRules ?? []);
+      },
       () => (review.rules.value ??= EVERYTHING),
     );
   }

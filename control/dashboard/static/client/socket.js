@@ -1,6 +1,6 @@
 // The WebSocket that carries everything live. It is open while there is a token. After a lost
 // connection it reconnects with backoff, and sends the open subscriptions again.
-import { batch, effect, signal } from "../vendor/core.js";
+import { batch, computed, effect, signal } from "../vendor/core.js";
 import { ApiError } from "./rest.js";
 import { endSession, token } from "./session.js";
 
@@ -13,6 +13,8 @@ const SILENCE_MS_MAX = 40_000;
 
 /** Who the user is, or null before the first connection. */
 export const hello = signal(/** @type {Hello | null} */ (null));
+/** It changes whenever the user's permissions do. */
+export const rightsVersion = computed(() => hello.value?.rights ?? "");
 /** Whether the last connection failed or was lost, and no new one is open yet. */
 export const reconnecting = signal(false);
 /** Whether a subscription waits to be retried, as it does while the cluster has no leader. */
@@ -35,6 +37,11 @@ let connection = null;
 let lastId = 0;
 /** @type {Set<number>} The subscriptions whose last reply was an error that is retried. */
 const retried = new Set();
+
+// Closing the page cancels a request that has not ended, such as a removal, wherever it is.
+addEventListener("beforeunload", (event) => {
+  if ([...subscriptions.values()].some(({ listener }) => listener.once)) event.preventDefault();
+});
 
 /** Return whether a subscription is retried after an error. @param {Failure} error */
 export const isTemporary = ({ code }) => code === 503 || code === 504;
@@ -167,6 +174,7 @@ function stayConnected(bearer) {
       clearTimeout(timer);
       timer = setTimeout(reconnect, SILENCE_MS_MAX);
       const reply = JSON.parse(data);
+      if (reply.changed) return void (hello.value = reply.changed);
       if (!reply.hello) return dispatch(reply);
       connection = socket;
       backoffMs = BACKOFF_MS_MIN;

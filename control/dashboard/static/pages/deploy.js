@@ -1,8 +1,7 @@
 // The form that deploys an image under a host name, as `holdfast deploy --image` does.
-import { ENVIRONMENT_HINT, released } from "../actions/applications.js";
+import { ENVIRONMENT_HINT, IssuerField, released } from "../actions/applications.js";
 import { useSubmission } from "../actions/confirmation.js";
 import { mayRelease } from "../client/applications.js";
-import { useLive } from "../client/hooks.js";
 import { hello } from "../client/socket.js";
 import { href, namespace, navigate, objectHref } from "../shell/router.js";
 import { Button } from "../ui/controls.js";
@@ -11,16 +10,6 @@ import { Icon } from "../ui/icons.js";
 import { PageHeader } from "../ui/layout.js";
 import { NoAccess } from "../ui/states.js";
 import { html } from "../vendor/core.js";
-
-/** @type {Record<string, string>} */
-const ISSUER_HINTS = {
-  "": "Requests and answers are not encrypted.",
-  letsencrypt:
-    "The host must be reachable from the internet on port 80. You accept the terms of Let's Encrypt.",
-  "letsencrypt-staging":
-    "For tests: browsers do not trust it. You accept the terms of Let's Encrypt.",
-  "cluster-ca": "For internal names. Clients must trust the cluster's own issuer.",
-};
 
 const mayDeploy = () => mayRelease(namespace.value);
 
@@ -34,7 +23,7 @@ export function DeployButton() {
 export function DeployPage() {
   return html`
     <${PageHeader} title="Deploy an image" crumbs=${[{ text: "Applications", href: href(["applications"]) }]}
-      subtitle="This makes the first release of a new site. It never changes one that exists." />
+      subtitle="This makes the first release of a new site. To change one that exists, choose “Edit” on its page." />
     ${mayDeploy() === false ? html`<${NoAccess}>You may not create Deployments and Secrets here. Select another namespace.<//>` : html`<${DeployForm} />`}
   `;
 }
@@ -54,10 +43,6 @@ function DeployForm() {
     issuer: "letsencrypt",
     environment: "",
   });
-  /** @type {string[]} */
-  const issuers =
-    useLive({ action: { verb: "issuers", namespace: values.namespace } }).data?.issuers ??
-    [values.issuer].filter(Boolean);
   const namespaces = new Set([...(hello.value?.namespaces ?? []), values.namespace]);
   const { submit, busy, notice } = useSubmission(async () => {
     const numbers = { port: Number(values.port), replicas: Number(values.replicas) };
@@ -78,8 +63,7 @@ function DeployForm() {
         <${Field} label="Replicas" ...${field("replicas")} required inputmode="numeric" />
       </div>
       <${Field} label="Host name" ...${field("host")} required placeholder="shop.example.com" inputmode="url" />
-      <${Field} label="HTTPS" ...${field("issuer")} hint=${ISSUER_HINTS[values.issuer]}
-        options=${[...issuers.map((name) => [name, `Certificate from ${name}`]), ["", "Off"]]} />
+      <${IssuerField} namespace=${values.namespace} field=${field("issuer")} />
       <${Field} label="Environment" ...${field("environment")} rows=${3} placeholder="NAME=value"
         hint="${ENVIRONMENT_HINT} They are kept in a Secret." />
       ${notice}

@@ -12,11 +12,13 @@ import { html } from "../vendor/core.js";
 
 export function KindsPage() {
   const search = route.value.query.q ?? "";
+  const words = search.toLowerCase().split(" ");
   const listed = kinds.value
     .filter((kind) => may("list", kind.resource, namespace.value))
-    .filter((kind) =>
-      [kind.plural, kind.group, ...kind.shortNames].join(" ").includes(search.toLowerCase()),
-    );
+    .filter(({ plural, kind, group, shortNames }) => {
+      const text = [plural, kind, group || "core", ...shortNames].join(" ").toLowerCase();
+      return words.every((word) => text.includes(word));
+    });
   /** @param {Kind} kind */
   const order = (kind) => `${kind.custom ? 0 : kind.group.includes(".") ? 2 : 1}${kind.group}`;
   const groups = new Set(

@@ -21,7 +21,7 @@ const APPLICATIONS_MAX = 12;
 /** @type {Record<string, {title: string, path: string[]}>} */
 const GROUPS = {
   nodes: { title: "Nodes", path: ["nodes"] },
-  workloads: { title: "Applications", path: ["applications"] },
+  applications: { title: "Applications", path: ["applications"] },
   pods: { title: "Pods", path: ["resources", "pods"] },
 };
 

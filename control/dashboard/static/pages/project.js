@@ -1,6 +1,7 @@
 // The page of a site or a Compose project: its services, hosts, volumes, releases and variables.
 import {
   AddHostDialog,
+  EditSiteDialog,
   RemoveApplicationDialog,
   RemoveHostDialog,
   RunDialog,
@@ -20,7 +21,7 @@ import { INGRESSES } from "../client/discovery.js";
 import { useCall, useListing, useLive } from "../client/hooks.js";
 import { may } from "../client/rights.js";
 import { DiagnosisCard, Snippet } from "../panels/diagnosis.js";
-import { LatestRelease, ReleaseTable } from "../panels/releases.js";
+import { LatestRelease, ReleaseLog, ReleaseTable } from "../panels/releases.js";
 import { RunBadge, RunPanel } from "../panels/run.js";
 import { Variables } from "../panels/variables.js";
 import { href, objectHref, route, setQuery } from "../shell/router.js";
@@ -73,10 +74,11 @@ export function ProjectPage({ target }) {
   const mayChange = summary && mayRelease(namespace);
   const hasServices = Boolean(summary?.services.length);
   const mayUndo = mayChange && hasServices && history.data;
+  const mayEdit = mayChange && history.data?.site;
   const mayRemove = summary && mayRemoveApplications(namespace);
 
   // The dialogs of a service's own page link to these.
-  const { task, job } = route.value.query;
+  const { task, job, release } = route.value.query;
   const requested =
     (task === "undo" && mayUndo && UndoReleaseDialog) ||
     (task === "remove" && mayRemove && RemoveApplicationDialog);
@@ -93,7 +95,7 @@ export function ProjectPage({ target }) {
     whenLoaded(
       history,
       ({ releases }) =>
-        html`<${ReleaseTable} releases=${releases.slice(0, count)} onReturn=${onReturn} />`,
+        html`<${ReleaseTable} target=${target} releases=${releases.slice(0, count)} onReturn=${onReturn} />`,
     );
   const parts = { target, summary, open };
   /** @type {import("../ui/tabs.js").Tab[]} */
@@ -118,7 +120,7 @@ export function ProjectPage({ target }) {
       id: "variables",
       title: "Variables",
       shown: hasServices && mayReadVariables(namespace),
-      render: () => html`<${Variables} ...${parts} revision=${revision} />`,
+      render: () => html`<${Variables} ...${parts} />`,
     },
   ];
   const crumbs = [
@@ -131,17 +133,33 @@ export function ProjectPage({ target }) {
     state?.object.summary,
     current && `release\u00a0${current.number}`,
   ];
+  const edit = () => open(EditSiteDialog);
+  const correction =
+    mayEdit &&
+    html`<button type="button" class="text-button" onClick=${edit}>Correct the image or port</button>`;
+  /** @type {Markup} */
+  let content = html`
+    ${request && html`<${LatestRelease} target=${target} release=${request}>${correction}<//>`}
+    ${(!request || latest?.isFinished === false) && html`<${LatestRelease} target=${target} release=${latest}>${correction}<//>`}
+    ${whenLoaded(loaded, () => html`<${Tabs} tabs=${tabs} />`)}
+  `;
+  if (job) content = html`<${RunPanel} key=${job} application=${target} name=${job} />`;
+  else if (release && mayRead !== false)
+    content = whenLoaded(
+      history,
+      ({ releases }) =>
+        html`<${ReleaseLog} target=${target} release=${releases.find(({ number }) => String(number) === release)} />`,
+    );
   return html`
     <${PageHeader} title=${name} icon=${resource} crumbs=${crumbs} subtitle=${facts.filter(Boolean).join(" · ")}
       badge=${state && html`<${HealthBadge} health=${state.object.health} />`}>
       ${mayChange && hasServices && may("create", "jobs.batch", namespace) && html`<${Button} icon="terminal" onClick=${() => open(RunDialog)}>Run<//>`}
+      ${mayEdit && html`<${Button} icon="configmaps" onClick=${edit}>Edit<//>`}
       ${mayUndo && html`<${Button} icon="undo" onClick=${() => open(UndoReleaseDialog)}>Undo<//>`}
       ${mayRemove && html`<${Button} icon="delete" onClick=${() => open(RemoveApplicationDialog)}>Remove<//>`}
     <//>
     <${Warnings} warnings=${warningsOf(target)} />
-    ${!job && request && html`<${LatestRelease} release=${request} />`}
-    ${!job && (!request || latest?.isFinished === false) && html`<${LatestRelease} release=${latest} />`}
-    ${job ? html`<${RunPanel} key=${job} application=${target} name=${job} />` : whenLoaded(loaded, () => html`<${Tabs} tabs=${tabs} />`)}
+    ${content}
     ${dialog}
   `;
 }

@@ -15,7 +15,7 @@ import { hello } from "../client/socket.js";
 import { namespace, objectHref, route, setQuery } from "../shell/router.js";
 import { Button, SearchField, Switch } from "../ui/controls.js";
 import { useDialog } from "../ui/dialog.js";
-import { date, plural } from "../ui/format.js";
+import { date, dateAndTime, plural } from "../ui/format.js";
 import { Card, PageHeader } from "../ui/layout.js";
 import { EmptyState, NoMatches, Warnings, whenLoaded } from "../ui/states.js";
 import { PlainTable } from "../ui/table.js";
@@ -57,17 +57,20 @@ export function UsersPage() {
 }
 
 /** @param {{subject: AccessSubject}} props */
-function SubjectName({ subject: { kind, name, namespace, user, isMissing, certificateExpiry } }) {
+function SubjectName({ subject }) {
+  const { kind, name, namespace, user, isMissing, revokedTime, certificateExpiry } = subject;
   return html`
     <span class="two-lines">
       <span class="row">
         <strong class="wrapped">${name}</strong>
         ${user === hello.value?.user && html`<span class="badge info">You</span>`}
-        ${isMissing && html`<span class="badge warning">Does not exist</span>`}
+        ${isMissing && html`<span class="badge warning">Revoked or deleted</span>`}
+        ${revokedTime > 0 && !certificateExpiry && html`<span class="badge warning">Certificates revoked</span>`}
       </span>
       <span class="muted">
         ${kind === "ServiceAccount" ? `Service account in ${namespace}` : kind}
         ${certificateExpiry > 0 && `, was issued a certificate until ${date(certificateExpiry)}`}
+        ${revokedTime > 0 && `. Certificates from before ${dateAndTime(revokedTime)} do not work.`}
       </span>
     </span>
   `;

@@ -1,8 +1,8 @@
 // The change history: who changed which field of an object, and when.
 import { useCall } from "../client/hooks.js";
-import { href, objectHref, route, setQuery } from "../shell/router.js";
-import { SearchField, Select } from "../ui/controls.js";
-import { count, dateAndTime, plural, timeOfDay } from "../ui/format.js";
+import { href, navigate, objectHref, route, setQuery } from "../shell/router.js";
+import { Button, SearchField, Select } from "../ui/controls.js";
+import { dateAndTime, plural, timeOfDay } from "../ui/format.js";
 import { Icon } from "../ui/icons.js";
 import { Card } from "../ui/layout.js";
 import { EmptyState, NoMatches, whenLoaded } from "../ui/states.js";
@@ -11,49 +11,56 @@ import { html, useMemo } from "../vendor/core.js";
 import { usePeriod } from "./period.js";
 
 const REFRESH_MS = 5_000;
-const CHANGES_MAX = 300;
+const PAGE_SIZE = 100;
 const RECENT_MAX = 5;
 /** @type {Record<string, string>} */
 const TONES = { created: "good", changed: "info", deleted: "bad" };
 
 /** @param {{selection: {namespace: string, resource?: string, name?: string, related?: boolean}}} props */
 export function ChangeList({ selection }) {
-  const search = route.value.query.q ?? "";
+  // `before` has the time and revision of the previous page's last change, so pages do not shift.
+  const { q: search = "", before = "" } = route.value.query;
+  const [beforeTime, beforeRevision] = before.split("_").map((part) => Number(part) || 0);
   const period = usePeriod("24h");
   const sinceTime = useMemo(() => Date.now() / 1000 - period.seconds, [period.seconds]);
   /** @type {import("../client/hooks.js").Loaded<ChangeHistoryReply>} */
   const loaded = useCall(
     "ChangeHistory/List",
-    { ...selection, sinceTime, limit: CHANGES_MAX },
-    { refreshMs: REFRESH_MS },
+    { ...selection, sinceTime, search, beforeTime, beforeRevision, limit: PAGE_SIZE },
+    { identity: JSON.stringify([selection, before]), refreshMs: REFRESH_MS },
   );
-  /** @param {ObjectChange} change */
-  const matches = ({ user, action, kind, namespace, name, fields }) => {
-    const values = fields.flatMap(({ path, before, after }) => [path, before, after]);
-    const text = [user, action, kind, namespace, name, ...values].join(" ").toLowerCase();
-    return search
-      .toLowerCase()
-      .split(" ")
-      .every((word) => text.includes(word));
-  };
+  const oldest = loaded.data?.more ? loaded.data.changes.at(-1) : undefined;
+  /** @param {string} position */
+  function turnTo(position) {
+    navigate(href(route.value.path, { ...route.value.query, before: position }));
+    document.querySelector("main")?.scrollTo({ top: 0 });
+  }
   return html`
     <div class="toolbar">
-      <${SearchField} label="Search changes" value=${search} onChange=${(/** @type {string} */ q) => setQuery({ q })} />
+      <${SearchField} label="Search changes" value=${search} onChange=${(/** @type {string} */ q) => setQuery({ q, before: "" })} />
       <${Select} ...${period.select} />
     </div>
     <${Card} flush>
-      ${whenLoaded(loaded, ({ changes, more, keptSinceTime, incompleteUntilTime }) => {
-        const shown = changes.filter(matches);
-        return html`
-          <ol>${shown.map((change) => html`<${Change} change=${change} showNamespace=${!selection.namespace} />`)}</ol>
-          ${!changes.length && html`<${EmptyState} icon="history" title="No changes in this period" />`}
-          ${changes.length > 0 && !shown.length && html`<${NoMatches} search=${search} />`}
-          ${more && html`<p class="card-note">Only the latest ${count(changes.length)} changes are shown and searched.</p>`}
+      ${whenLoaded(
+        loaded,
+        ({ changes, more, keptSinceTime, incompleteUntilTime }) => html`
+          <ol>${changes.map((change) => html`<${Change} change=${change} showNamespace=${!selection.namespace} />`)}</ol>
+          ${!changes.length && (search ? html`<${NoMatches} search=${search} />` : html`<${EmptyState} icon="history" title="No changes in this period" />`)}
           ${incompleteUntilTime > sinceTime && html`<p class="card-note">Some changes of the busiest writers before ${dateAndTime(incompleteUntilTime)} were not kept.</p>`}
           ${!more && keptSinceTime > sinceTime && html`<p class="card-note">The history begins at ${dateAndTime(keptSinceTime)}.</p>`}
-        `;
-      })}
+        `,
+      )}
     <//>
+    ${
+      (before || oldest) &&
+      html`
+      <div class="row">
+        <span class="spacer" />
+        <${Button} disabled=${!before} onClick=${() => turnTo("")}>Newest<//>
+        <${Button} disabled=${!oldest} onClick=${() => turnTo(`${oldest?.time}_${oldest?.revision}`)}>Older<//>
+      </div>
+    `
+    }
   `;
 }
 

@@ -1,4 +1,5 @@
 // The lines of a log search, in a buffer of limited size.
+import { useAttempt } from "../client/hooks.js";
 import { subscribe } from "../client/socket.js";
 import { plainText } from "../ui/format.js";
 import { useEffect, useState } from "../vendor/core.js";
@@ -27,6 +28,7 @@ const emptyBuffer = () => ({ lines: [], dropped: 0, warnings: [], caughtUp: fals
  */
 export function useLogLines(request, periodS) {
   const [shown, setShown] = useState(emptyBuffer);
+  const attempt = useAttempt(shown.error);
   useEffect(() => {
     let buffer = emptyBuffer();
     let timer = 0;
@@ -65,7 +67,7 @@ export function useLogLines(request, periodS) {
       clearTimeout(timer);
       subscription.cancel();
     };
-  }, [JSON.stringify(request), periodS]);
+  }, [JSON.stringify(request), periodS, attempt]);
   return shown;
 }
 

@@ -16,8 +16,11 @@ const LINES_ABOVE = 30;
 const COLORS = 6;
 const SOURCE_CHARACTERS_MAX = 36;
 
-/** @param {{target: Target, containers?: string[]}} props */
-export function LogViewer({ target, containers = [] }) {
+/**
+ * @param {{target: Partial<Target> & {labelSelector?: string}, containers?: string[],
+ *   ifEmpty?: string}} props `ifEmpty` explains an empty log to which nothing will be added.
+ */
+export function LogViewer({ target, containers = [], ifEmpty }) {
   const { q: search = "", regex, container = "", follow } = route.value.query;
   const period = usePeriod(UNLIMITED.name);
   const pattern = regex ? search : search.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&");
@@ -29,7 +32,7 @@ export function LogViewer({ target, containers = [] }) {
   else if (!lines.length && !caughtUp) content = html`<${Loading} />`;
   else if (!lines.length && search) content = html`<${NoMatches} search=${search} />`;
   else if (!lines.length)
-    content = html`<${EmptyState} icon="logs" title="No log lines">${request.follow && "New lines appear here as they are written."}<//>`;
+    content = html`<${EmptyState} icon="logs" title="No log lines">${ifEmpty || (request.follow && "New lines appear here as they are written.")}<//>`;
   return html`
     <div class="toolbar">
       <${SearchField} label="Search logs" value=${search} onChange=${(/** @type {string} */ q) => setQuery({ q })} />
@@ -45,7 +48,7 @@ export function LogViewer({ target, containers = [] }) {
       <${Switch} checked=${request.follow} onChange=${(/** @type {boolean} */ on) => setQuery({ follow: on ? "" : "0" })}>Follow<//>
       <span class="spacer" />
       <span class="muted">${lines.length < LINES_MAX ? plural(lines.length, "line") : `The last ${count(LINES_MAX)} lines`}</span>
-      <${Button} variant="quiet" icon="download" label="Download these lines" disabled=${!lines.length} onClick=${() => download(lines, target.name || target.namespace)} />
+      <${Button} variant="quiet" icon="download" label="Download these lines" disabled=${!lines.length} onClick=${() => download(lines, target.name || target.namespace || "")} />
     </div>
     <${Warnings} warnings=${warnings} />
     <div class="card fill logs">${content}</div>

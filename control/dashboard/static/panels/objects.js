@@ -13,8 +13,6 @@ import { html, useMemo } from "../vendor/core.js";
 const CHARACTER_PX = 7.6;
 const PADDING_PX = 26;
 const COLUMN_PX_MAX = 380;
-/** A search such as "app=web" or "tier!=db,app=web" is a label selector. */
-const SELECTOR = /^[\w./-]+(==?|!=)[\w.-]+(,[\w./-]+(==?|!=)[\w.-]+)*$/;
 
 /** @typedef {import("../client/discovery.js").Kind} Kind */
 /** @typedef {{table: ReturnType<typeof useObjectTable>}} TableProps */
@@ -30,8 +28,7 @@ export function useObjectTable(kind, namespace, fieldSelector = "") {
   const source = { resource: kind.resource, namespace, fieldSelector };
   const query = {
     ...source,
-    search: SELECTOR.test(search) ? "" : search,
-    labelSelector: SELECTOR.test(search) ? search : "",
+    search,
     sortColumn: /^\d\d?$/.test(sort) ? Number(sort) : -1,
     descending: Boolean(desc),
   };

@@ -7,10 +7,9 @@ import { navigate, objectHref } from "../shell/router.js";
 import { PodTerminal } from "../terminal/panel.js";
 import { Button } from "../ui/controls.js";
 import { sentence } from "../ui/format.js";
-import { Card } from "../ui/layout.js";
-import { EmptyState, Loading, whenLoaded } from "../ui/states.js";
+import { Loading, Notice, whenLoaded } from "../ui/states.js";
 import { toast } from "../ui/toasts.js";
-import { html, useRef } from "../vendor/core.js";
+import { html, useRef, useState } from "../vendor/core.js";
 import { DiagnosisCard } from "./diagnosis.js";
 import { LogViewer } from "./logs.js";
 
@@ -35,30 +34,66 @@ export function RunPanel({ application, name }) {
   /** @type {TreeReply | undefined} */
   const tree = useCall("Overview/Tree", exists ? target : null).data;
   const isShell = job?.spec.template.spec.containers[0].tty;
-  /** @type {{type: string, status: string}[]} */
+  /** @type {{type: string, status: string, message?: string}[]} */
   const conditions = job?.status?.conditions ?? [];
-  const end = conditions.find(({ type, status }) => type in TONES && status === "True")?.type;
+  const condition = conditions.find(({ type, status }) => type in TONES && status === "True");
+  const end = condition?.type;
+  const termination = useTermination(tree, job?.spec.template.spec.containers[0].name);
+  const [isEnding, setEnding] = useState(false);
   const back = objectHref(application);
-  const stop = () =>
-    rest(restPath(target), { method: "DELETE", body: { propagationPolicy: "Background" } }).then(
+  async function stop() {
+    setEnding(true);
+    const body = { propagationPolicy: "Background" };
+    await rest(restPath(target), { method: "DELETE", body }).then(
       () => navigate(back),
       (error) => toast(sentence(error.message), "bad"),
     );
+    setEnding(false);
+  }
   return html`
     <div class="toolbar">
       <a class="button" href=${back}>Back</a>
       <a href=${objectHref(target)}><strong>Job ${name}</strong></a>
       ${job && html`<span role="status"><${RunBadge} status=${end ?? (exists ? "Running" : "Deleted")} /></span>`}
       <span class="spacer" />
-      ${exists && !end && may("delete", JOBS, target.namespace, name) && html`<${Button} icon="close" onClick=${stop}>End now<//>`}
+      ${exists && !end && may("delete", JOBS, target.namespace, name) && html`<${Button} icon="close" busy=${isEnding} onClick=${stop}>End now<//>`}
     </div>
     ${!end && tree?.application?.object.health === "Degraded" && html`<${DiagnosisCard} target=${target} />`}
-    ${whenLoaded(live, () => {
-      if (!job)
-        return html`<${Card}><${EmptyState} icon="jobs" title="This run has ended, and was deleted" /><//>`;
-      return isShell ? html`<${Shell} tree=${tree} />` : html`<${LogViewer} target=${target} />`;
-    })}
+    ${end === "Failed" && html`<${Failure} termination=${termination} condition=${condition} />`}
+    ${live.data && !job && html`<${Notice} tone="info">This run has ended, and was deleted. Its output stays for as long as its node keeps the log.<//>`}
+    ${whenLoaded(live, () =>
+      isShell
+        ? html`<${Shell} tree=${tree} />`
+        : html`<${LogViewer} target=${target} ifEmpty=${end ? "The command has written nothing." : !exists && "It has written nothing, or its log is no longer kept."} />`,
+    )}
   `;
+}
+
+/**
+ * Return how a Job's container has ended in one of its pods, also after that pod is gone.
+ * @param {TreeReply | undefined} tree
+ * @param {string} container
+ */
+function useTermination(tree, container) {
+  const pod = tree?.items.find(({ object }) => object.resource === "pods")?.object;
+  const target = pod && { resource: "pods", namespace: pod.namespace, name: pod.name };
+  const statuses = useLive(target ? { object: target } : null).data?.object?.status
+    ?.containerStatuses;
+  const status = statuses?.find((/** @type {any} */ { name }) => name === container);
+  const last = useRef(/** @type {any} */ (undefined));
+  return (last.current =
+    status?.state?.terminated ?? status?.lastState?.terminated ?? last.current);
+}
+
+/** @param {{termination?: any, condition: any}} props A container's end, and the Job's condition. */
+function Failure({ termination, condition }) {
+  const { exitCode, reason, message = "" } = termination ?? {};
+  let [title, detail] = [`The command has ended with exit code ${exitCode}.`, message];
+  if (reason === "OOMKilled") detail = "it was killed because it ran out of memory";
+  else if (reason === "StartError") title = "The command could not be started.";
+  if (!exitCode || condition.reason === "DeadlineExceeded")
+    [title, detail] = ["The run has failed.", condition.message ?? ""];
+  return html`<${Notice} tone="bad"><strong>${title}</strong> <span class="wrapped">${sentence(detail)}</span><//>`;
 }
 
 /** @param {{tree?: TreeReply}} props */

@@ -2,7 +2,7 @@
 import { kinds } from "../client/discovery.js";
 import { may } from "../client/rights.js";
 import { objectHref } from "../shell/router.js";
-import { dateAndTime, unixTime } from "../ui/format.js";
+import { bytes, dateAndTime, unixTime } from "../ui/format.js";
 import { Card, Facts } from "../ui/layout.js";
 import { PlainTable } from "../ui/table.js";
 import { Age, Linked, Status } from "../ui/text.js";
@@ -172,7 +172,10 @@ function Containers({ pod: { spec, status = {} } }) {
   /** @param {Record<string, string>} [amounts] */
   const amountsText = (amounts = {}) =>
     Object.entries(amounts)
-      .map((pair) => pair.join(" "))
+      .map(([name, amount]) => {
+        const isInBytes = /memory|storage/.test(name) && /^\d+$/.test(amount);
+        return `${name} ${isInBytes ? bytes(Number(amount)) : amount}`;
+      })
       .join(", ") || "–";
   const rows = [...(spec.initContainers ?? []), ...spec.containers].map(
     ({ name, image, resources }) => {

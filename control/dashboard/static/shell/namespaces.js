@@ -12,7 +12,7 @@ export function selectNamespace(name) {
   const { path, query } = route.value;
   if (routeTarget.value)
     navigate(href(path.slice(0, path[0] === "resources" ? 2 : 1), { ns: name }));
-  else navigate(href(path, { ...query, page: "", ns: name }));
+  else navigate(href(path, { ...query, page: "", before: "", ns: name }));
 }
 
 export function NamespaceSelect() {

@@ -83,7 +83,7 @@ function useMatchingObjects(search) {
   /** @param {string} resource @param {string} scope */
   const table = (resource, scope) =>
     search && may("list", resource, scope)
-      ? { table: { ...query, resource, namespace: scope, sortColumn: -1 } }
+      ? { table: { ...query, resource, namespace: scope, sortColumn: -1, skipsCells: true } }
       : null;
   const applications = useCall(
     "Overview/Applications",

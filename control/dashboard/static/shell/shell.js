@@ -27,7 +27,7 @@ const closeOverlay = () => (overlay.value = "");
 export function Shell() {
   const isConnected = !reconnecting.value;
   const discovery = useAsync(
-    String(isConnected),
+    `${isConnected} ${hello.value?.kinds}`,
     async () => isConnected && loadKinds(),
     DISCOVERY_REFRESH_MS,
   );

@@ -19,14 +19,15 @@ if TYPE_CHECKING:
 
 _ACTIONS = {
     "deploy": ("deploy", "deploy"),
+    "edit-site": ("deploy", "edit"),
     "application": ("summary", "send_summary"),
     "releases": ("summary", "follow_releases"),
     "undo-release": ("tasks", "undo"),
     "add-host": ("tasks", "add_host"),
     "remove-host": ("tasks", "remove_host"),
     "remove-application": ("tasks", "remove"),
-    "variables": ("variables", "list_names"),
-    "variable": ("variables", "send_value"),
+    "variables": ("variables", "follow_names"),
+    "variable": ("variables", "follow_value"),
     "set-variables": ("variables", "set_from_text"),
     "set-variable": ("variables", "set_one"),
     "unset-variable": ("variables", "unset"),

@@ -1,16 +1,16 @@
-"""Make a new site from an image, as `holdfast deploy --image` does."""
+"""Make a new site from an image, or correct its settings, as `holdfast deploy --image` does."""
 
 from __future__ import annotations
 
 import asyncio
 
 from holdfast.api import names
-from holdfast.api.applications.v1.applications_pb2 import ReleaseOptions
+from holdfast.api.applications.v1.applications_pb2 import ApplicationOverrides, ReleaseOptions
 from holdfast.api.bulk import lookups
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.applications import operations, records
+from holdfast.api.features.applications import descriptions, operations, records
 from holdfast.api.features.applications.client import ApplicationClient
-from holdfast.api.features.applications.descriptions import NO_ISSUER
+from holdfast.api.features.applications.descriptions import NO_ISSUER, Description
 from holdfast.api.features.compose.description import SiteFlags, describe_site
 from holdfast.api.features.gateway import exposure
 from holdfast.control.dashboard.fields import JsonFields
@@ -60,6 +60,57 @@ async def deploy(viewer: DashboardViewer, fields: JsonFields, send: Send) -> Non
     await send(reply)
 
 
+async def edit(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
+    """Release a site with another `image`, `port` or `issuer`. Raises ApiError.
+
+    A field that is absent keeps its value, so the form does not take back somebody else's release.
+    """
+    application, _ = await requests.load(viewer, fields)
+    if not application.is_site:
+        raise ApiError(Reason.BAD_REQUEST, "a project's images and ports are in its Compose file")
+    previous = await operations.latest_description(application)
+    is_first = previous is None
+    previous = previous or await _refused_description(application)
+    given, web = fields.tree, descriptions.service_of(previous.spec, application.name)
+    image = fields.text("image").strip() if "image" in given else web.image
+    issuer = fields.text("issuer").strip()
+    check_fields(
+        image=_image_problem(image),
+        port=_number_problem(given["port"], 65535) if "port" in given else "",
+        issuer=issuer and names.label_value(issuer),
+    )
+    site = SiteFlags(
+        name=application.name,
+        namespace=application.namespace,
+        image=image,
+        port=given.get("port"),
+        issuer=(issuer or NO_ISSUER) if "issuer" in given else None,
+    )
+    description, warnings = await asyncio.to_thread(describe_site, site, previous)
+
+    def find_problems() -> dict[str, str]:
+        served = descriptions.hosts_of(description, site.name).hosts
+        problems = (hosts.issuer_problem(viewer.cache, issuer, host) for host in served)
+        return {"issuer": next(filter(None, problems), "")}
+
+    options = ReleaseOptions(keptSettings=() if is_first else site.omitted)
+    request = operations.describing(description, options)
+    await send(
+        await requests.release(
+            viewer, application, request, warnings=warnings, find_problems=find_problems
+        )
+    )
+
+
+async def _refused_description(application: ApplicationClient) -> Description:
+    """Return what was last requested for a site that has never been released. Raises ApiError."""
+    if (release := requests.last_described(await application.releases())) is None:
+        raise ApiError(Reason.NOT_FOUND, f"the {application.title} has no release: deploy it")
+    found = await application.secrets(release.spec.valueSecrets)
+    values = await asyncio.to_thread(records.read_values, release.spec, found)
+    return Description(release.spec.description, values, ApplicationOverrides())
+
+
 async def _check_unused(application: ApplicationClient) -> None:
     """Raise ApiError if the name is in use, other than for what the site's removal has kept."""
     is_deploying = not all(map(records.is_finished, await application.releases()))
@@ -75,7 +126,7 @@ def _parse(fields: JsonFields, values: dict[str, bytes], environment_problem: st
     )
     host, port, replicas = host.lower(), fields.tree.get("port", 0), fields.tree.get("replicas", 1)
     check_fields(
-        image="" if len(image.split()) == 1 else "must be one image, such as nginx:1.27",
+        image=_image_problem(image),
         name=names.service(name) if name else "a name is required",
         namespace=names.label(namespace),
         port=_number_problem(port, 65535),
@@ -94,6 +145,10 @@ def _parse(fields: JsonFields, values: dict[str, bytes], environment_problem: st
         replicas=replicas,
         variables=values or None,
     )
+
+
+def _image_problem(image: str) -> str:
+    return "" if len(image.split()) == 1 else "must be one image, such as nginx:1.27"
 
 
 def _number_problem(value: object, highest: int) -> str:

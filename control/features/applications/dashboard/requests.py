@@ -78,6 +78,12 @@ async def load(
     return application, found
 
 
+def last_described(releases: Sequence[ApplicationRelease]) -> ApplicationRelease | None:
+    """Return the newest release that has a description of its own, whatever has come of it."""
+    described = (each for each in releases if each.spec.HasField("description"))
+    return max(described, key=lambda each: each.metadata.creationTimestamp.seconds, default=None)
+
+
 async def read_environment(fields: JsonFields) -> tuple[dict[str, bytes], list[str], str]:
     """Read the field `environment` as an env file. Return its variables, warnings and problem.
 

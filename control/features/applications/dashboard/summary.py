@@ -162,10 +162,10 @@ def _describe_run(job: Job) -> dict[str, Any]:
 
 
 def _describe_releases(releases: Sequence[ApplicationRelease]) -> dict[str, Any]:
-    """Return the numbered releases, with two more fields that may be None.
+    """Return the numbered releases, with three more fields that may be None.
 
     `previous` is the number that an undo returns to. `request` is the newest release if that has
-    no number, because it has yet to begin or was refused.
+    no number, because it has yet to begin or was refused. `site` has a site's settings.
     """
     history = records.history(releases)
     previous, current = None, records.in_effect(history)
@@ -173,10 +173,37 @@ def _describe_releases(releases: Sequence[ApplicationRelease]) -> dict[str, Any]
         previous = operations.undoing(history).spec.undo.target
     changing = (each for each in releases if each.status.phase != ReleasePhase.UNCHANGED)
     newest = max(changing, key=_recency, default=None)
+    undos = (each for each in history if each.status.phase not in records.FAILING)
+    undone_by = {each.spec.undo.current: each.status.number for each in undos}
     return {
-        "releases": [_row_of(each, current) for each in reversed(history[-RELEASES_MAX:])],
+        "releases": [
+            _row_of(each, current) | {"undoneBy": undone_by.get(each.status.number, 0)}
+            for each in reversed(history[-RELEASES_MAX:])
+        ],
+        "site": _settings_of(current, releases),
         "previous": previous,
         "request": None if newest is None or newest.status.number else _row_of(newest, current),
+    }
+
+
+def _settings_of(
+    current: ApplicationRelease | None, releases: Sequence[ApplicationRelease]
+) -> dict[str, str] | None:
+    """Return the settings of a site that are in effect, or else those that were last requested."""
+    if current is not None:
+        spec = current.status.spec
+    elif (requested := requests.last_described(releases)) is not None:
+        spec = requested.spec.description
+    else:
+        return None
+    web = next((each for each in spec.services if each.name == spec.name), None)
+    if spec.layout != descriptions.SITE or web is None:
+        return None
+    issuer = web.http.issuer or descriptions.ISSUER
+    return {
+        "image": web.image,
+        "port": str(web.http.port or web.resolvedImage.httpPort or ""),
+        "issuer": "" if issuer == descriptions.NO_ISSUER else issuer,
     }
 
 
@@ -200,6 +227,7 @@ def _row_of(release: ApplicationRelease, current: ApplicationRelease | None) -> 
         "commit": release.spec.commit[:TEXT_MAX],
         "description": release.spec.summary[:TEXT_MAX],
         "failure": status.message[:TEXT_MAX] if has_failed else "",
+        "failedPods": status.failedPods if has_failed else "",
     }
 
 

@@ -1,36 +1,54 @@
 """List, show, set and unset an application's variables. Each function raises ApiError.
 
-The page gets a value only when it asks for that one. `service` is empty for the main service and
-all that run its code.
+The page gets a value only when it asks for that one. Without `services`, a change is for the main
+service and all that run its code.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.applications import operations
+from holdfast.api.features.applications import operations, records, running_variables
+from holdfast.api.features.applications.client import ApplicationClient
+from holdfast.api.features.applications.names import WORKLOADS
 from holdfast.control.dashboard.fields import JsonFields
 from holdfast.control.dashboard.forms import blaming, check_fields
 from holdfast.control.dashboard.viewer import DashboardViewer, Send
 from holdfast.control.features.applications.dashboard import requests
 
-NAMES_MAX = 500
+ROWS_MAX = 500
+_SOURCES = ("secrets", *map(records.resource_of, WORKLOADS))
 
 
-async def list_names(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
-    """Send the names of the variables."""
-    names = sorted(await _stored(viewer, fields))
-    await send({"names": names[:NAMES_MAX], "total": len(names)})
+async def follow_names(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
+    """Send a row for each variable and the services that agree on its value, until cancelled."""
+
+    async def read(application: ApplicationClient) -> dict[str, Any]:
+        sharing: dict[tuple[str, bytes], list[str]] = {}
+        running = await running_variables.read(application)
+        for service, variables in running.items():
+            for variable in variables.items():
+                sharing.setdefault(variable, []).append(service)
+        rows = sorted((name, sorted(services)) for (name, _), services in sharing.items())
+        shown = [{"name": name, "services": services} for name, services in rows[:ROWS_MAX]]
+        return {"services": sorted(running), "variables": shown, "total": len(rows)}
+
+    await _follow(viewer, fields, read, send)
 
 
-async def send_value(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
-    """Send the value of `variable`."""
-    name = fields.required_text("variable")
-    if (value := (await _stored(viewer, fields)).get(name)) is None:
-        raise ApiError(Reason.NOT_FOUND, f"the variable {name} is not set")
-    await send({"value": value.decode(errors="replace")})
+async def follow_value(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
+    """Send the value that `variable` has in `service`, until cancelled."""
+    name, service = fields.required_text("variable"), fields.required_text("service")
+
+    async def read(application: ApplicationClient) -> dict[str, Any]:
+        value = (await running_variables.read(application)).get(service, {}).get(name)
+        if value is None:
+            raise ApiError(Reason.NOT_FOUND, f"the variable {name} is not set")
+        return {"value": value.decode(errors="replace")}
+
+    await _follow(viewer, fields, read, send)
 
 
 async def set_from_text(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
@@ -53,10 +71,14 @@ async def unset(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None
     await send(await _change(viewer, fields, {fields.required_text("variable"): None}))
 
 
-async def _stored(viewer: DashboardViewer, fields: JsonFields) -> dict[str, bytes]:
-    application, live = await requests.load(viewer, fields)
-    spec = (await application.running()).status.spec
-    return operations.variables_in(spec, live, fields.text("service"))
+async def _follow(
+    viewer: DashboardViewer,
+    fields: JsonFields,
+    read: Callable[[ApplicationClient], Awaitable[dict[str, Any]]],
+    send: Send,
+) -> None:
+    application, _ = await requests.load(viewer, fields)
+    await viewer.follow(_SOURCES, application.namespace, lambda: read(application), send)
 
 
 async def _change(
@@ -66,6 +88,5 @@ async def _change(
     warnings: Sequence[str] = (),
 ) -> dict[str, Any]:
     application, _ = await requests.load(viewer, fields)
-    services = [*filter(None, [fields.text("service")])]
-    request = await operations.changing_variables(application, values, services)
+    request = await operations.changing_variables(application, values, fields.texts("services"))
     return await requests.release(viewer, application, request, warnings=warnings)
