@@ -12,6 +12,7 @@ from holdfast.api.objects.labels import COMPOSE_PROJECT
 SITE_LABEL = "app"
 SERVICE_LABEL = "compose.holdfast.dev/service"
 VARIABLES_SUFFIX = "-env"
+STORED_SUFFIX = f".project{VARIABLES_SUFFIX}"
 MANAGED_BY, SITE_MANAGER = "app.kubernetes.io/managed-by", "holdfast-deploy"
 PROCESS_ANNOTATION = "compose.holdfast.dev/process"
 """On a pod template of a site, the name of its process type, such as "web"."""
@@ -29,9 +30,10 @@ def application_in(labels: Mapping[str, str]) -> tuple[str, str] | None:
 
 
 def holds_variables(secret: str, labels: Mapping[str, str]) -> bool:
-    """Return whether the Secret of this name has the variables of a site or a project's service."""
-    is_own = SERVICE_LABEL in labels if COMPOSE_PROJECT in labels else application_in(labels)
-    return bool(is_own) and secret.endswith(VARIABLES_SUFFIX)
+    """Return whether the Secret of this name has the variables of an application or a service."""
+    is_shared = COMPOSE_PROJECT in labels and SERVICE_LABEL not in labels
+    suffix = STORED_SUFFIX if is_shared else VARIABLES_SUFFIX
+    return application_in(labels) is not None and secret.endswith(suffix)
 
 
 def is_application_pod(labels: Mapping[str, str], annotations: Mapping[str, str]) -> bool:

@@ -13,11 +13,19 @@ from holdfast.api.applications.v1.applications_pb2 import (
     ApplicationRelease,
     ApplicationReleaseSpec,
     ApplicationReleaseStatus,
+    ApplicationSpec,
     ApplicationValues,
     ReleaseOptions,
 )
-from holdfast.api.errors import ApiError
-from holdfast.api.features.applications import kinds, names, objects, overrides, records
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.applications import (
+    kinds,
+    names,
+    objects,
+    overrides,
+    records,
+    stored_variables,
+)
 from holdfast.api.features.applications.descriptions import Description
 from holdfast.api.features.compose import loader
 from holdfast.api.features.compose.description import (
@@ -26,6 +34,7 @@ from holdfast.api.features.compose.description import (
     describe_project,
     describe_site,
 )
+from holdfast.api.features.compose.known_values import KnownValues
 from holdfast.api.identity import Identity
 from holdfast.api.objects import readiness
 from holdfast.api.objects.application_labels import application_in
@@ -61,6 +70,24 @@ class OneFile:
 
     def snapshot(self, _path: str) -> dict[str, Any]:
         return {}
+
+
+class WithEnvFiles(OneFile):
+    """The same, with env files by their names."""
+
+    def __init__(self, services: Services, env_files: Mapping[str, str], **sections: Any) -> None:
+        super().__init__(services, **sections)
+        self._env_files = {f"/{NAME}/{name}": text for name, text in env_files.items()}
+
+    def is_file(self, path: str) -> bool:
+        return path in self._env_files
+
+    def read(self, path: str) -> bytes:
+        if path.endswith(".yaml"):
+            return self._data
+        if path not in self._env_files:
+            raise ApiError(Reason.BAD_REQUEST, f"cannot read {path}")
+        return self._env_files[path].encode()
 
 
 def services(
@@ -159,6 +186,36 @@ class Shop:
             summary="deploy", description=description.spec, options=ReleaseOptions(**options)
         )
         return await self.request(spec, description.values, author, settles=settles)
+
+    def describe(
+        self, described: Services, env_files: Mapping[str, str] | None = None, **sections: Any
+    ) -> Description:
+        """Return the description that `deploy` makes with the cluster's values. Raises ApiError."""
+        previous = self.record and self.record.description.values
+        known = KnownValues(self.stored, previous, reuses=True, advice="holdfast app set")
+        files = WithEnvFiles(described, env_files or {}, **sections)
+        options = loader.LoadOptions(f"/{NAME}", {}, ["compose.yaml"], known=known)
+        project = loader.load(options, files, lambda _: None)
+        return describe_project(project, files, DescribeOptions(rolls_back=True))[0]
+
+    @property
+    def stored(self) -> dict[str, bytes]:
+        """The project's stored variables, with the staged ones."""
+        secret = self.world.get("secrets", names.stored_secret(NAME, is_site=False))
+        return {} if secret is None else dict(secret.data)
+
+    async def stage(
+        self, variables: Mapping[str, bytes | None], namespace: str = "default"
+    ) -> None:
+        """Store variables of the project without a release, and remove those that are None."""
+        identity = ApplicationSpec(name=NAME, layout="Project")
+        entry = self.world.cache.get("secrets", namespace, stored_variables.key_of(identity)[1])
+        secret = entry.copy_message() if entry else stored_variables.secret_of(identity, {})
+        for name, value in variables.items():
+            secret.data.pop(name, None)
+            secret.data.update({} if value is None else {name: value})
+        creation = Intent(IntentVerb.CREATE, "secrets", namespace, "", secret)
+        await self.world.do(Intent.update_of(entry, secret) if entry else creation)
 
     async def deploy_site(self, image: str, options: Any = None, **flags: Any) -> str:
         """Release "shop" as a site. `flags` are fields of `SiteFlags`."""

@@ -70,6 +70,7 @@ def describe_objects(
     result = dict(compiled.objects)
     for source in reversed(sources):
         comparable = _with_plain_words(source.description, description)
+        comparable = descriptions.with_salt(comparable, description.values.salt)
         earlier = _compile(_with_resolutions(comparable, description), facts).objects
         for part in _unchanged_parts(earlier, compiled.objects, source.objects):
             result = {key: each for key, each in result.items() if _part_of(each) != part}

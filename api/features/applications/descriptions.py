@@ -22,6 +22,7 @@ from holdfast.api.applications.v1.applications_pb2 import (
 )
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.applications import names, templates
+from holdfast.api.features.applications.templates import to_text
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import rollouts
 
@@ -168,7 +169,7 @@ def is_scratch(path: str) -> bool:
 def references_of(description: Description, service: str) -> dict[str, str]:
     """Return what the references in a service's templates stand for."""
     references = values_of(description, service).references
-    return {name: _text(value) for name, value in references.items()}
+    return {name: to_text(value) for name, value in references.items()}
 
 
 def variables_of(description: Description, service: str) -> dict[str, bytes]:
@@ -185,7 +186,7 @@ def variables_of(description: Description, service: str) -> dict[str, bytes]:
     ]
     overridden = {each.name for each in overrides}
     interpolator = templates.Interpolator(references_of(description, holder), is_secret=True)
-    for name, template in _variable_templates(description, holder):
+    for name, template in variable_templates(description, holder).items():
         if template is None or name in overridden:
             continue
         try:
@@ -255,7 +256,7 @@ def unset_references(description: Description, service: str) -> list[UnsetRefere
     """
     references = references_of(description, service)
     found = dict(values_of(description, service).unset)
-    for name, template in _variable_templates(description, service):
+    for name, template in variable_templates(description, service).items():
         if unset := [name] if template is None else _unset_in(template, references):
             found.setdefault(f"environment.{name}", max(unset, key=templates.is_private))
     for words in command_templates(service_of(description.spec, service)):
@@ -265,11 +266,47 @@ def unset_references(description: Description, service: str) -> list[UnsetRefere
     return [UnsetReference(*item) for item in sorted(found.items())]
 
 
+def names_used_by(description: Description, service: str) -> set[str]:
+    """Return the names to which the templates of a service refer."""
+    found = _keyed_templates(description, service)
+    return {name for _, template in found for name in templates.names_in(template)}
+
+
+def missing_references(description: Description, service: str) -> dict[str, str]:
+    """Return the names that have neither a value nor a default, each with a key that needs it."""
+    missing: list[str] = []
+    references = references_of(description, service)
+    interpolator = templates.Interpolator(references, missing.append, is_secret=True)
+    variables = description.overrides.variables
+    overridden = {f"environment.{each.name}" for each in variables if each.service == service}
+    found: dict[str, str] = {}
+    for key, template in _keyed_templates(description, service):
+        try:
+            interpolator.text("" if key in overridden else template)
+        except templates.MissingValueError as error:
+            missing.append(error.name)
+        except ValueError:  # The compiler reports it.
+            pass
+        while missing:
+            found.setdefault(missing.pop(), key)
+    return found
+
+
+def with_salt(description: Description, salt: bytes) -> Description:
+    """Return a description whose digests have this salt, unless that is empty."""
+    if not salt or salt == description.values.salt:
+        return description
+    values = copy_of(description.values)
+    values.salt = salt
+    return description._replace(values=values)
+
+
 def values_from(
     spec: ApplicationSpec, data: Mapping[str, bytes], previous: ApplicationValues
 ) -> ApplicationValues:
     """Return the values that a spec needs, from the data of its `valuesFrom` or else `previous`."""
-    values, earlier = ApplicationValues(), {each.name: each for each in previous.services}
+    values, earlier = copy_of(previous), {each.name: each for each in previous.services}
+    values.ClearField("services")
     for service in spec.services:
         own, old = values.services.add(name=service.name), earlier.get(service.name)
         old = old or ServiceValues()
@@ -282,15 +319,36 @@ def values_from(
                 own.variables[name] = data[name].replace(b"$", b"$$")
             elif (template := old.variables.get(name)) is not None:
                 own.variables[name] = template
-                texts.append(_text(template))
-        for name in {name for text in texts for name in templates.names_in(text)}:
-            if (value := data.get(name, old.references.get(name))) is not None:
-                own.references[name] = value
+                texts.append(to_text(template))
         for key in _file_keys(service):
             if (contents := data.get(key, old.files.get(key))) is not None:
                 own.files[key] = contents
+            if key in old.fileTemplates and key not in data:
+                own.fileTemplates[key] = old.fileTemplates[key]
+                texts.append(to_text(old.fileTemplates[key]))
+        _take_references(own, texts, data, old)
         own.overrides.update(old.overrides)
+        described = {variable.name for variable in service.variables} - data.keys()
+        own.inherited.extend(name for name in old.inherited if name in described)
+        if old.takesStored:
+            own.takesStored = True
     return values
+
+
+def _take_references(
+    own: ServiceValues, texts: list[str], data: Mapping[str, bytes], old: ServiceValues
+) -> None:
+    """Add what some templates refer to, and what that is made of."""
+    while texts:
+        for name in templates.names_in(texts.pop()):
+            if (
+                value := data.get(name, old.references.get(name))
+            ) is None or name in own.references:
+                continue
+            own.references[name] = value
+            if name in old.referenceTemplates and name not in data:
+                own.referenceTemplates[name] = old.referenceTemplates[name]
+                texts.append(to_text(old.referenceTemplates[name]))
 
 
 def volume_writers(spec: ApplicationSpec) -> dict[str, list[VolumeWriter]]:
@@ -327,15 +385,28 @@ def process_of(description: Description, service: str) -> bytes:
     return b"".join(each.SerializeToString(deterministic=True) for each in (process, values))
 
 
-def _variable_templates(description: Description, service: str) -> Iterator[tuple[str, str | None]]:
-    """Yield the name of each variable with its template, or with None if it has none."""
+def variable_templates(description: Description, service: str) -> dict[str, str | None]:
+    """Return the template of each described variable of a service, or None if it has none."""
     hidden = values_of(description, service).variables
+    found: dict[str, str | None] = {}
     for variable in service_of(description.spec, service).variables:
         if variable.HasField("value"):
-            yield variable.name, variable.value
+            found[variable.name] = variable.value
         else:
             template = hidden.get(variable.name)
-            yield variable.name, None if template is None else _text(template)
+            found[variable.name] = None if template is None else to_text(template)
+    return found
+
+
+def _keyed_templates(description: Description, service: str) -> Iterator[tuple[str, str]]:
+    """Yield all templates of a service, each with its key in a Compose file."""
+    own = values_of(description, service)
+    for name, template in variable_templates(description, service).items():
+        yield f"environment.{name}", template or ""
+    for words in command_templates(service_of(description.spec, service)):
+        yield from (("command", word) for word in words)
+    for key, made in (("environment", own.referenceTemplates), ("configs", own.fileTemplates)):
+        yield from ((key, to_text(made[name])) for name in sorted(made))
 
 
 def _unset_in(template: str, references: Mapping[str, str]) -> list[str]:
@@ -350,7 +421,3 @@ def _unset_in(template: str, references: Mapping[str, str]) -> list[str]:
 def _file_keys(service: ApplicationService) -> list[str]:
     keys = [file.key for mount in service.mounts for file in mount.files]
     return keys + [route.usersKey for route in service.routes if route.usersKey]
-
-
-def _text(value: bytes) -> str:
-    return value.decode(errors="surrogateescape")

@@ -7,7 +7,6 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-import base64
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
@@ -150,22 +149,33 @@ def blanked_values(
     selected: Container[str],
     live: LiveTrees,
     result: LiveTrees,
+    *,
+    is_deploy: bool,
 ) -> Iterator[str]:
     """A fresh clone has no `.env`, and Compose then uses empty values and defaults.
 
     A value that was not set in the previous release either changes nothing, and is not reported.
+    A deploy refuses any other reference without a value, and the first one those to secrets.
     """
     spec = description.spec
     renamed = transitions.predecessors(previous.spec, spec) if previous else {}
     known = {service.name for service in previous.spec.services} if previous else set()
+    accepted = _empty_names(previous) if previous else set()
     for name in (service.name for service in spec.services if service.name in selected):
         former = renamed.get(name, name)
         earlier = previous if former in known else None
         old = descriptions.variables_of(earlier, former) if earlier else {}
-        old |= _data_of(live.get(variables_key(spec, former)))
-        new = _data_of(result.get(variables_key(spec, name)))
+        old |= objects.data_of(live.get(variables_key(spec, former)))
+        new = objects.data_of(result.get(variables_key(spec, name)))
         new = descriptions.variables_of(description, name) | new
+        missing = descriptions.missing_references(description, name) if is_deploy else {}
+        missing = {value: key for value, key in missing.items() if value not in accepted}
+        for value, key in sorted(missing.items()):
+            if previous is not None or templates.is_private(value):
+                yield f"services.{name}.{key}: {value} is not set here. {_advice(value)}"
         for unset in descriptions.unset_references(description, name):
+            if previous is not None and unset.missing in missing:
+                continue
             if unset.key != "command":
                 yield from _blanked_variables(f"services.{name}.{unset.key}", unset, old, new)
             elif (
@@ -175,6 +185,19 @@ def blanked_values(
                 != descriptions.commands_of(description, name)
             ):
                 yield f"services.{name}.command: {_describe_unset(unset.missing)}"
+
+
+def _empty_names(description: Description) -> set[str]:
+    """Return the names without which a description runs.
+
+    A migrated one has no references, and only shows which of its variables are empty.
+    """
+    found: set[str] = set()
+    for service in (each.name for each in description.spec.services):
+        found.update(descriptions.missing_references(description, service))
+        variables = descriptions.variables_of(description, service)
+        found.update(name for name, value in variables.items() if not value)
+    return found
 
 
 def _blanked_variables(
@@ -193,11 +216,8 @@ def _blanked_variables(
 
 
 def _describe_unset(name: str) -> str:
-    return (
-        f"{name} is not set here, so the deployed value would be replaced. Set it in .env or"
-        " with --env-file, if need be to an empty value"
-    )
+    return f"{name} is not set here, so the deployed value would be replaced. {_advice(name)}"
 
 
-def _data_of(secret: Tree | None) -> dict[str, bytes]:
-    return {name: base64.b64decode(text) for name, text in (secret or {}).get("data", {}).items()}
+def _advice(name: str) -> str:
+    return f"Store it with `holdfast app set {name}`, or set it in .env, if need be as {name}="

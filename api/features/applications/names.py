@@ -109,6 +109,15 @@ def variables_secret(workload: str) -> str:
     return f"{workload}{application_labels.VARIABLES_SUFFIX}"
 
 
+def stored_secret(application: str, *, is_site: bool) -> str:
+    """Return the name of the Secret with the stored variables. No service's has a dot."""
+    if is_site:
+        return f"{application}.site{application_labels.VARIABLES_SUFFIX}"
+    is_plain = object_name(application) == application
+    name = application if is_plain else object_name(application, digest(application))
+    return f"{name}{application_labels.STORED_SUFFIX}"
+
+
 def redirects_ingress(ingress: str) -> str:
     """Return the name of the Ingress that redirects further hosts to another Ingress's."""
     return f"{ingress}-redirects"

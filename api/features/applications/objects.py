@@ -5,6 +5,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+import base64
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
@@ -98,6 +99,18 @@ def scaled(deployment: Tree, replicas: int) -> Tree:
 def emptied(source: Tree) -> Tree:
     """Return a shallow copy of a Secret or a ConfigMap without its data."""
     return {key: value for key, value in source.items() if key not in ("data", "binaryData")}
+
+
+def data_of(secret: Tree | None) -> dict[str, bytes]:
+    """Return the values in a Secret."""
+    return {name: base64.b64decode(text) for name, text in (secret or {}).get("data", {}).items()}
+
+
+def with_data(secret: Tree, values: Mapping[str, bytes | None]) -> Tree:
+    """Return a shallow copy of a Secret with some values. None removes one."""
+    merged = (data_of(secret) | dict(values)).items()
+    data = {name: base64.b64encode(value).decode() for name, value in merged if value is not None}
+    return emptied(secret) | ({"data": data} if data else {})
 
 
 def hosts_of(ingress: Tree | None) -> list[str]:

@@ -5,7 +5,6 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-import base64
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -55,8 +54,7 @@ class ObservedApplication:
 
     def stored_variables(self, spec: ApplicationSpec, service: str) -> dict[str, bytes]:
         """Return what the Secret with a service's variables has, including the edits."""
-        data = self.live.get(variables_key(spec, service), {}).get("data", {})
-        return {name: base64.b64decode(text) for name, text in data.items()}
+        return objects.data_of(self.live.get(variables_key(spec, service)))
 
 
 def observe(

@@ -9,7 +9,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from holdfast.api import names as name_rules
@@ -20,13 +20,11 @@ from holdfast.api.applications.v1.applications_pb2 import (
     ApplicationValues,
     HostOverride,
     ServiceValues,
-    VariableOverride,
 )
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.applications import changes, descriptions, names, objects
 from holdfast.api.features.applications.descriptions import SITE, Description, ServiceMode
 from holdfast.api.features.applications.merge import EditConflict
-from holdfast.api.features.applications.observation import variables_key
 from holdfast.api.features.gateway import exposure
 from holdfast.api.messages import copy_of
 
@@ -59,6 +57,12 @@ def is_ready_made(spec: ApplicationSpec, service: ApplicationService) -> bool:
         or service.HasField("build")
         or any(each.image == service.image for each in released)
     )
+
+
+def is_database(spec: ApplicationSpec, service: ApplicationService) -> bool:
+    """Return whether a service is ready-made and has data, which a rollback must not strand."""
+    has_data = descriptions.is_lasting(service) and bool(written_volumes(service))
+    return has_data and is_ready_made(spec, service)
 
 
 def written_volumes(service: ApplicationService) -> set[str]:
@@ -111,23 +115,37 @@ def _service_error(spec: ApplicationSpec, problem: str) -> ApiError:
     return ApiError(Reason.BAD_REQUEST, f"{problem}: give --service with one of {listed}")
 
 
-def changing_variables(
-    spec: ApplicationSpec, variables: Mapping[str, bytes | None], services: Sequence[str] = ()
-) -> tuple[ApplicationOverrides, ApplicationValues]:
-    """Return the request that sets variables, and removes those whose value is None."""
+def check_names(variables: Iterable[str]) -> None:
+    """Raise ApiError unless each name can be a variable's and a key of a Secret."""
     if any(name_rules.env(name) or name_rules.config_key(name) for name in variables):
         message = "a variable's name may have only letters, digits, _, - and ."
         raise ApiError(Reason.BAD_REQUEST, message)
-    targets = code_services(spec, services)
+
+
+def changing_variables(
+    spec: ApplicationSpec, variables: Mapping[str, bytes | None], services: Sequence[str] = ()
+) -> tuple[ApplicationOverrides, ApplicationValues]:
+    """Return the request that sets variables, and removes those whose value is None.
+
+    Without `services`, they are stored variables.
+    """
+    check_names(variables)
+    targets = [each.name for each in code_services(spec, services)] if services else []
     if spec.layout == SITE and services:
         message = "all processes of a site share their variables: omit --service"
         raise ApiError(Reason.BAD_REQUEST, message)
-    overrides, values = ApplicationOverrides(), ApplicationValues()
     assigned = {name: value for name, value in variables.items() if value is not None}
-    for service in [spec.name] if spec.layout == SITE else [each.name for each in targets]:
+    overrides, values = (
+        ApplicationOverrides(),
+        ApplicationValues(stored={} if targets else assigned),
+    )
+    for service in targets:
         values.services.add(name=service, overrides=assigned)
+    for service in targets or [""]:
         for name in sorted(variables):
-            overrides.variables.add(service=service, name=name, removed=name not in assigned)
+            overrides.variables.add(
+                service=service or None, name=name, removed=name not in assigned
+            )
     return overrides, values
 
 
@@ -170,7 +188,8 @@ def hosts_of(
 
 def services_in(request: ApplicationOverrides) -> set[str]:
     """Return the services that some overrides concern."""
-    return {each.service for each in request.variables} | {each.service for each in request.hosts}
+    named = {each.service for each in request.variables if each.service}
+    return named | {each.service for each in request.hosts}
 
 
 def applied(
@@ -179,13 +198,16 @@ def applied(
     values: ApplicationValues,
     observed: ObservedApplication,
 ) -> Description:
-    """Return a description with the overrides of a request, whose values are `values`."""
+    """Return a description with the overrides of a request, whose values are `values`.
+
+    It leaves out the stored variables.
+    """
     if unknown := services_in(request) - {each.name for each in current.spec.services}:
         raise _service_error(current.spec, f'there is no service "{min(unknown)}"')
     _check_variables(current, request, observed)
     result = editable(current)
     given = {each.name: dict(each.overrides) for each in values.services}
-    for variable in request.variables:
+    for variable in (each for each in request.variables if each.service):
         value = given.get(variable.service, {}).get(variable.name, b"")
         set_variable(result, variable.service, variable.name, None if variable.removed else value)
     for host in request.hosts:
@@ -197,19 +219,26 @@ def _check_variables(
     current: Description, request: ApplicationOverrides, observed: ObservedApplication
 ) -> None:
     known: set[str] = set()
-    for name in dict.fromkeys(each.service for each in request.variables):
+    variables = [each for each in request.variables if each.service]
+    for name in dict.fromkeys(each.service for each in variables):
         service = descriptions.service_of(current.spec, name)
-        kind, _ = workload = descriptions.workload_of(current.spec, service)
-        if kind == "Job":
+        if descriptions.workload_of(current.spec, service)[0] == "Job":
             message = f"{name} runs to completion: change its file instead"
             raise ApiError(Reason.BAD_REQUEST, message)
         known |= descriptions.variables_of(current, name).keys()
-        known |= observed.stored_variables(current.spec, name).keys()
-        for container in objects.containers_of(observed.live.get(workload)):
-            known.update(entry["name"] for entry in container.get("env", ()))
-    for variable in request.variables:
+        known |= live_variables(current.spec, service, observed)
+    for variable in variables:
         if variable.removed and variable.name not in known:
             raise ApiError(Reason.NOT_FOUND, f"the variable {variable.name} is not set")
+
+
+def live_variables(
+    spec: ApplicationSpec, service: ApplicationService, observed: ObservedApplication
+) -> set[str]:
+    """Return the names of the variables in a service's objects, including those of edits."""
+    containers = objects.containers_of(observed.live.get(descriptions.workload_of(spec, service)))
+    inline = {entry["name"] for container in containers for entry in container.get("env", ())}
+    return inline | observed.stored_variables(spec, service.name).keys()
 
 
 def set_variable(description: Description, service: str, name: str, value: bytes | None) -> None:
@@ -272,27 +301,35 @@ def carried(
 ) -> tuple[Description, list[str]]:
     """Return a new description with the overrides of the previous one, and the warnings.
 
-    An override ends if the description has changed in its place. Those of a service that has left
-    are kept for its return, and its successor, which `predecessors` shows, gets them too.
+    A value that was set stays, unless it `forces_conflicts`. A removal ends if the description has
+    changed in its place. The overrides of a service that has left are kept for its return, and its
+    successor, which `predecessors` shows, gets them too.
     """
     result = editable(described)
     heirs = {each.name: [each.name] for each in previous.spec.services}
     for name, predecessor in predecessors.items():
         heirs[predecessor].append(name)
-    conflicts: dict[names.ObjectName, list[EditConflict]] = {}
-    old, new = (_described_variables(each) for each in (previous, described))
-    for variable in previous.overrides.variables:
-        own = descriptions.values_of(previous, variable.service).overrides
-        value = None if variable.removed else own.get(variable.name, b"")
+    old, new = (described_variables(each) for each in (previous, described))
+    ended = set()
+    # What a service had when it last bore its name yields to what it has had since.
+    for variable in sorted(previous.overrides.variables, key=lambda each: each.service in heirs):
+        name = variable.name
+        value = descriptions.values_of(previous, variable.service).overrides.get(name)
         for service in heirs.get(variable.service, [variable.service]):
-            wanted = new[service] if service in selected else {}
-            conflict = _variable_conflict(variable, value, old, wanted)
-            if conflict is not None:
-                conflict = conflict._replace(is_kept=conflict.is_kept and not forces_conflicts)
-                conflicts.setdefault(variables_key(result.spec, service), []).append(conflict)
-            if conflict is None or conflict.is_kept:
-                set_variable(result, service, variable.name, value)
-    for host in previous.overrides.hosts:
+            wanted = new[service].get(name, value) if service in selected else value
+            # An empty value changes nothing, because a clone without `.env` describes that.
+            is_new = bool(wanted) and wanted != old.get(variable.service, {name: wanted}).get(name)
+            if wanted != value and (forces_conflicts or (variable.removed and is_new)):
+                clear_variable(result, service, name)
+                ended.add((name, value))
+            else:
+                set_variable(result, service, name, value)
+    for variable in [each for each in result.overrides.variables if each.service not in new]:
+        service, name = variable.service, variable.name
+        if (name, descriptions.values_of(result, service).overrides.get(name)) in ended:
+            clear_variable(result, service, name)
+    conflicts: dict[names.ObjectName, list[EditConflict]] = {}
+    for host in (each for each in previous.overrides.hosts if each.service not in predecessors):
         for service in heirs.get(host.service, [host.service]):
             inherited = copy_of(host)
             inherited.service = service
@@ -303,7 +340,8 @@ def carried(
     ]
 
 
-def _described_variables(description: Description) -> dict[str, dict[str, bytes]]:
+def described_variables(description: Description) -> dict[str, dict[str, bytes]]:
+    """Return the variables of each service, without the overrides."""
     plain = description._replace(overrides=ApplicationOverrides())
     found = {}
     for service in description.spec.services:
@@ -312,23 +350,6 @@ def _described_variables(description: Description) -> dict[str, dict[str, bytes]
         except ApiError:  # An override may stand in for the missing value, or the compiler says so.
             found[service.name] = {}
     return found
-
-
-def _variable_conflict(
-    override: VariableOverride,
-    value: bytes | None,
-    old: Mapping[str, Mapping[str, bytes]],
-    described: Mapping[str, bytes],
-) -> EditConflict | None:
-    """Return how a described variable contradicts its override, which has `value`, if it does.
-
-    An empty value never replaces an override, because a clone without `.env` describes that.
-    """
-    wanted = described.get(override.name)
-    if wanted is None or wanted == value:
-        return None
-    base = old.get(override.service, described).get(override.name)
-    return EditConflict(f"data.{override.name}", is_kept=wanted == base or not wanted)
 
 
 def _keeps_host(

@@ -31,6 +31,7 @@ from holdfast.api.features.applications import (
     rollbacks,
     service_changes,
     steps,
+    stored_variables,
     transitions,
 )
 from holdfast.api.features.applications.changes import DescribedObject
@@ -100,27 +101,33 @@ def preview(
 
     Its description must have its defaults. Raises ApiError.
     """
-    description, warnings, _ = transitions.next_description(release.spec, values, basis, observed)
-    result = plan(release, description, basis, observed)
-    return result._replace(warnings=[*warnings, *result.warnings])
+    described = transitions.next_description(release.spec, values, basis, observed)
+    return plan(release, described, basis, observed)
 
 
 def plan(
     release: ApplicationRelease,
-    description: Description,
+    described: transitions.NextDescription,
     basis: ReleaseBasis,
     observed: ObservedApplication,
 ) -> ReleasePlan:
     """Return the plan of a release. Raises one ApiError with everything that must change."""
+    name = described.description.spec.name
     restore = "Secret", records.data_restore_name(release.spec.application)
     if restore in {*observed.own, *observed.others} and not release.spec.options.restoresData:
         raise ApiError(
             Reason.CONFLICT,
             "the application's data is being restored. If that was interrupted, complete it:"
-            f" holdfast app undo --restore-data -a {description.spec.name} -n {observed.namespace}",
+            f" holdfast app undo --restore-data -a {name} -n {observed.namespace}",
         )
-    result = _Planner(release, description, basis, observed).run()
-    return result._replace(services=service_changes.summarize(result, basis.previous))
+    result = _Planner(release, described.description, basis, observed).run(described.staged)
+    return result._replace(
+        warnings=[*described.warnings, *result.warnings],
+        kept=described.kept,
+        reused=described.reused,
+        staged=described.staged,
+        services=service_changes.summarize(result, basis.previous),
+    )
 
 
 class _Planner:
@@ -160,15 +167,19 @@ class _Planner:
         self._spec = self._volumes.spec
         self._has_workloads = any(kind in WORKLOADS for kind, _ in self._live)
         self._warnings = [*self._volumes.warnings]
+        self._replaced_variables = stored_variables.by_service(self._request, description)
 
-    def run(self) -> ReleasePlan:
+    def run(self, staged: Sequence[str]) -> ReleasePlan:
         """Return the plan. Raises ApiError."""
         described = self._describe()
         wanted = self._changes(described)
         is_first, fallback_number, reversal = self._find_fallback()
+        passwords = self._rotated_passwords(reversal, staged)
+        reversal = rollbacks.with_passwords(reversal, passwords, self._observed)
+        salt = self._description.values.salt
         is_idle = (
             self._previous is not None
-            and self._previous.description == self._description
+            and descriptions.with_salt(self._previous.description, salt) == self._description
             and not any(changes.is_material(each) for each in wanted.values() if each.kind != "Job")
         )
         wanted |= {each.key: each for each in self._kept_jobs(wanted, is_idle=is_idle)}
@@ -208,7 +219,8 @@ class _Planner:
         else:
             record = record._replace(steps=[_without_waits(step) for step in ordered])
         warnings = [*dict.fromkeys(self._warnings)]
-        return ReleasePlan(record, warnings, number, fallback_number, is_unchanged)
+        rotated = sorted(passwords)
+        return ReleasePlan(record, warnings, number, fallback_number, is_unchanged, rotated=rotated)
 
     def _describe(self) -> dict[ObjectName, RecordedObject]:
         facts = compilation.facts_of(self._observed, self._previous)
@@ -287,6 +299,26 @@ class _Planner:
         )
         return False, current.status.number if current else 0, rollbacks.Reversal(record, {})
 
+    def _rotated_passwords(self, reversal: Reversal, staged: Sequence[str]) -> dict[str, bytes]:
+        """Return the new passwords that a rollback keeps, because the old ones may no longer work.
+
+        A database's is staged in order to change it there first. Any other is kept once all pods
+        have been ready with it, if this release takes over from the one that has set it.
+        """
+        if reversal.record is None or self._previous is None:
+            return {}
+        earlier, last = reversal.record.description, self._basis.history[-1]
+        running, stored = self._previous.description.values.stored, self._description.values.stored
+        kept = {}
+        if last.status.phase == ReleasePhase.WATCHING and last.spec.HasField("overrides"):
+            kept = {
+                n: value for n, value in running.items() if stored_variables.is_secret(n, value)
+            }
+        if staged:
+            used = stored_variables.database_passwords(earlier)
+            kept |= {name: stored[name] for name in used.intersection(staged, stored)}
+        return {n: value for n, value in kept.items() if value != earlier.values.stored.get(n)}
+
     def _changes(self, described: compilation.RecordedObjects) -> dict[ObjectName, ObjectChange]:
         wanted: dict[ObjectName, ObjectChange] = {}
         # Claims come last, because only those that something mounts are created.
@@ -306,6 +338,12 @@ class _Planner:
         }
         for key in leaving - read:
             wanted[key] = ObjectChange(*key, self._live[key], None, self._live[key])
+        released = self._previous.description.values.stored if self._previous else {}
+        named, key = stored_variables.named_in(self._request), stored_variables.key_of(self._spec)
+        if own := stored_variables.change_of(
+            self._description, released, named, self._live.get(key)
+        ):
+            wanted[key] = own
         return wanted
 
     def _creates(
@@ -375,7 +413,7 @@ class _Planner:
         if self._is_description:
             return after
         key = after["kind"], after["metadata"]["name"]
-        for variable in self._request.overrides.variables:
+        for variable in self._replaced_variables:
             if key == variables_key(self._spec, variable.service):
                 data = (
                     after.get("data", {})
@@ -462,7 +500,12 @@ class _Planner:
         yield from guards.shared_with_orphans(everything, orphans)
         previous = self._previous and self._previous.description
         yield from guards.blanked_values(
-            self._description, previous, self._selected, self._live, result
+            self._description,
+            previous,
+            self._selected,
+            self._live,
+            result,
+            is_deploy=not options.unwatched,
         )
 
     def _shadowed_variables(

@@ -33,6 +33,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.applications.descriptions import Description
 from holdfast.api.features.applications.merge import Tree
 from holdfast.api.features.applications.names import API_VERSIONS, ObjectName
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import release_marks
 
 if TYPE_CHECKING:
@@ -407,9 +408,12 @@ class _Encoder:
 
     def record(self, record: ReleaseRecord) -> object:
         spec, values, overrides = record.description
+        shared = copy_of(values)
+        shared.ClearField("services")
         return {
             "spec": self._message(spec),
             "values": [*map(self._message, values.services)],
+            "sharedValues": self._message(shared),
             "overrides": self._message(overrides),
             "objects": [(self._index(tree), service) for tree, service in record.objects.values()],
             "steps": [
@@ -441,6 +445,8 @@ class _Decoder:
 
     def record(self, root: Tree) -> ReleaseRecord:
         values = ApplicationValues()
+        if "sharedValues" in root:
+            values.MergeFromString(self._bytes(root["sharedValues"]))
         for index in root["values"]:
             values.services.add().MergeFromString(self._bytes(index))
         spec = ApplicationSpec.FromString(self._bytes(root["spec"]))

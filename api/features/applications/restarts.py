@@ -13,7 +13,7 @@ import re
 from collections.abc import Collection
 from typing import TYPE_CHECKING
 
-from holdfast.api.features.applications import descriptions, objects, transitions
+from holdfast.api.features.applications import descriptions, objects, overrides
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationService
@@ -57,7 +57,7 @@ def _may_hold(running: Description, service: ApplicationService, held: Applicati
     if _names(running, service, held):
         return True
     is_needed = _names(running, held, service)
-    is_store = transitions.may_keep_image(running.spec, service) and not service.HasField("http")
+    is_store = overrides.is_database(running.spec, service) and not service.HasField("http")
     return bool({*service.networks} & {*held.networks}) and not (is_needed or is_store)
 
 

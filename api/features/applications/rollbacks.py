@@ -8,7 +8,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.features.applications import (
@@ -17,7 +17,9 @@ from holdfast.api.features.applications import (
     handovers,
     names,
     objects,
+    overrides,
     records,
+    stored_variables,
     transitions,
 )
 from holdfast.api.features.applications.changes import DescribedObject
@@ -31,6 +33,7 @@ from holdfast.api.objects.release_marks import RELEASE
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationRelease, ApplicationService
+    from holdfast.api.features.applications.descriptions import Description
     from holdfast.api.features.applications.merge import Tree
     from holdfast.api.features.applications.names import ObjectName
     from holdfast.api.features.applications.observation import ObservedApplication
@@ -63,7 +66,7 @@ def keepable_services(record: ReleaseRecord) -> frozenset[str]:
     return frozenset(
         service.name
         for service in spec.services
-        if transitions.may_keep_image(spec, service)
+        if overrides.is_database(spec, service)
         if earlier.get(renamed.get(service.name, service.name)) not in (None, _process_of(service))
     )
 
@@ -110,6 +113,31 @@ def reversal_of(
     if (fallback := record.fallback) is None or not (kept := kept_services(record, kept)):
         return Reversal(fallback, trees)
     description = transitions.with_kept_images(fallback.description, record.description, kept)
+    return _amended(fallback, trees, description, observed)
+
+
+def with_passwords(
+    reversal: Reversal, passwords: Mapping[str, bytes], observed: ObservedApplication
+) -> Reversal:
+    """Return a reversal that keeps some stored variables at these values. Raises ApiError."""
+    if (fallback := reversal.record) is None or not passwords:
+        return reversal
+    earlier, trees = fallback.description, dict(reversal.trees)
+    if tree := trees.get(key := stored_variables.key_of(earlier.spec)):
+        # Only a value that a release has written goes back in the Secret, and never a staged one.
+        live = objects.data_of(observed.live.get(key))
+        trees[key] = objects.with_data(tree, {name: live.get(name) for name in passwords})
+    description = stored_variables.applied(earlier, {**earlier.values.stored, **passwords})
+    return _amended(fallback, trees, description, observed)
+
+
+def _amended(
+    fallback: ReleaseRecord,
+    trees: dict[ObjectName, Tree | None],
+    description: Description,
+    observed: ObservedApplication,
+) -> Reversal:
+    """Return the reversal to another description than that of `fallback`. It changes `trees`."""
     facts = compilation.facts_of(observed, fallback)
     described = compilation.describe_objects(description, [fallback], facts)
     if described.errors:

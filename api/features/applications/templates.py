@@ -22,6 +22,24 @@ _SINGLE = re.compile(r"\$[A-Za-z_]\w*|\$\{[A-Za-z_]\w*(:?\?[^${}]*)?\}", re.ASCI
 _PRIVATE = re.compile(r"(PASS|SECRET|TOKEN|KEY|_PW)(?!.*_FILE$)", re.IGNORECASE)
 
 
+class MissingValueError(ValueError):
+    """A template requires a value, as with `${NAME:?}`, that is not set."""
+
+    def __init__(self, name: str, detail: str) -> None:
+        super().__init__(f"the required variable {name} has no value{detail}")
+        self.name = name
+
+
+def to_text(value: bytes) -> str:
+    """Return a stored value as text, from which `to_bytes` makes the same bytes."""
+    return value.decode(errors="surrogateescape")
+
+
+def to_bytes(text: str) -> bytes:
+    """Return a text as it is stored."""
+    return text.encode(errors="surrogateescape")
+
+
 def is_private(name: str) -> bool:
     """Return whether a variable's name suggests that its value is a secret."""
     return bool(_PRIVATE.search(name))
@@ -123,7 +141,7 @@ class Interpolator:
         argument = self.text(argument, depth + 1)
         if operator == "?":
             detail = f": {argument}" if argument and not self._is_secret else ""
-            raise ValueError(f"the required variable {name} has no value{detail}")
+            raise MissingValueError(name, detail)
         return argument
 
 

@@ -8,13 +8,11 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Container, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from google.protobuf.field_mask_pb2 import FieldMask
 
-from holdfast.api import phrases
 from holdfast.api.applications.v1.applications_pb2 import (
     ApplicationOverrides,
     ApplicationReleaseSpec,
@@ -24,21 +22,24 @@ from holdfast.api.applications.v1.applications_pb2 import (
     ReleaseOptions,
     ResolvedImage,
 )
-from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.applications import descriptions, overrides, records, templates
+from holdfast.api.errors import ApiError, Reason, tolerating
+from holdfast.api.features.applications import (
+    descriptions,
+    overrides,
+    records,
+    stored_variables,
+    templates,
+)
 from holdfast.api.features.applications.descriptions import Description, VolumeOrigin
 from holdfast.api.features.applications.records import ReleaseBasis, ReleasePhase
-from holdfast.api.messages import copy_of
+from holdfast.api.features.applications.undo import undone
+from holdfast.api.messages import copy_of, remove_where
 from holdfast.api.names import image_repository
 
 if TYPE_CHECKING:
     from holdfast.api.features.applications.observation import ObservedApplication
 
-KEEP, RESTORE = "Keep", "Restore"
-"""The values of `ReleaseUndo.variables`."""
-_PASSWORD_IN_URL = re.compile(rb"://[^/@\s]*:[^/@\s]+@")
-_CREDENTIALS_DIRECTORY = "/run/secrets/"
-_NAMED_MAX = 5
+_NOTHING = Description(ApplicationSpec(), ApplicationValues(), ApplicationOverrides())
 
 
 class NextDescription(NamedTuple):
@@ -49,6 +50,10 @@ class NextDescription(NamedTuple):
     unresolved: Sequence[str] = ()
     """The services whose images a node must pull before anything changes. Those that have a
     `resolvedImage` must get that very image, and the others whatever their `image` is now."""
+    kept: Sequence[str] = ()
+    reused: Sequence[str] = ()
+    staged: Sequence[str] = ()
+    """These three are as in `planner.ReleasePlan`."""
 
 
 def next_description(
@@ -66,16 +71,51 @@ def next_description(
     elif request.HasField("undo"):
         result = _undone(request, previous, basis)
     else:
-        description = overrides.applied(previous, request.overrides, values, observed)
-        named = overrides.services_in(request.overrides)
-        unresolved = [
-            service.name
-            for service in description.spec.services
-            if service.name in named or description.spec.layout == descriptions.SITE
-            if not service.HasField("resolvedImage")
-        ]
-        result = NextDescription(description, unresolved=unresolved)
-    return result._replace(description=_canonical(result.description))
+        result = _overridden(request, values, previous, observed)
+    salt = (previous and previous.values.salt) or values.salt
+    description = _canonical(descriptions.with_salt(result.description, salt))
+    if request.options.adopts or request.HasField("undo"):
+        return result._replace(description=description)
+    released = previous.values.stored if previous else {}
+    stored = stored_variables.present(description.spec, observed, released)
+    staged = {*stored_variables.differing(released, stored)} - stored_variables.named_in(request)
+    is_deploy, previous = request.HasField("description"), previous or _NOTHING
+    unreached = stored_variables.warnings_about(previous, description, is_deploy=is_deploy)
+    warnings = [*result.warnings, *unreached]
+    return result._replace(description=description, warnings=warnings, staged=sorted(staged))
+
+
+def _overridden(
+    request: ApplicationReleaseSpec,
+    values: ApplicationValues,
+    previous: Description,
+    observed: ObservedApplication,
+) -> NextDescription:
+    """Return the description with the request's overrides, and with all staged variables."""
+    spec, released = previous.spec, previous.values.stored
+    named, description = stored_variables.named_in(request), previous
+    stored = dict(stored_variables.present(spec, observed, released))
+    unstaged = {name for name in named if stored.pop(name, None) is not None} - released.keys()
+    stored |= {name: values.stored[name] for name in named if name in values.stored}
+    for name in sorted({*released, *named} - stored.keys()):
+        with tolerating(*[Reason.NOT_FOUND] * (name in unstaged)):
+            description = stored_variables.removed(description, name, observed)
+    description = stored_variables.applied(description, stored, named)
+    stored_variables.check_used(description, named & stored.keys())
+    description = overrides.applied(description, request.overrides, values, observed)
+    changed = overrides.services_in(request.overrides) | {
+        service.name
+        for service in spec.services
+        if descriptions.values_of(previous, service.name)
+        != descriptions.values_of(description, service.name)
+    }
+    unresolved = [
+        service.name
+        for service in spec.services
+        if service.name in changed or spec.layout == descriptions.SITE
+        if not service.HasField("resolvedImage")
+    ]
+    return NextDescription(description, unresolved=unresolved)
 
 
 def selected_services(request: ApplicationReleaseSpec) -> set[str]:
@@ -150,11 +190,15 @@ def _described(
         if previous is not None:
             raise ApiError(Reason.CONFLICT, "spec.options.adopts: the application has releases")
         return NextDescription(Description(request.description, values, request.overrides))
-    previous = previous or Description(
-        ApplicationSpec(), ApplicationValues(), ApplicationOverrides()
-    )
+    previous = previous or _NOTHING
     earlier = {service.name: service for service in previous.spec.services}
-    result = Description(copy_of(request.description), ApplicationValues(), ApplicationOverrides())
+    sources = ApplicationValues(
+        stored=previous.values.stored,
+        references=values.references,
+        envFiles=values.envFiles,
+        fixed=values.fixed,
+    )
+    result = Description(copy_of(request.description), sources, ApplicationOverrides())
     del result.spec.services[:]
     for service in request.description.services:
         if service.name in selected:
@@ -182,6 +226,9 @@ def _described(
         forces_conflicts=options.forceConflicts,
         is_copy=bool(observed.copied_from),
     )
+    description = _with_stored(description, previous, observed, forced=options.forceConflicts)
+    kept = stored_variables.overruled(description, selected)
+    kept.update(name for name in values.kept if name in description.values.stored)
     if orphans:
         listed = ", ".join(orphans)
         warnings.append(f"the files no longer have {listed}; remove with --remove-orphans")
@@ -193,7 +240,27 @@ def _described(
         or service.resolvedImage != earlier.get(service.name, ApplicationService()).resolvedImage
         or descriptions.workload_of(description.spec, service) not in observed.own
     ]
-    return NextDescription(description, warnings, unresolved)
+    return NextDescription(description, warnings, unresolved, sorted(kept), [*values.reused])
+
+
+def _with_stored(
+    description: Description, previous: Description, observed: ObservedApplication, *, forced: bool
+) -> Description:
+    """Fill the stored variables in, which may have changed since the client read them.
+
+    One whose overrides were `forced` to end is no longer stored, unless it fills a reference.
+    """
+    released = previous.values.stored
+    stored = dict(stored_variables.present(description.spec, observed, released))
+    before, after = (
+        {(each.service, each.name) for each in side.overrides.variables}
+        for side in (previous, description)
+    )
+    for name in {name for _, name in before - after} if forced else ():
+        is_settled = stored.get(name) == released.get(name)
+        if is_settled and not stored_variables.is_referred(description, name):
+            stored.pop(name, None)
+    return stored_variables.applied(description, stored)
 
 
 def _keep_settings(site: Description, previous: Description, kept: Container[str]) -> None:
@@ -261,8 +328,11 @@ def adopt_volumes(spec: ApplicationSpec, source: ApplicationSpec, wanted: Iterab
 def _canonical(description: Description) -> Description:
     """Return a description in the one form in which it can be compared with another."""
     spec, values, current = overrides.editable(description)
+    described = {service.name for service in spec.services}
+    remove_where(values.services, lambda own: own.name not in described and not own.overrides)
     for items in (spec.services, spec.volumes, spec.networks, values.services):
         items.sort(key=lambda item: item.name)
+    values.envFiles.sort(key=lambda item: item.path)
     return Description(spec, values, current)
 
 
@@ -283,68 +353,16 @@ def _undone(
             f"the undo was meant for release {undo.current}, but release {number} is in effect by"
             f" now. To return to release {undo.target} anyway: holdfast app undo {undo.target}",
         )
-    description = overrides.editable(basis.target.description)
-    since = [
-        each
-        for each in basis.history
-        if each.status.number > undo.target and not records.was_rolled_back(each)
-    ]
-    is_one_set = len(since) == 1 and since[0].spec.HasField("overrides")
-    changed = _keep_secrets(kept := overrides.editable(description), previous)
-    if undo.variables == KEEP:
-        description = kept
-    elif changed and not (undo.variables or is_one_set):
-        raise ApiError(
-            Reason.BAD_REQUEST,
-            f"{phrases.join_first(changed, _NAMED_MAX)} changed after release {undo.target}, and an"
-            " earlier value may no longer work. Add --variables keep to keep the present values, or"
-            " --variables restore to return to the earlier ones.",
-        )
+    earlier = basis.target.description
+    renamed = predecessors(previous.spec, earlier.spec)
+    description, kept = undone(request, basis.history, earlier, previous, renamed)
     running = {each.name: (each.image, each.resolvedImage) for each in previous.spec.services}
     unresolved = [
         service.name
         for service in description.spec.services
         if running.get(service.name) != (service.image, service.resolvedImage)
     ]
-    return NextDescription(description, unresolved=unresolved)
-
-
-def _keep_secrets(target: Description, current: Description) -> list[str]:
-    """Give the present secret values to a copy of an undo's target, and return their names."""
-    changed: set[str] = set()
-    renamed = predecessors(current.spec, target.spec)
-    present = {service.name for service in current.spec.services}
-    for service in target.spec.services:
-        if (name := renamed.get(service.name, service.name)) not in present:
-            continue
-        old, new = (
-            descriptions.values_of(target, service.name),
-            descriptions.values_of(current, name),
-        )
-        secret_files = {
-            file.key
-            for mount in service.mounts
-            for file in mount.files
-            if mount.path.startswith(_CREDENTIALS_DIRECTORY)
-        }
-        for key in old.references.keys() & new.references.keys():
-            if _is_changed_secret(key, old.references[key], new.references[key]):
-                old.references[key] = new.references[key]
-                changed.add(key)
-        for key in secret_files & old.files.keys() & new.files.keys():
-            if old.files[key] != new.files[key]:
-                old.files[key] = new.files[key]
-                changed.add(key)
-        earlier = descriptions.variables_of(target, service.name)
-        for key, value in descriptions.variables_of(current, name).items():
-            if key in earlier and _is_changed_secret(key, earlier[key], value):
-                overrides.set_variable(target, service.name, key, value)
-                changed.add(key)
-    return sorted(changed)
-
-
-def _is_changed_secret(name: str, old: bytes, new: bytes) -> bool:
-    return old != new and (templates.is_private(name) or bool(_PASSWORD_IN_URL.search(new)))
+    return NextDescription(description, unresolved=unresolved, kept=kept)
 
 
 def with_kept_images(
@@ -390,9 +408,3 @@ def _keep_image_volumes(
     added = [each for each in newer.mounts if each.volume in own and each.path not in mounted]
     service.mounts.extend(added)
     adopt_volumes(spec, source, (mount.volume for mount in added))
-
-
-def may_keep_image(spec: ApplicationSpec, service: ApplicationService) -> bool:
-    """Return whether a service is ready-made and has data, so that a rollback spares its image."""
-    has_data = descriptions.is_lasting(service) and bool(overrides.written_volumes(service))
-    return has_data and overrides.is_ready_made(spec, service)

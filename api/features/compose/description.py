@@ -65,6 +65,7 @@ def describe_project(
         services.append(ServiceReading(reading, name, project.services[name], spec, own))
         _describe_service(services[-1], bind_mounts)
     labels.describe(reading, services)
+    project.remarks.values.describe(values)
     if reading.errors:
         raise invalid_keys(project.source, reading.errors)
     validation.default_spec(reading.spec, project.name)

@@ -11,12 +11,13 @@ from typing import TYPE_CHECKING
 from holdfast.api import quantity
 from holdfast.api.applications.v1.applications_pb2 import ApplicationVolume, ServiceMount
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.features.applications import descriptions, names
+from holdfast.api.features.applications import descriptions, names, templates
 from holdfast.api.features.applications.descriptions import VolumeOrigin
 from holdfast.api.features.compose import binds, short_forms, support
 from holdfast.api.features.compose.errors import located
 from holdfast.api.features.compose.loader import COPY_BYTES_MAX
 from holdfast.api.features.compose.schema import EXTENSION
+from holdfast.api.features.compose.variables import InterpolatedText
 from holdfast.api.outside_programs import RUNTIME_SOCKETS
 
 if TYPE_CHECKING:
@@ -217,4 +218,20 @@ def _mount_file(service: ServiceReading, section: str, mount: Tree) -> None:
     result.secretName = name
     file = result.files.add(key=f"{section}/{names.file_key(key)}", mode=mode)
     service.values.files[file.key] = content
+    _keep_template(service, file.key, declared)
     service.add_mount(result)
+
+
+def _keep_template(service: ServiceReading, key: str, declared: Tree) -> None:
+    """Let a file that is made of variables change with those that are stored."""
+    text, references = declared.get("content"), service.values.references
+    if name := declared.get("environment"):
+        if not templates.is_single_reference(template := f"${{{name}}}"):
+            return
+        text = InterpolatedText.of(template, service.reading.project.environment)
+    if "file" in declared or not isinstance(text, InterpolatedText) or text.template is None:
+        return
+    used = {name: templates.to_bytes(value) for name, value in text.values.items()}
+    if all(references.get(name, value) == value for name, value in used.items()):
+        references.update(used)
+        service.values.fileTemplates[key] = templates.to_bytes(text.template)

@@ -20,6 +20,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.features.applications import templates
 from holdfast.api.features.applications.compiler.containers import ARCHITECTURE_LABEL, ID
 from holdfast.api.features.applications.names import digest
+from holdfast.api.features.applications.templates import to_bytes
 from holdfast.api.features.compose import extension
 from holdfast.api.features.compose.projects import ComposeProject
 from holdfast.api.features.compose.reading import ServiceReading, Tree
@@ -50,6 +51,8 @@ _PASSWORD = re.compile(
 """Finds a password that is written out: in an option, an assignment or a URL."""
 _PASSWORD_OPTION = re.compile(rf"-.*{_PRIVATE_WORD}", re.IGNORECASE)
 _PASSWORD_LENGTH_MIN = 4
+_USER_IN_URL = re.compile(r"://[^/]*@")
+"""It may have a password, a guess of which a digest would confirm."""
 
 
 class TemplateWriter:
@@ -63,7 +66,7 @@ class TemplateWriter:
         """What each name stands for. Included files can disagree about that, and the first wins."""
         self._hidden = 0
 
-    def exact(self, text: str) -> str | None:
+    def exact(self, text: str, depth: int = 0) -> str | None:
         """Return the template that a text came from, or None if none expands to it."""
         if not isinstance(text, InterpolatedText):
             return templates.literal(text)
@@ -76,9 +79,18 @@ class TemplateWriter:
                 return None
         except ValueError:
             return None
+        new = {name: value for name, value in values.items() if name not in self._known}
         self._known |= used
-        self._values.references.update({name: _bytes(values[name]) for name in values})
+        for name, value in new.items():
+            self._add_reference(name, value, depth + 1)
         return template
+
+    def _add_reference(self, name: str, value: str, depth: int) -> None:
+        """Keep the template of a value that is made of others, so that it changes with them."""
+        self._values.references[name] = to_bytes(value)
+        is_made = isinstance(value, InterpolatedText) and depth < templates.NESTING_MAX
+        if is_made and (template := self.exact(value, depth)):
+            self._values.referenceTemplates[name] = to_bytes(template)
 
     def words(self, texts: Sequence[str]) -> list[str]:
         """Return the templates of a command, which reveal no password."""
@@ -88,7 +100,8 @@ class TemplateWriter:
             if template is None or self._reveals(previous, template):
                 self._hidden += 1
                 name = f"HOLDFAST_HIDDEN_{self._hidden}"
-                self._values.references[name], template = _bytes(text), f"${{{name}}}"
+                self._add_reference(name, text, 0)
+                template = f"${{{name}}}"
             words.append(template)
         return words
 
@@ -161,10 +174,6 @@ def describe(service: ServiceReading) -> None:
             setattr(spec, field, model[key])
 
 
-def _bytes(text: str) -> bytes:
-    return text.encode(errors="surrogateescape")
-
-
 def _passwords(service: ServiceReading) -> list[str]:
     """Return the values of a service's secret variables, unless they are its ordinary words too."""
     variables = service.model.get("environment", {})
@@ -205,7 +214,7 @@ def _code_of(project: ComposeProject, name: str) -> str:
     context: str = next(filter(None, contexts), "")
     if context.startswith("/"):
         return posixpath.relpath(context, project.directory)
-    return digest(context or image)  # A repository's URL may have a password.
+    return digest(_USER_IN_URL.sub("://", context or image))
 
 
 def _describe_commands(service: ServiceReading, writer: TemplateWriter) -> None:
@@ -240,7 +249,10 @@ def _describe_variables(service: ServiceReading, writer: TemplateWriter) -> None
         if templates.is_single_reference(template):
             variable.value = template
         else:
-            values.variables[name] = _bytes(template)
+            values.variables[name] = to_bytes(template)
+    values.inherited.extend(remarks.inherited.get(service.name, ()))
+    if service.name in remarks.takes_stored:
+        values.takesStored = True
     if path := remarks.missing_files.get(service.name):
         values.unset["env_file"] = posixpath.relpath(path, service.reading.project.directory)
 

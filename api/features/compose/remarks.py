@@ -11,6 +11,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from holdfast.api.features.compose.known_values import ValueLedger
+
 
 @dataclass(slots=True)
 class LoadRemarks:
@@ -26,5 +28,11 @@ class LoadRemarks:
     """The secret variable that was not set, by the service whose command refers to it."""
     missing_files: dict[str, str] = field(default_factory=dict)
     """An optional env file that does not exist, by the service that names it."""
+    values: ValueLedger = field(default_factory=ValueLedger)
+    """Which values were used, and where they came from."""
+    inherited: dict[str, list[str]] = field(default_factory=dict)
+    """The variables that each service gets from env files or from the shell."""
+    takes_stored: set[str] = field(default_factory=set)
+    """The services for one of whose env files the stored variables stand in."""
     writable_mounts: set[tuple[str, str]] = field(default_factory=set)
     """The service and the target of each mount that says `rw` or `read_only: false`."""

@@ -76,6 +76,14 @@ class InterpolatedText(str):
         return self
 
     @classmethod
+    def of(cls, template: str, values: Mapping[str, str], text: str | None = None) -> str:
+        """Return a template's text, which is computed unless it is given. Raises ValueError."""
+        text = templates.expand(template, values) if text is None else text
+        if not (used := templates.names_in(template)):
+            return text
+        return cls(text, template, {name: values[name] for name in used if name in values})
+
+    @classmethod
     def joined(cls, words: Sequence[str], join: Callable[[Sequence[str]], str]) -> str:
         """Join words, and their templates in the same way."""
         interpolated = [word for word in words if isinstance(word, cls)]
@@ -131,33 +139,51 @@ def _split_template(template: str, split: Callable[[str], list[str]]) -> list[st
 class FileInterpolator:
     """Replaces `$NAME` and `${NAME...}` in the values of one file."""
 
-    def __init__(self, variables: Mapping[str, str], warn: Callable[[str], None]) -> None:
-        self._variables = variables
+    def __init__(
+        self, variables: Mapping[str, str], warn: Callable[[str], None], advice: str = ""
+    ) -> None:
+        """`advice` is the command that stores a variable."""
+        self._variables, self._advice = variables, advice
         self._interpolator = templates.Interpolator(
             variables, lambda name: warn(f'the variable "{name}" is not set, so it is empty')
         )
         self.incomplete: list[IncompleteValue] = []
         """What `tree` has found. A variable that has a default counts only if it is private."""
+        self.used: dict[str, list[str]] = {}
+        """The names that `tree` has found, by the paths of their values."""
+        self._missing: dict[str, str] = {}
 
-    def tree(self, value: Any, path: str = "") -> Any:
+    def tree(self, value: Any) -> Any:
         """Return a tree with all values interpolated. Raises ApiError that names the key."""
+        result = self._interpolated(value, "")
+        if self._missing:
+            command = f"{self._advice} {' '.join(self._missing)}"
+            hint = f"to store {'them' if len(self._missing) > 1 else 'it'}: {command}"
+            raise invalid("", "\n  ".join((*self._missing.values(), hint)))
+        return result
+
+    def _interpolated(self, value: Any, path: str) -> Any:
         if isinstance(value, dict):
             prefix = f"{path}." if path else ""
-            return {key: self.tree(item, prefix + key) for key, item in value.items()}
+            return {key: self._interpolated(item, prefix + key) for key, item in value.items()}
         if isinstance(value, list):
-            return [self.tree(item, f"{path}[{index}]") for index, item in enumerate(value)]
+            return [self._interpolated(item, f"{path}[{n}]") for n, item in enumerate(value)]
         if not isinstance(value, str) or "$" not in value:
             return value
         unset = self._interpolator.unset
         unset.clear()
         with located(path):
-            text = self._interpolator.text(value)
+            try:
+                text = self._interpolator.text(value)
+            except templates.MissingValueError as error:
+                if not self._advice:
+                    raise
+                self._missing.setdefault(error.name, f"{path}: {error}")
+                return ""
         if unset:
             self.incomplete.append(IncompleteValue(path, text, max(unset, key=is_private)))
-        if not (used := templates.names_in(value)):
-            return text
-        known = {name: self._variables[name] for name in used if name in self._variables}
-        return InterpolatedText(text, value, known)
+        self.used[path] = templates.names_in(value)
+        return InterpolatedText.of(value, self._variables, text)
 
 
 def decode(data: bytes) -> str:
@@ -178,7 +204,8 @@ def parse_dotenv(
     assigned: dict[str, str] = {}
     doubts: dict[str, ValueDoubt] = {}
     unset: list[str] = []
-    interpolator = Interpolator(ChainMap(dict(variables), assigned), unset.append, is_secret=True)
+    visible = ChainMap(dict(variables), assigned)
+    interpolator = Interpolator(visible, unset.append, is_secret=True)
     offset = 0
     while (skipped := _SKIPPED.match(text, offset)) and (start := skipped.end()) < len(text):
         try:
@@ -187,7 +214,12 @@ def parse_dotenv(
                 raise ValueError("expected NAME=VALUE")
             offset = match.end()
             if match[2]:
-                assigned[match[1]], offset = _dotenv_value(text, offset, interpolator)
+                template, offset = _dotenv_template(text, offset)
+                value = interpolator.text(template)
+                # A dollar sign before an unknown name may well be a part of a password.
+                assigned[match[1]] = (
+                    value if unset else InterpolatedText.of(template, visible, value)
+                )
                 doubts.pop(match[1], None)
                 if doubt := _quoting_doubt(text, match.end()) or (unset and ValueDoubt.UNSET):
                     doubts[match[1]] = doubt
@@ -232,18 +264,18 @@ def parse_raw_env(text: str, variables: Mapping[str, str]) -> dict[str, str]:
     return assigned
 
 
-def _dotenv_value(text: str, offset: int, interpolator: Interpolator) -> tuple[str, int]:
-    """Return the value that starts at `offset`, and where it ends."""
+def _dotenv_template(text: str, offset: int) -> tuple[str, int]:
+    """Return the template of the value that starts at `offset`, and where it ends."""
     if not text.startswith(("'", '"'), offset):
         end = text.find("\n", offset)
         end = len(text) if end < 0 else end
-        return interpolator.text(text[offset:end].partition(" #")[0].rstrip()), end
+        return text[offset:end].partition(" #")[0].rstrip(), end
     match = _QUOTED.match(text, offset)
     if match is None:
         raise ValueError("the quoted value has no closing quote")
     if match[1] is None:
-        return match[2].replace("\\'", "'"), match.end()
-    return interpolator.text(_ESCAPE.sub(_unescape, match[1])), match.end()
+        return templates.literal(match[2].replace("\\'", "'")), match.end()
+    return _ESCAPE.sub(_unescape, match[1]), match.end()
 
 
 def _unescape(match: re.Match[str]) -> str:

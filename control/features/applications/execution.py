@@ -455,6 +455,12 @@ class Execution:
                 f"{name} keeps its new image and command, because it has used its data with them"
                 for name in status.keptServices
             )
+        status.warnings.extend(
+            f"{name} keeps its new value, because the earlier one may no longer work. To return to"
+            f" that: holdfast app undo {status.fallback} --variables restore"
+            f" -a {status.spec.name} -n {self._namespace}"
+            for name in status.rotatedVariables
+        )
         repeated = _lost_overrides(self._release, history)
         status.warnings.extend(
             f"release {each.status.number} ({each.spec.summary}) is released again"

@@ -41,12 +41,19 @@ from holdfast.control.features.applications.resolution import Resolver
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
-    from holdfast.api.applications.v1.applications_pb2 import ApplicationRelease, ApplicationSpec
+    from holdfast.api.applications.v1.applications_pb2 import (
+        ApplicationRelease,
+        ApplicationReleaseSpec,
+        ApplicationReleaseStatus,
+        ApplicationSpec,
+    )
     from holdfast.api.features.applications.observation import ObservedApplication
     from holdfast.control.cache import CacheEntry
     from holdfast.control.controllers.reconcile import ClusterView
 
 WARNINGS_MAX = 100
+VARIABLES_MAX = 200
+"""The most names in each of a status's lists of variables."""
 
 
 @dataclass(slots=True)
@@ -131,6 +138,8 @@ class Preparation:
         def describe() -> Decision:
             basis, observed = records.load_basis(request, self._history, secrets), observe(identity)
             values = _values_of(self._release, basis, secrets)
+            if not request.options.adopts:  # A copy's objects have the digests of its original.
+                values.salt = _salt_of(request, secrets)
             described = transitions.next_description(request, values, basis, observed)
             return self._plan(basis, described, observed, None)
 
@@ -158,8 +167,7 @@ class Preparation:
         observed: ObservedApplication,
         earlier: Resolver | None,
     ) -> Decision:
-        plan = planner.plan(self._release, described.description, basis, observed)
-        plan = plan._replace(warnings=[*described.warnings, *plan.warnings])
+        plan = planner.plan(self._release, described, basis, observed)
         if plan.is_unchanged and not described.unresolved:
             return self._progress(ReleasePhase.UNCHANGED, "", plan)
         resolver = Resolver(self._release, plan, described.unresolved, earlier)
@@ -210,8 +218,7 @@ class Preparation:
         status.spec.CopyFrom(record.description.spec)
         status.overrides.CopyFrom(record.description.overrides)
         status.steps.extend(map(steps.to_message, record.steps))
-        status.services.extend(plan.services)
-        status.warnings.extend(phrases.list_first(plan.warnings, WARNINGS_MAX))
+        _add_remarks(status, plan)
         if plan.fallback:
             status.fallback = plan.fallback
         write = release_writes.status_write(self._entry, status, self._on_rejected)
@@ -239,11 +246,25 @@ class Preparation:
     ) -> Decision:
         status = with_phase(self._release.status, phase, self._now, message)
         if plan is not None:
-            status.warnings.extend(phrases.list_first(plan.warnings, WARNINGS_MAX))
+            _add_remarks(status, plan)
             lasting = records.PlannedStep(StepPurpose.ROLLOUT, "nothing has changed", plan.changes)
             status.steps.append(steps.to_message(lasting))
-            status.services.extend(plan.services)
         return release_writes.progress(self._entry, status, self._now)
+
+
+def _add_remarks(status: ApplicationReleaseStatus, plan: planner.ReleasePlan) -> None:
+    status.warnings.extend(phrases.list_first(plan.warnings, WARNINGS_MAX))
+    status.services.extend(plan.services)
+    status.keptVariables.extend(plan.kept[:VARIABLES_MAX])
+    status.reusedVariables.extend(plan.reused[:VARIABLES_MAX])
+    status.stagedVariables.extend(plan.staged[:VARIABLES_MAX])
+    status.rotatedVariables.extend(plan.rotated[:VARIABLES_MAX])
+
+
+def _salt_of(request: ApplicationReleaseSpec, secrets: records.SecretsByName) -> bytes:
+    """The uid of a Secret is random, and only those who may read its values know it."""
+    sources = (*request.valueSecrets, request.description.valuesFrom)
+    return next((secrets[name].metadata.uid.encode() for name in sources if name in secrets), b"")
 
 
 def _values_of(

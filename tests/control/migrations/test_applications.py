@@ -277,7 +277,7 @@ async def test_an_undo_returns_to_what_an_old_release_had_made(
         metadata = {"name": images.object_name(image), "namespace": "default"}
         stored = {"metadata": metadata, "spec": {"image": image, "blobs": blobs}}
         await shop.world.create(images.RESOURCE, stored)
-    await shop.undo(number)
+    await shop.undo(number, "Restore")
     await succeed(shop)
 
     live = shop.live

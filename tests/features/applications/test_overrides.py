@@ -43,16 +43,23 @@ def test_set_reaches_the_code_or_asks_for_a_service(described, built, chosen):
         assert sorted(each.name for each in overrides.code_services(spec)) == chosen
 
 
-async def test_a_variable_that_was_set_outlives_deploys_until_its_description_changes(shop):
+async def test_a_variable_that_was_set_outlives_deploys_unless_they_are_forced(shop):
     await shop.set({"COLOR": b"green"})
-    warnings = "".join(shop.status(await shop.deploy(services("app:2"))).warnings)
-    assert "secret/web-env: an edit overrides the description, and stays: data.COLOR" in warnings
-    assert "green" not in warnings and shop.running == ["app:2 green"] * 3
+    for color in ("red", "blue"):
+        status = shop.status(await shop.deploy(services("app:2", color=color)))
+        assert status.keptVariables == ["COLOR"] and shop.running == ["app:2 green"] * 3
     await shop.deploy(services("app:2"), forceConflicts=True)
-    assert shop.running == ["app:2 red"] * 3
-    await shop.set({"COLOR": b"green"})
-    warnings = "".join(shop.status(await shop.deploy(services("app:2", color="blue"))).warnings)
-    assert "replaces an edit: data.COLOR" in warnings and shop.running == ["app:2 blue"] * 3
+    assert shop.running == ["app:2 red"] * 3 and not shop.stored
+
+
+@pytest.mark.parametrize("other", ["a", "z"])
+async def test_a_service_that_gets_its_name_back_keeps_its_newer_values(other):
+    shop, web = await Shop.create(), services()["web"] | {"depends_on": []}
+    for name, value in (("web", b"stale"), (other, b"new")):
+        await shop.deploy({name: web})
+        await shop.set({"KEY": value}, [name])
+    await shop.deploy({"web": web})
+    assert shop.variable("web", "KEY") == "new"
 
 
 async def test_a_service_that_returns_gets_its_variables_again(shop):

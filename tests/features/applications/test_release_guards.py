@@ -139,11 +139,15 @@ async def test_an_undo_does_not_restore_a_rotated_password_unasked(shop, choice,
     assert shop.environment_of(pod.spec) == {"URL": url, "API_KEY": expected}
 
 
-async def test_an_undo_of_one_set_takes_back_its_password(shop):
+async def test_an_undo_of_one_set_takes_it_back_but_a_password_only_if_asked(shop):
     await succeed(shop, shop.deploy({"web": {"image": "web:1", "environment": {"KEY": "old"}}}))
-    await succeed(shop, shop.set({"KEY": b"mistyped"}))
+    await succeed(shop, shop.set({"COLOR": b"mistyped"}))
     await succeed(shop, shop.undo())
-    assert shop.variable("web", "KEY") == "old"
+    assert shop.variable("web", "COLOR") is None and not shop.stored
+    await succeed(shop, shop.set({"KEY": b"new"}))
+    assert "an undo keeps them: KEY" in await refusal(shop, shop.undo())
+    await succeed(shop, shop.undo(variables="Restore"))
+    assert shop.variable("web", "KEY") == "old" and not shop.stored
 
 
 async def test_an_undo_does_not_replace_a_deleted_volume_by_an_empty_one(shop):

@@ -22,7 +22,7 @@ from holdfast.api.batch.v1.batch_pb2 import CronJob, Job, JobSpec
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.features.applications import descriptions, names
 from holdfast.api.features.applications.compiler import networks
-from holdfast.api.features.applications.compiler.context import PodDraft, selecting
+from holdfast.api.features.applications.compiler.context import Compilation, PodDraft, selecting
 from holdfast.api.features.applications.descriptions import (
     START_FIRST,
     STOP_FIRST,
@@ -55,7 +55,9 @@ def compile_workload(pod: PodDraft, guests: Sequence[PodDraft]) -> None:
     elif service.mode == ServiceMode.JOB:
         workload = Job(spec=_job_spec(pod, template))
         parts: list[Message] = [workload.spec, *(core.Secret(data=s.data) for s in pod.secrets)]
-        digest = _digest([part.SerializeToString(deterministic=True) for part in parts])
+        digest = _digest(
+            compilation, [part.SerializeToString(deterministic=True) for part in parts]
+        )
         workload.metadata.annotations[names.DIGEST_ANNOTATION] = digest
     else:
         workload = _deployment(members, template)
@@ -290,11 +292,12 @@ def _restart_digest(pod: PodDraft) -> str:
     for name in {*others} - digests.keys():
         process = descriptions.process_of(compilation.description, name)
         digests[name] = hashlib.sha256(process).digest()
-    return _digest([digests[name] for name in others])
+    return _digest(compilation, [digests[name] for name in others])
 
 
-def _digest(parts: Sequence[bytes]) -> str:
-    return hashlib.sha256(b"".join(parts)).hexdigest()[:10]
+def _digest(compilation: Compilation, parts: Sequence[bytes]) -> str:
+    """The role `view` reads the result, and knows all that goes into it but the secrets."""
+    return hashlib.sha256(b"".join((compilation.description.values.salt, *parts))).hexdigest()[:10]
 
 
 def _seconds(duration: str) -> float:

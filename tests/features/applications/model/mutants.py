@@ -43,7 +43,7 @@ MUTANTS = (
     ReleaseMutant(
         "a rollback downgrades the database",
         _UNTRUE,
-        Edit(f"{_API}/transitions.py", "return has_data and ", "return False and "),
+        Edit(f"{_API}/overrides.py", "return has_data and ", "return False and "),
     ),
     ReleaseMutant(
         "a failed revert merges from what was never written",

@@ -1,0 +1,334 @@
+"""The stored variables of an application, and how they reach its services.
+
+One Secret has them, so they can be set before the first release. Each description has those that
+it was made with, and the rest of the Secret is staged. A release writes only the names that it
+changes itself, so a rollback leaves what is staged.
+
+A stored variable fills `${NAME}` in all services. It also becomes an override of the services that
+have it from an env file, and of those with the application's own code, unless it only serves to
+fill references. Functions raise ApiError, which never quotes a value.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from collections.abc import Collection, Iterator, Mapping
+from typing import TYPE_CHECKING
+
+from holdfast.api.applications.v1.applications_pb2 import VariableOverride
+from holdfast.api.core.v1.core_pb2 import Secret
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.applications import descriptions, names, objects, overrides, templates
+from holdfast.api.features.applications.descriptions import SITE, Description
+from holdfast.api.features.applications.records import ObjectChange
+from holdfast.api.features.applications.templates import to_bytes, to_text
+
+if TYPE_CHECKING:
+    from holdfast.api.applications.v1.applications_pb2 import (
+        ApplicationReleaseSpec,
+        ApplicationSpec,
+        ServiceValues,
+    )
+    from holdfast.api.features.applications.merge import Tree
+    from holdfast.api.features.applications.observation import ObservedApplication
+
+Stored = Mapping[str, bytes]
+
+_PASSWORD_IN_URL = re.compile(rb"://[^/@\s]*:[^/@\s]+@")
+_DISTINCT_BYTES_MIN = 12
+"""The length from which a value is unlikely to be in another one by chance."""
+
+
+def key_of(spec: ApplicationSpec) -> names.ObjectName:
+    """Return the Secret with an application's stored variables."""
+    return "Secret", names.stored_secret(spec.name, is_site=spec.layout == SITE)
+
+
+def secret_of(spec: ApplicationSpec, stored: Stored) -> Secret:
+    """Return that Secret, without a namespace."""
+    secret = Secret(type="Opaque", data=stored)
+    secret.metadata.name = key_of(spec)[1]
+    secret.metadata.labels.update(descriptions.labels_of(spec))
+    return secret
+
+
+def present(spec: ApplicationSpec, observed: ObservedApplication, released: Stored) -> Stored:
+    """Return the stored variables with the staged ones. A deleted Secret removes none of them."""
+    tree = observed.live.get(key_of(spec))
+    return released if tree is None else objects.data_of(tree)
+
+
+def named_in(request: ApplicationReleaseSpec) -> set[str]:
+    """Return the stored variables that a request sets or removes."""
+    return {each.name for each in request.overrides.variables if not each.service}
+
+
+def by_service(request: ApplicationReleaseSpec, description: Description) -> list[VariableOverride]:
+    """Return the variables that a request changes, a stored one for each service that has it."""
+    found = [each for each in request.overrides.variables if each.service]
+    if named := named_in(request):
+        found += (each for each in description.overrides.variables if each.name in named)
+        uses = _Uses(description)
+        found += (
+            VariableOverride(service=service, name=name)
+            for service in uses.values
+            for name in sorted(named)
+            if uses.fills_itself(service, name)
+        )
+    return found
+
+
+def differing(first: Stored, second: Stored) -> list[str]:
+    """Return the names that have another value, or none, in one of the two."""
+    return sorted(name for name in {*first, *second} if first.get(name) != second.get(name))
+
+
+def is_secret(name: str, value: bytes) -> bool:
+    """Return whether a variable seems to be a password, whose earlier value may no longer work."""
+    return templates.is_private(name) or bool(_PASSWORD_IN_URL.search(value))
+
+
+def change_of(
+    description: Description, released: Stored, named: Collection[str], live: Tree | None
+) -> ObjectChange | None:
+    """Return the write of the Secret, if a release needs one. `released` is the previous one's."""
+    spec, wanted = description.spec, description.values.stored
+    before = dict(released) if live is None else objects.data_of(live)
+    own = [n for n in differing(before, wanted) if n in named or before.get(n) == released.get(n)]
+    if not own and (live is not None or not wanted):
+        return None
+    # A rollback does not delete the Secret, because something may have been staged in it by then.
+    fallback = live or objects.tree_of(secret_of(spec, before))
+    after = objects.with_data(fallback, {name: wanted.get(name) for name in own})
+    return ObjectChange(*key_of(spec), live, after, fallback)
+
+
+def applied(description: Description, stored: Stored, named: Collection[str] = ()) -> Description:
+    """Return a description with other stored variables. `named` are those of a command.
+
+    What used a variable that is no longer stored returns to the description's own value.
+    """
+    result, earlier = overrides.editable(description), dict(description.values.stored)
+    result.values.ClearField("stored")
+    result.values.stored.update(stored)
+    for name in stored:
+        result.values.references.pop(name, None)
+    for described in result.spec.services:
+        _fill(result, described.name, stored)
+    for override in description.overrides.variables:
+        service, name = override.service, override.name
+        value = descriptions.values_of(description, service).overrides.get(name)
+        if name in earlier and value == earlier[name] != stored.get(name):
+            overrides.clear_variable(result, service, name)
+            if name in stored:
+                overrides.set_variable(result, service, name, stored[name])
+    uses = _Uses(result)
+    for name, value in sorted(stored.items()):
+        is_new = name in named or earlier.get(name) != value
+        for service in uses.recipients(name, is_new=is_new, is_named=name in named):
+            if uses.fills_itself(service, name):
+                overrides.clear_variable(result, service, name)
+            else:
+                overrides.set_variable(result, service, name, value)
+    return result
+
+
+def removed(description: Description, name: str, observed: ObservedApplication) -> Description:
+    """Return a description without a value, whether that is stored or is the last release's.
+
+    A reference with a default gets that. A variable of the application's own code goes.
+    """
+    uses, result, spec = _Uses(description), overrides.editable(description), description.spec
+    code = [each for each in spec.services if each.name in uses.code]
+    has_it = any(
+        name in uses.variables[each.name] or name in overrides.live_variables(spec, each, observed)
+        for each in code
+    )
+    holders = {each.name for each in code if has_it}
+    values = result.values
+    sources = [values.stored, values.references, *(own.references for own in values.services)]
+    was_stored, is_known = name in values.stored, any(name in each for each in sources)
+    for source in (*sources, *(own.referenceTemplates for own in values.services)):
+        source.pop(name, None)
+    if not (is_known or holders):
+        overrides.code_services(description.spec)
+        raise ApiError(Reason.NOT_FOUND, f"the variable {name} is not set")
+    if was_stored:
+        value = description.values.stored[name]
+        holders |= {each for each, own in uses.values.items() if own.overrides.get(name) == value}
+    for service in holders:
+        overrides.clear_variable(result, service, name)
+        if not (uses.fills_itself(service, name) and _has_default(result, service, name)):
+            overrides.set_variable(result, service, name, None)
+    needing = [
+        f"services.{service.name}.{key}"
+        for service in result.spec.services
+        if (key := descriptions.missing_references(result, service.name).get(name))
+    ]
+    if needing and holders and not was_stored:  # The others keep what the last deploy gave them.
+        result = overrides.editable(description)
+        for service in holders:
+            overrides.set_variable(result, service, name, None)
+    elif needing:
+        raise ApiError(
+            Reason.BAD_REQUEST,
+            f"{needing[0]} needs {name}. To take it from the shell or .env again, add --stage, and"
+            " then deploy",
+        )
+    for own in result.values.services:
+        _expand(own)
+    return result
+
+
+def _has_default(description: Description, service: str, name: str) -> bool:
+    return name not in descriptions.missing_references(description, service)
+
+
+def check_used(description: Description, named: Collection[str]) -> None:
+    """Ask for a service if it is unclear which ones are to get a variable that none refers to."""
+    uses = _Uses(description)
+    if not all(map(uses.is_used, named)):
+        overrides.code_services(description.spec)
+
+
+def overruled(description: Description, services: Collection[str]) -> set[str]:
+    """Return the variables of some services for which the description has another value."""
+    described, found = overrides.described_variables(description), set()
+    for override in description.overrides.variables:
+        service, name = override.service, override.name
+        value = descriptions.values_of(description, service).overrides.get(name)
+        if service in services and described[service].get(name, value) != value:
+            found.add(name)
+    return found
+
+
+def is_referred(description: Description, name: str) -> bool:
+    """Return whether a name fills a reference."""
+    services = (service.name for service in description.spec.services)
+    used = (descriptions.names_used_by(description, service) for service in services)
+    return name in description.values.fixed or any(name in each for each in used)
+
+
+def database_passwords(description: Description) -> set[str]:
+    """Return the secret names that a ready-made service with data uses."""
+    return {
+        name
+        for service in description.spec.services
+        if overrides.is_database(description.spec, service)
+        for name in (
+            *descriptions.names_used_by(description, service.name),
+            *descriptions.variables_of(description, service.name),
+        )
+        if templates.is_private(name)
+    }
+
+
+def warnings_about(
+    previous: Description, description: Description, *, is_deploy: bool
+) -> Iterator[str]:
+    """Name the places that a changed stored variable has not reached."""
+    earlier, values = previous.values, description.values
+    changed = [name for name in differing(earlier.stored, values.stored) if name in values.stored]
+    if not changed:
+        return
+    uses = _Uses(description)
+    for name in changed:
+        if name in values.fixed and not is_deploy:
+            yield (
+                f"the Compose file uses {name} outside of variables and commands, where it takes"
+                " effect with the next deploy"
+            )
+        elif not uses.is_used(name):
+            yield f"no service uses the stored variable {name}: refer to it as ${{{name}}}"
+        old = earlier.stored.get(name, earlier.references.get(name, b""))
+        if len(old) >= _DISTINCT_BYTES_MIN and is_secret(name, old) and old != values.stored[name]:
+            for service, variables in uses.variables.items():
+                for key in sorted(key for key in variables if old in variables[key]):
+                    yield f"{key} of {service} still has the earlier value of {name}"
+
+
+class _Uses:
+    """How the services of a description use each name."""
+
+    def __init__(self, description: Description) -> None:
+        spec = description.spec
+        self._fixed = {*description.values.fixed}
+        services = [
+            each.name for each in spec.services if spec.layout != SITE or each.name == spec.name
+        ]
+        self.values = {each: descriptions.values_of(description, each) for each in services}
+        self._templates = {
+            each: descriptions.variable_templates(description, each) for each in services
+        }
+        self._described = overrides.described_variables(description)
+        self._referred = {
+            n for each in services for n in descriptions.names_used_by(description, each)
+        }
+        self._overridden = {(each.service, each.name) for each in description.overrides.variables}
+        self._inherited = {each: {*own.inherited} for each, own in self.values.items()}
+        self.variables = {
+            each: self._described[each] | dict(self.values[each].overrides) for each in services
+        }
+        self.code: set[str] = set()
+        """The services with the application's own code, if it is clear which those are."""
+        with contextlib.suppress(ApiError):
+            self.code = {each.name for each in overrides.code_services(spec)} & {*services}
+
+    def is_used(self, name: str) -> bool:
+        """Return whether a name fills a reference, or is a variable of a service."""
+        is_variable = any(name in each for each in self.variables.values())
+        return is_variable or name in self._referred or name in self._fixed
+
+    def fills_itself(self, service: str, name: str) -> bool:
+        """Return whether a service's variable refers to the value of its own name."""
+        return name in templates.names_in(self._templates[service].get(name) or "")
+
+    def recipients(self, name: str, *, is_new: bool, is_named: bool) -> set[str]:
+        """Return the services that get a stored variable into their environment now."""
+        heirs = {each for each, inherited in self._inherited.items() if name in inherited}
+        # Env files that give it different values mean different things by it.
+        if len({self._described[each].get(name) for each in heirs} - {None}) > 1:
+            heirs &= self.code
+        heirs |= {
+            each
+            for each, own in self.values.items()
+            if own.takesStored and name not in self._templates[each]
+        }
+        if not is_new:
+            return {each for each in heirs if (each, name) not in self._overridden}
+        only_fills = name in self._referred or (name in self._fixed and not is_named)
+        has_it = any(name in self._templates[s] or name in self.variables[s] for s in self.code)
+        filled = {each for each in self.values if self.fills_itself(each, name)}
+        return heirs | filled | (self.code if has_it or not only_fills else set())
+
+
+def _fill(description: Description, service: str, stored: Stored) -> None:
+    """Give the references of a service their stored values, in a copy of a description."""
+    if used := descriptions.names_used_by(description, service) & stored.keys():
+        own = overrides.own_values(description, service)
+        for name in used:
+            own.references[name] = stored[name]
+            own.referenceTemplates.pop(name, None)
+        _expand(own)
+
+
+def _expand(own: ServiceValues) -> None:
+    """Bring the references and files that are made of other references up to date."""
+
+    def expanded(made: Mapping[str, bytes]) -> dict[str, bytes]:
+        values = {name: to_text(value) for name, value in own.references.items()}
+        interpolator = templates.Interpolator(values, is_secret=True)
+        try:
+            return {key: to_bytes(interpolator.text(to_text(made[key]))) for key in made}
+        except ValueError as error:
+            raise ApiError(Reason.BAD_REQUEST, f"services.{own.name}: {error}") from None
+
+    for _ in range(templates.NESTING_MAX):
+        references = expanded(own.referenceTemplates)
+        if all(own.references.get(name) == value for name, value in references.items()):
+            break
+        own.references.update(references)
+    own.files.update(expanded(own.fileTemplates))
