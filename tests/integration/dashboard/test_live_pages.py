@@ -91,7 +91,7 @@ def test_a_revoked_user_is_shown_as_revoked_in_a_namespace(team):
 @threaded
 def test_the_overview_counts_applications(team):
     with admin_of(team) as (admin, run):
-        run("compose", "-f", "-", "up", "--detach", stdin=PROJECT)
+        run("compose", "-n", team.namespace, "-f", "-", "up", "--detach", stdin=PROJECT)
         run("create", "deployment", "single", "--image=single")
         admin.open(f"/?ns={team.namespace}")
         expect(admin.page.locator(".counts")).to_contain_text(re.compile(r"Applications\s*2 of 2"))

@@ -87,7 +87,7 @@ def test_a_drain_on_a_phone_shows_its_warning_and_outlasts_back(team):
 def test_a_task_that_runs_is_not_started_again(team):
     with admin_of(team) as (admin, run):
         page, dialog = admin.page, admin.page.get_by_role("dialog")
-        run("compose", "-f", "-", "up", "--detach", stdin=PROJECT)
+        run("compose", "-n", team.namespace, "-f", "-", "up", "--detach", stdin=PROJECT)
         admin.open(f"/applications/projects/{team.namespace}/shop")
         click(page, "Run now: report")
         dialog.get_by_role("button", name="Run now").dblclick()
