@@ -22,6 +22,7 @@ from holdfast.api.features.compose.documents import ComposeDocument
 from holdfast.api.features.compose.environments import EnvironmentPart, Environments
 from holdfast.api.features.compose.errors import invalid, located
 from holdfast.api.features.compose.folders import FolderScan
+from holdfast.api.features.compose.known_values import KnownValues, ValueLedger
 from holdfast.api.features.compose.projects import ComposeProject
 from holdfast.api.features.compose.remarks import LoadRemarks
 from holdfast.api.features.compose.short_forms import CutCommand
@@ -44,6 +45,11 @@ COPY_ENTRIES_MAX = 200
 """The limit on their number, with their directories."""
 _REMOTE = re.compile(r"\w+://|git@|github\.com/")
 _PROCESS_PATH = re.compile(r"services\.(.+?)\.(?:command|entrypoint|environment(?:\.(.+)|(\[)))")
+_TEMPLATE_PATH = re.compile(
+    r"x-|configs\..+\.content$|services\..+?\.(command|entrypoint|environment|healthcheck\.test"
+    r"|post_start|pre_stop|x-holdfast\.release)\b"
+)
+"""Matches the places whose templates a description keeps, and the usual ones of anchors."""
 
 
 class BoundFile(NamedTuple):
@@ -100,6 +106,8 @@ class LoadOptions:
     """The named environment that --to selects."""
     finds_override: bool = True
     """Whether compose.override.yaml counts without being named. It never does with a `target`."""
+    known: KnownValues | None = None
+    """The values that the cluster has for the project."""
 
 
 class ProjectOutline(NamedTuple):
@@ -154,7 +162,7 @@ def outline(
 
 def load(options: LoadOptions, files: ProjectFiles, warn: Callable[[str], None]) -> ComposeProject:
     """Return the project with all its services. Raises ApiError that names the file and the key."""
-    loader = _Loader(files, warn, options.environment.get("HOME", "/"))
+    loader = _Loader(files, warn, options.environment.get("HOME", "/"), options.known)
     if (found := loader.outline(options)) is None:
         raise missing_file(options)
     name, directory, source = found.name, found.directory, found.source
@@ -182,7 +190,19 @@ def load(options: LoadOptions, files: ProjectFiles, warn: Callable[[str], None])
     with located(source):
         model = projects.normalize(model, name)
     active = frozenset(profile.strip() for profile in profiles)
+    loader.remarks.values.note(_mounted_variables(model), environment)
+    environment = loader.remarks.values.completed(environment)
     return ComposeProject(name, directory, source, model, environment, active, loader.remarks)
+
+
+def _mounted_variables(model: Mapping[str, Any]) -> list[str]:
+    """Return the variables that services mount as files. Those of builds never leave the client."""
+    return [
+        model[section][mount["source"]].get("environment", "")
+        for service in model["services"].values()
+        for section in ("secrets", "configs")
+        for mount in service.get(section, ())
+    ]
 
 
 def missing_file(options: LoadOptions) -> ApiError:
@@ -211,13 +231,21 @@ class _Scope(NamedTuple):
 class _Loader:
     """Reads the files of one project, each at most once."""
 
-    def __init__(self, files: ProjectFiles, warn: Callable[[str], None], home: str) -> None:
+    def __init__(
+        self,
+        files: ProjectFiles,
+        warn: Callable[[str], None],
+        home: str,
+        known: KnownValues | None = None,
+    ) -> None:
         self._files = files
         self._warn = warn
         self._home = home
         self._parsed: dict[str, list[ComposeDocument]] = {}
         self._count = 0
-        self.remarks = LoadRemarks()
+        self._directory = "/"
+        self._values = ValueLedger(known)
+        self.remarks = LoadRemarks(values=self._values)
 
     def outline(self, options: LoadOptions) -> ProjectOutline | None:
         """Find the files, and return what they say about the whole project."""
@@ -235,7 +263,7 @@ class _Loader:
         environment = self.environment(options.environment, first_directory, env_files)
         if not (paths := find_files(replace(options, environment=environment), self._files)):
             return None
-        directory = directory_of(paths)
+        self._directory = directory = directory_of(paths)
         if directory != first_directory and not env_files:
             environment = self.environment(environment, directory, ())
         given = options.name or environment.get("COMPOSE_PROJECT_NAME", "")
@@ -255,8 +283,11 @@ class _Loader:
         default = posixpath.join(directory, ".env")
         assigned: dict[str, str] = {}
         for path in env_files or filter(self._files.is_file, [default]):
-            assigned |= self._env_file(path, {**assigned, **inherited})
-        return {**assigned, **inherited}
+            visible = self._values.with_stored({**assigned, **inherited})
+            assigned |= self._env_file(path, visible)
+        # An earlier call has put the stored values into `inherited`, which hide those of the files.
+        self._values.with_stored(assigned)
+        return self._values.with_stored({**assigned, **inherited})
 
     def _declared_name(self, paths: Sequence[str], environment: Mapping[str, str]) -> str:
         """Return the last top-level `name` of the files, or ""."""
@@ -326,8 +357,13 @@ class _Loader:
         return canonical
 
     def _canonical(self, document: ComposeDocument, scope: _Scope) -> ComposeDocument:
-        interpolator = variables.FileInterpolator(scope.environment, self._warn)
+        ledger = self._values
+        values = ledger.completed(scope.environment)
+        interpolator = variables.FileInterpolator(values, self._warn, ledger.known.advice)
         tree = schema.canonical(interpolator.tree(document.tree))
+        used = interpolator.used
+        ledger.note((name for path in used for name in used[path]), scope.environment)
+        ledger.note_fixed(n for path in used if not _TEMPLATE_PATH.match(path) for n in used[path])
         for value in interpolator.incomplete:
             self._record_incomplete(value)
         return ComposeDocument(tree, document.resets)
@@ -421,32 +457,60 @@ class _Loader:
         self, key: str, service: dict[str, Any], environment: Mapping[str, str]
     ) -> None:
         """Replace `env_file` by its variables, and give variables without a value the shell's."""
-        own = {
-            name: environment.get(name) if value is None else value
-            for name, value in service.get("environment", {}).items()
-        }
+        written, values = service.get("environment", {}), self._values.completed(environment)
+        passed = [name for name, value in written.items() if value is None]
+        own = written | {name: values.get(name) for name in passed}
         known = {name: value for name, value in own.items() if value is not None}
         assigned: dict[str, str] = {}
         for entry in service.pop("env_file", ()):
-            if entry.get("required", True) or self._files.is_file(entry["path"]):
-                with located("env_file"):
-                    visible = {**assigned, **known, **environment}
-                    is_raw = bool(entry.get("format"))
-                    assigned |= self._env_file(entry["path"], visible, is_raw=is_raw)
-            else:
-                self.remarks.missing_files[key] = entry["path"]
+            with located("env_file"):
+                assigned |= self._service_env_file(key, entry, {**assigned, **known}, environment)
         service["environment"] = assigned | own
+        self._values.note(passed, environment)
+        self.remarks.inherited[key] = sorted({*passed, *(assigned.keys() - own.keys())})
         labels: dict[str, str] = {}
         for path in service.get("label_file", ()):
             with located("label_file"):
                 labels |= self._env_file(path, labels)
         service["labels"] = labels | service.get("labels", {})
         if "build" in service:
+            arguments = service["build"].get("args", {})
+            self._values.note((name for name in arguments if arguments[name] is None), environment)
             service["build"]["args"] = {
-                name: environment[name] if value is None else value
-                for name, value in service["build"].get("args", {}).items()
-                if value is not None or name in environment
+                name: values[name] if value is None else value
+                for name, value in arguments.items()
+                if value is not None or name in values
             }
+
+    def _service_env_file(
+        self,
+        service: str,
+        entry: Mapping[str, Any],
+        own: Mapping[str, str],
+        environment: Mapping[str, str],
+    ) -> dict[str, str]:
+        """Return the variables of an entry of `env_file`, for which the cluster may stand in."""
+        path, ledger = entry["path"], self._values
+        name, exists = posixpath.relpath(path, self._directory), self._files.is_file(path)
+        may_reuse = not exists or ledger.known.prefers_previous
+        assigned = ledger.reused_env_file(name, environment) if may_reuse else None
+        if assigned is None and not exists:
+            if not entry.get("required", True):
+                self.remarks.missing_files[service] = path
+                return {}
+            if ledger.replaces_env_file(name, service):
+                self.remarks.takes_stored.add(service)
+                return {}
+        if assigned is None or exists:
+            is_raw, reusable = bool(entry.get("format")), ledger.completed(environment)
+            read = self._env_file(path, {**reusable, **own, **environment}, is_raw=is_raw)
+            if defined := (reusable.keys() - environment.keys()) & read.keys():
+                # The file's own lines take precedence over the last release.
+                reusable = {key: value for key, value in reusable.items() if key not in defined}
+                read = self._env_file(path, {**reusable, **own, **environment}, is_raw=is_raw)
+            assigned = read | (assigned or {})
+        ledger.note_env_file(name, assigned, environment)
+        return assigned
 
     def _env_file(
         self, path: str, visible: Mapping[str, str], *, is_raw: bool = False
