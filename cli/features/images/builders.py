@@ -13,14 +13,20 @@ import json
 import os
 import shutil
 import sys
+import tempfile
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from typing import IO
 
+from holdfast.api.concurrency import in_background
 from holdfast.api.errors import ApiError, Reason
 
 BUILDERS = ("buildah", "podman", "docker")
+FAILURE_BYTES_MAX = 256 << 10
+"""How much of a quiet builder's output is shown if it fails."""
+REPORT_EVERY_S = 0.25
 _PIPE_BYTES = 1 << 20
+_LINE_BYTES_MAX = 4096
 
 LayerLookup = Callable[[set[str]], Awaitable[Collection[str]]]
 """Takes the digests of uncompressed layers, and returns those that need not be sent."""
@@ -144,16 +150,54 @@ async def run(
     *,
     stdin: Path | None = None,
     stdout: IO[bytes] | None = None,
+    shows_output: bool = False,
+    on_line: Callable[[str], None] = lambda _line: None,
 ) -> None:
-    """Run a builder with its output on standard error, or copied through a pipe to `stdout`.
+    """Run a builder. Its messages go to standard error if it fails, or with `shows_output`.
 
-    The file `stdin` goes through a pipe too. Give at most one of the two.
+    Otherwise `on_line` gets the latest one from time to time. The file `stdin`, and the data for
+    `stdout`, go through pipes. Give at most one of the two.
     """
+    if shows_output:
+        code = await _run(arguments, environment, stdin, stdout, sys.__stderr__)
+    else:
+        # Unlike a pipe, a file holds any amount, and no helper that outlives the builder blocks it.
+        with tempfile.TemporaryFile("a+b") as messages:
+            async with in_background(_report_last_line(messages, on_line)):
+                code = await _run(arguments, environment, stdin, stdout, messages)
+            if code:
+                raise _failure(arguments, code, _tail(messages, FAILURE_BYTES_MAX))
+    if code:
+        raise _failure(arguments, code, "")
+
+
+class BuilderError(ApiError):
+    """A builder has failed."""
+
+    output = ""
+    """The end of its messages, unless they have been shown."""
+
+
+def _failure(arguments: Sequence[str], code: int, output: str) -> BuilderError:
+    message = f"`{' '.join(arguments[:2])}` failed with exit code {code}"
+    error = BuilderError(Reason.BAD_REQUEST, message)
+    error.output = output
+    return error
+
+
+async def _run(
+    arguments: Sequence[str],
+    environment: Mapping[str, str] | None,
+    stdin: Path | None,
+    stdout: IO[bytes] | None,
+    messages: IO[str] | IO[bytes] | None,
+) -> int:
     process = await asyncio.create_subprocess_exec(
         *arguments,
         env={**os.environ, **(environment or {})},
         stdin=asyncio.subprocess.DEVNULL if stdin is None else asyncio.subprocess.PIPE,
-        stdout=asyncio.subprocess.PIPE if stdout else sys.__stderr__,
+        stdout=asyncio.subprocess.PIPE if stdout else messages,
+        stderr=messages,
         limit=_PIPE_BYTES,
     )
     try:
@@ -162,15 +206,23 @@ async def run(
         while stdout and process.stdout and (data := await process.stdout.read(_PIPE_BYTES)):
             stdout.write(data)
         await process.communicate()
-        code = process.returncode
+        return await process.wait()
     finally:
         if process.returncode is None:
             process.terminate()
             await process.communicate()
-    if code:
-        raise ApiError(
-            Reason.BAD_REQUEST, f"`{' '.join(arguments[:2])}` failed with exit code {code}"
-        )
+
+
+def _tail(file: IO[bytes], bytes_max: int) -> str:
+    """Return the end of a file, without moving the position at which the builder writes."""
+    size = os.fstat(file.fileno()).st_size
+    return os.pread(file.fileno(), bytes_max, max(0, size - bytes_max)).decode(errors="replace")
+
+
+async def _report_last_line(messages: IO[bytes], on_line: Callable[[str], None]) -> None:
+    while True:
+        await asyncio.sleep(REPORT_EVERY_S)
+        on_line(next(reversed(_tail(messages, _LINE_BYTES_MAX).strip().splitlines()), ""))
 
 
 async def _feed(pipe: asyncio.StreamWriter, path: Path) -> None:

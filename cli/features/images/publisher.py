@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import re
+import shutil
+import sys
 import tempfile
 from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -17,11 +20,16 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.escapes import printable
 from holdfast.cli.features.images import builders, contexts
 from holdfast.cli.features.images.archives import ImageArchive, open_archive
+from holdfast.cli.progress import StatusLine
 
 if TYPE_CHECKING:
     from holdfast.cli.features.images.push import ImagePusher
 
+FIRST_SIGN_S, SIGN_EVERY_S = 10.0, 60.0
+"""When a quiet build prints a line without a terminal. CI runners end a job that stays silent."""
+_SIGN_BYTES_MAX = 200
 _NAMED_MAX = 10
+_COLOR = re.compile(r"\x1b\[[0-9;]*m")
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +47,8 @@ class BuildRequest:
     environment: Mapping[str, str] = field(default_factory=dict)
     private: Collection[Path] = ()
     """Files that are known to hold secrets. They stay out, like those that look as if they did."""
+    quiet_name: str = ""
+    """If set, the builder's output appears only if it fails, and a status line has this name."""
 
 
 class FinishedBuild(NamedTuple):
@@ -75,13 +85,39 @@ async def build(
         except OSError as error:
             message = f"cannot prepare the build: {error.filename or scratch}: {error.strerror}"
             raise ApiError(Reason.BAD_REQUEST, message) from None
-        await builders.run([*arguments, *sources], request.environment, stdin=stdin)
         find_known = pusher.known_layers if pusher else None
-        image, path = await builders.save(
-            builder, scratch, repository, for_import=for_import, find_known=find_known
-        )
+        try:
+            await _run_build([*arguments, *sources], request, stdin)
+            async with StatusLine("saving the image"):
+                image, path = await builders.save(
+                    builder, scratch, repository, for_import=for_import, find_known=find_known
+                )
+        except builders.BuilderError as error:
+            for line in error.output.splitlines():
+                click.echo(printable(_COLOR.sub("", line).expandtabs()), err=True)
+            raise
         with open_archive(path) as archive:
             yield FinishedBuild(image, path, archive)
+
+
+async def _run_build(arguments: Sequence[str], request: BuildRequest, stdin: Path | None) -> None:
+    if not request.quiet_name:
+        await builders.run(arguments, request.environment, stdin=stdin, shows_output=True)
+        return
+    clock, title = asyncio.get_running_loop().time, f"building {request.quiet_name}"
+    started_at = clock()
+    due_at = started_at + FIRST_SIGN_S
+
+    def show(line: str) -> None:
+        nonlocal due_at
+        text = printable(f"{title} ({clock() - started_at:.0f} s): {_COLOR.sub('', line)}")
+        progress.text(text[: shutil.get_terminal_size().columns - 3])
+        if clock() >= due_at and not sys.stderr.isatty():
+            due_at = clock() + SIGN_EVERY_S
+            progress.note(phrases.truncate(text, _SIGN_BYTES_MAX))
+
+    async with StatusLine(title) as progress:
+        await builders.run(arguments, request.environment, stdin=stdin, on_line=show)
 
 
 def _prepare_sources(
