@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import math
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 import click
@@ -137,10 +137,12 @@ def show_pending(
             click.echo(diagnosis.sanitize_line(f"waiting for {item}: {result.reason}"), err=True)
 
 
-async def report(client: Client, results: Results, verb: str) -> None:
+async def report(
+    client: Client, results: Results, verb: str, name_of: Callable[[AwaitedObject], str] = str
+) -> None:
     """Print why objects are not ready, with the logs and hints that `why` has for the first few."""
     for index, (item, result) in enumerate([*results.items()][:SHOWN_MAX]):
-        print_error(diagnosis.sanitize_line(f"{item} {verb}: {result.reason}"))
+        print_error(diagnosis.sanitize_line(f"{name_of(item)} {verb}: {result.reason}"))
         if index >= EXPLAINED_MAX or not result.pod:
             continue
         lines = await diagnosis.explain(

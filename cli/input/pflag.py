@@ -49,6 +49,13 @@ class CommandWithProgram(click.Command):
         return 1
 
 
+class OptionalChoice(click.Choice[str]):
+    """The type of a flag whose value may be left out, which then is the first choice.
+
+    The next argument is its value only if it is one of the other choices.
+    """
+
+
 def normalize(command: click.Command, words: Sequence[str]) -> list[str]:
     """Return the arguments in click's syntax.
 
@@ -106,6 +113,10 @@ def _rewrite_long(
     option = flags.get(name)
     if option is None:
         normalized.append(word)
+    elif isinstance(option.type, OptionalChoice) and not equals:
+        implied, *others = option.type.choices
+        is_given = bool(remaining) and remaining[0] in others
+        _emit_value(option, None if is_given else implied, remaining, normalized)
     elif not _is_boolean(option):
         _emit_value(option, value if equals else None, remaining, normalized)
     elif not equals and not option.is_flag and remaining[:1] in (["true"], ["false"]):

@@ -113,22 +113,22 @@ async def _job_excerpt(client: Client, job: wire.JobLog) -> list[str]:
         since_time=job.since_time,
         tail_lines=LOG_LINES,
     )
-    return await search_excerpt(client, request, f"job/{job.name}")
+    command = f"holdfast logs job/{job.name} --search -n {job.namespace}"
+    return await search_excerpt(client, request, command)
 
 
 async def search_excerpt(
     client: Client,
     request: LogSearchRequest,
-    arguments: str,
+    command: str,
     if_empty: str = "its pods are gone, and no log of them was found",
 ) -> list[str]:
-    """Return the end of the log of pods that are gone. `arguments` select them in `logs`."""
+    """Return the end of the log of pods that are gone. `command` shows all of it."""
     from holdfast.cli import streams
 
     async def read() -> bytes:
         return b"\n".join(line.text for line in await streams.read_matches(client, request))
 
-    command = f"holdfast logs {arguments} --search -n {request.namespace}"
     return await _last_lines(read(), command, if_empty, request.tail_lines or LOG_LINES)
 
 

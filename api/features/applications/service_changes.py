@@ -93,7 +93,9 @@ class _PlannedServices:
             return result
         workload = self._get(descriptions.workload_of(self._spec, service))
         container = descriptions.container_name(self._spec, name)
-        before, after = (_image_of(tree, container) for tree in (workload.before, workload.after))
+        # It may move into the pod of another service, or become a scheduled task.
+        former = self._get(descriptions.workload_of(self._spec, self.old.get(name, service)))
+        before, after = (_image_of(tree, container) for tree in (former.before, workload.after))
         if before != after:
             result.image = service.image
         variables = self._get(observation.variables_key(self._spec, name))

@@ -67,9 +67,17 @@ async def are_host_ports_allowed(client: Client) -> bool:
     return allowed(settings) >= {HTTP_PORT, 443}
 
 
-def directions(ingress: Ingress, *, has_host_ports: bool = False) -> str:
-    """Return how to reach the first path of an Ingress, or how to get it an address."""
-    text, rule = _address_directions(ingress, has_host_ports), parse_options(ingress).rule
+def needs_directions(ingress: Ingress) -> bool:
+    """Return whether `directions` has more to say than where a host's DNS record must point."""
+    entries = ingress.status.loadBalancer.ingress
+    is_served = any(entry.ip or entry.hostname for entry in entries)
+    is_served = is_served and not any(port.error for entry in entries for port in entry.ports)
+    return not is_served or parse_options(ingress).rule.HasField("maintenance")
+
+
+def directions(ingress: Ingress, host: str = "", *, has_host_ports: bool = False) -> str:
+    """Return how to reach a host of an Ingress, or its first, or how to get it an address."""
+    text, rule = _address_directions(ingress, host, has_host_ports), parse_options(ingress).rule
     if not rule.HasField("maintenance"):
         return text
     effect = maintenance.effect(rule.maintenance)
@@ -79,7 +87,7 @@ def directions(ingress: Ingress, *, has_host_ports: bool = False) -> str:
     return f"{text}\nThe site is in maintenance, so {effect}. To end that: {command}"
 
 
-def _address_directions(ingress: Ingress, has_host_ports: bool) -> str:
+def _address_directions(ingress: Ingress, wanted: str, has_host_ports: bool) -> str:
     namespace, name = ingress.metadata.namespace, ingress.metadata.name
     entries = ingress.status.loadBalancer.ingress
     # An error on port 443 alone is the certificate, which is still being issued.
@@ -87,7 +95,8 @@ def _address_directions(ingress: Ingress, has_host_ports: bool) -> str:
     if error := next(filter(None, errors), ""):
         command = f"holdfast why ingress/{name} -n {namespace}"
         return f"The Ingress is not served ({error.rpartition('/')[2]}). See: {command}"
-    if not (paths := claims.paths_of(ingress)) or not (host := paths[0].host):
+    paths = [path for path in claims.paths_of(ingress) if wanted in ("", path.host)]
+    if not paths or not (host := paths[0].host):
         return "The Ingress names no host."
     url = f"{'https' if ingress.spec.tls else 'http'}://{host}{paths[0].path}"
     if addresses := [entry.ip or entry.hostname for entry in entries if entry.ip or entry.hostname]:

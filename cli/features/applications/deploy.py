@@ -17,16 +17,15 @@ from holdfast.api import names
 from holdfast.api.applications.v1.applications_pb2 import ReleaseOptions
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.applications import client as applications
-from holdfast.api.features.applications import descriptions, objects, operations
+from holdfast.api.features.applications import descriptions, objects
 from holdfast.api.features.compose import env_files, loader, procfiles, variables
 from holdfast.api.features.compose.description import SiteFlags, describe_site
 from holdfast.api.features.compose.errors import located
 from holdfast.api.features.gateway import exposure
-from holdfast.cli import session, waits
+from holdfast.cli import session
 from holdfast.cli.commands.apply import MANAGER
 from holdfast.cli.features.applications import (
     build_flags,
-    dry_runs,
     following,
     preparation,
     release_flags,
@@ -37,18 +36,15 @@ from holdfast.cli.features.applications.builder import open_builder
 from holdfast.cli.features.compose import bind_flags, builds, known_values, lifecycle, startup
 from holdfast.cli.features.compose.files import LocalFiles
 from holdfast.cli.features.compose.targets import ProjectUse
-from holdfast.cli.features.gateway import exposed_hosts
 from holdfast.cli.features.images import builders, publisher
-from holdfast.cli.output import write_results
 from holdfast.cli.session import ClusterTarget, WarningPrinter
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
     from holdfast.api.features.applications.client import ApplicationClient
     from holdfast.api.features.applications.descriptions import Description
-    from holdfast.api.features.applications.requests import ReleaseRequest
     from holdfast.cli.features.applications.preparation import ApplicationSource, DeployedState
-    from holdfast.cli.output.printer import OutputFormat
+    from holdfast.cli.features.applications.release_flags import ChangeOptions
 
 UNLIMITED_START_S = 86400
 """The time for the start of a pod that `--timeout 0` allows."""
@@ -95,17 +91,15 @@ class DeployOptions:
     no_build: bool
     bind_mounts: str
     bind_nodes: Sequence[str]
-    allow_detach: bool
     allow_host_removal: bool
     force_conflicts: bool
-    timeout: float
-    output: OutputFormat
-    dry_run: str
+    verbose: bool
+    release: ChangeOptions
 
     @property
     def is_dry_run(self) -> bool:
         """Whether images are only built, and nothing is written."""
-        return self.dry_run != "none"
+        return bool(self.release.dry_run)
 
     @property
     def site_flag(self) -> str:
@@ -131,8 +125,8 @@ class DeployOptions:
         return "--builder" if self.builder else next(filter(given.get, given), "")
 
     def report_push(self, summary: str) -> None:
-        """Print a line that must not get among the objects of `-o`."""
-        click.echo(summary, err=not self.output.table)
+        """Print a line that must not get into the output of `-o`."""
+        click.echo(summary, err=not self.release.is_text)
 
 
 @click.command("deploy")
@@ -204,15 +198,10 @@ class DeployOptions:
 )
 @click.option("--profile", "profiles", multiple=True, help="Profile to enable. May be repeated.")
 @build_flags.flags
+@click.option("--verbose", is_flag=True, help="Show the builder's output also if it succeeds.")
 @bind_flags.mode
 @bind_flags.nodes
-@release_flags.description
-@waits.duration_option(
-    "--timeout",
-    default="5m",
-    help="How long the release command and new pods may take, or 0 for no limit.",
-)
-@write_results.flags
+@release_flags.deploy
 def command(target: ClusterTarget, folder: Path | None, **flags: Any) -> None:
     """Build the Dockerfile in FOLDER, or a Compose project, and serve it with HTTPS.
 
@@ -220,18 +209,19 @@ def command(target: ClusterTarget, folder: Path | None, **flags: Any) -> None:
     application was deployed from the Dockerfile. A file with environments needs --to.
 
     A later deploy keeps your edits, and the settings that you omit. If any part of a release fails,
-    all of it is rolled back. With `--dry-run=client -o yaml`, it prints the manifests, and pushes
-    and changes nothing.
+    all of it is rolled back. In a terminal, it returns ten seconds after the release is live, and
+    otherwise when the release has ended. `--dry-run=client -o yaml` prints the manifests.
     """
     options, warn = DeployOptions(**flags), WarningPrinter().warn
     settings = ReleaseOptions(
-        allowDetach=options.allow_detach,
+        allowDetach=options.release.allow_detach,
         allowHostRemoval=options.allow_host_removal,
         forceConflicts=options.force_conflicts,
         forceReplicas=options.replicas is not None,
     )
     if click.get_current_context().get_parameter_source("timeout") is not ParameterSource.DEFAULT:
-        settings.startSeconds = min(math.ceil(options.timeout), 2**31 - 1) or UNLIMITED_START_S
+        start_s = math.ceil(options.release.timeout)
+        settings.startSeconds = min(start_s, 2**31 - 1) or UNLIMITED_START_S
     env_names = [str(options.env_file)] if options.env_file else []
     loading = replace(
         targets.load_options(),
@@ -244,6 +234,10 @@ def command(target: ClusterTarget, folder: Path | None, **flags: Any) -> None:
     if options.no_build and options.build_flag:
         raise click.UsageError(f"--no-build and {options.build_flag} cannot be used together")
     if _is_project(target, loading, folder, options):
+        if options.site_flag:
+            raise click.UsageError(
+                f"{options.site_flag} is for a folder: set it in the Compose file"
+            )
         chosen = targets.resolve(target, loading, need=targets.EnvironmentNeed.ALWAYS)
         target, locate = chosen.cluster, _read_project(chosen, loading, options, warn)
     else:
@@ -251,15 +245,12 @@ def command(target: ClusterTarget, folder: Path | None, **flags: Any) -> None:
 
     async def work(client: Client) -> None:
         application, source = await locate(client, settings)
-        if not options.is_dry_run:
+        if not (options.is_dry_run and options.release.manifests):
             session.announce(target, application.namespace, application.title)
         request = await preparation.prepare(
-            application, source, settings, warn, is_offline=options.dry_run == "client"
+            application, source, settings, warn, is_offline=options.release.dry_run == "client"
         )
-        if options.is_dry_run:
-            await dry_runs.show(application, request, options.dry_run, options.output)
-        else:
-            await _release(application, request, options)
+        await following.change(application, request, options.release)
 
     session.run(target, work, MANAGER)
 
@@ -303,9 +294,6 @@ def _read_project(
     options: DeployOptions,
     warn: Callable[[str], None],
 ) -> _Locator:
-    if options.site_flag:
-        raise click.UsageError(f"{options.site_flag} is for a folder: set it in the Compose file")
-
     async def locate(
         client: Client, settings: ReleaseOptions
     ) -> tuple[ApplicationClient, ApplicationSource]:
@@ -325,6 +313,7 @@ def _read_project(
             private_files=[*files.env_files(), *chosen.cluster.files],
             build_args=options.build_args,
             no_cache=options.no_cache,
+            is_quiet=not options.verbose,
         )
         selected = startup.select(project, ())
         source = await startup.open_project(application, project, selected, building, warn)
@@ -408,11 +397,18 @@ class _SiteSource:
             platform = next(iter(builder.platforms), "")
             flags, environment = builds.pass_arguments(options.build_args)
             flags += [f"--tag={repository}", *["--no-cache"] * options.no_cache]
+            quiet_name = "" if options.verbose else self.site.name
             request = publisher.BuildRequest(
-                self.directory, self.dockerfile, flags, platform, environment, self.private
+                self.directory,
+                self.dockerfile,
+                flags,
+                platform,
+                environment,
+                self.private,
+                quiet_name,
             )
             image = await builder.build(request, repository)
-        if options.is_dry_run:
+        if options.is_dry_run and options.release.manifests:
             self.warn(f"{image} was not pushed, so only a deploy makes it available")
         self.site = self.site._replace(image=image, architecture=platform.removeprefix("linux/"))
 
@@ -479,37 +475,3 @@ def _read_procfile(folder: Path) -> dict[str, list[str]]:
     text = _read_text(path) if path.is_file() else ""
     with located(str(path)):
         return procfiles.parse(text)
-
-
-async def _release(
-    application: ApplicationClient, request: ReleaseRequest, options: DeployOptions
-) -> None:
-    """Exit with 1 unless the release succeeds, and all of the application serves."""
-    timeout_s, is_table = options.timeout or None, options.output.table
-    outcome = await following.carry_out(application, request, timeout_s, prints_lines=is_table)
-    if outcome is None:
-        raise click.exceptions.Exit(1)
-    live = await application.objects()
-    keys = [key for key in outcome.objects if key in live]
-    keys.sort(key=lambda key: following.print_order(application, key[0]))
-    if not is_table:
-        trees = (objects.tree_of(live[key]) for key in keys)
-        dry_runs.print_objects(trees, application.namespace, options.output)
-    # A release answers only for the pods that it starts, and not for a certificate.
-    workloads = [key for key in keys if key[0] in ("Deployment", "Job")]
-    if not await following.become_ready(application, workloads, timeout_s):
-        outcome.report("another part of the application is not ready")
-    ingresses = [key for key in keys if key[0] == "Ingress"]
-    for _, name in ingresses:  # This comes before the wait: a certificate needs the DNS record.
-        directions = await exposed_hosts.directions(application.client, application.namespace, name)
-        click.echo(directions, err=True)
-    if not await following.become_ready(application, ingresses, timeout_s):
-        outcome.report("the gateway does not serve all of its hosts yet")
-    outcome.report()
-    if not is_table:
-        return
-    for key in ingresses:
-        served = [host for host, url in operations.hosts_in({key: live[key]}).items() if not url]
-        if served:
-            host = next((each for each in options.host if each in served), served[0])
-            click.echo(operations.url_of(live[key], host))

@@ -1,4 +1,4 @@
-"""Print what a release would write, for `deploy --dry-run`."""
+"""Print what a release would do, for --dry-run."""
 
 from __future__ import annotations
 
@@ -7,15 +7,17 @@ from typing import TYPE_CHECKING
 
 import click
 
-from holdfast.api import codec, kinds
+from holdfast.api import codec, kinds, phrases
+from holdfast.api.applications.v1.applications_pb2 import ApplicationRelease
 from holdfast.api.bulk import batching
 from holdfast.api.bulk.pending_references import PendingObject, correct_warnings
 from holdfast.api.client.events import Write, WriteVerb
 from holdfast.api.errors import Reason
 from holdfast.api.features.applications import changes, objects
+from holdfast.api.features.applications.records import ReleasePhase
 from holdfast.cli import session
-from holdfast.cli.features.applications import following, preparation
-from holdfast.cli.output import write_results
+from holdfast.cli.features.applications import release_display, release_text
+from holdfast.cli.output import reports, write_results
 
 if TYPE_CHECKING:
     from holdfast.api.features.applications.client import ApplicationClient
@@ -23,42 +25,70 @@ if TYPE_CHECKING:
     from holdfast.api.features.applications.observation import ObservedApplication
     from holdfast.api.features.applications.records import ObjectChange
     from holdfast.api.features.applications.requests import ReleaseRequest
-    from holdfast.cli.output.printer import OutputFormat
+    from holdfast.cli.features.applications.release_flags import ChangeOptions
 
+PLANNED = "Planned"
+"""The status in the JSON of a dry run that would change something."""
+_NAMED_MAX = 5
+_SITE_ORDER = {"Secret": -2, "PersistentVolumeClaim": -1, "Service": 1, "Ingress": 2}
+"""A site's objects are listed from its pods outwards, and others in the order of writing."""
 _RACES = (Reason.CONFLICT, Reason.ALREADY_EXISTS)
 """The errors that a release answers by reading the object again."""
 
 
 async def show(
-    application: ApplicationClient, request: ReleaseRequest, mode: str, output: OutputFormat
+    application: ApplicationClient, request: ReleaseRequest, options: ChangeOptions
 ) -> None:
-    """Print a request's changes. In the mode "server", the API server checks each of them."""
+    """Print a request's plan. In the mode "server", the API server checks each of its changes."""
     observed = await application.observe()
-    plan = await preparation.preview(application, request, observed)
+    basis = await application.basis(request.spec, await application.history())
+    plan = await application.preview(request, basis, observed)
     for warning in plan.warnings:
         session.warn(warning)
-    if mode == "server":
+    if options.dry_run == "server":
         await application.submit(request, dry_run=True)
         await _try_writes(application, plan.changes, observed)
-    listed = sorted(plan.changes, key=lambda each: following.print_order(application, each.kind))
-    if output.table:
-        for change in listed:
-            kind, verb = kinds.by_resource(change.resource), changes.verb_of(change)
-            click.echo(write_results.format_line(kind, change.name, verb, mode))
+    if options.manifests is not None:
+        # Manifests can be edited and applied. The server's dry run shows the objects with edits.
+        is_client = options.dry_run == "client"
+        trees = (
+            changes.manifest_of(each, application.namespace) if is_client else each.after
+            for each in plan.changes
+            if each.after is not None
+        )
+        print_objects(application, trees, options)
         return
-    # Manifests can be edited and applied. The server's dry run shows the objects with all edits.
-    trees = (
-        changes.manifest_of(each, application.namespace) if mode == "client" else each.after
-        for each in listed
-        if each.after is not None
-    )
-    print_objects(trees, application.namespace, output)
+    release = ApplicationRelease(spec=request.spec)
+    release.metadata.namespace, status = application.namespace, release.status
+    status.phase = ReleasePhase.UNCHANGED if plan.is_unchanged else PLANNED
+    status.services.extend(plan.services)
+    status.keptVariables.extend(plan.kept)
+    status.reusedVariables.extend(plan.reused)
+    status.stagedVariables.extend(plan.staged)
+    status.warnings.extend(plan.warnings)
+    if options.as_json:
+        reports.print_json(release_text.to_json(release, application.name))
+        return
+    click.echo(release_display.plan_text(release))
+    result = "nothing needs to change" if plan.is_unchanged else "nothing was changed"
+    click.echo(f"{result} (dry run)", err=True)
 
 
-def print_objects(trees: Iterable[Tree], namespace: str, output: OutputFormat) -> None:
-    """Print objects in the format of `-o`, unless that is a table."""
-    placed = (tree | {"metadata": tree["metadata"] | {"namespace": namespace}} for tree in trees)
-    write_results.show([*map(codec.decode_object, placed)], output)
+def print_objects(
+    application: ApplicationClient, trees: Iterable[Tree], options: ChangeOptions
+) -> None:
+    """Print objects in the format of `-o`. Secrets are left out unless they were asked for."""
+    assert options.manifests is not None, "there is a format"
+    order = _SITE_ORDER if application.is_site else {}
+    listed = sorted(trees, key=lambda tree: order.get(tree["kind"], 0))
+    secrets = [tree["metadata"]["name"] for tree in listed if tree["kind"] == "Secret"]
+    if secrets and not (options.show_values or options.manifests.by_name):
+        listed = [tree for tree in listed if tree["kind"] != "Secret"]
+        named = phrases.join_first(secrets, _NAMED_MAX)
+        session.warn(f"these Secrets are left out, unless you add --show-values: {named}")
+    placement = {"namespace": application.namespace}
+    placed = (tree | {"metadata": tree["metadata"] | placement} for tree in listed)
+    write_results.show([*map(codec.decode_object, placed)], options.manifests)
 
 
 async def _try_writes(

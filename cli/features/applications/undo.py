@@ -56,7 +56,11 @@ async def undo(
     """
     from holdfast.cli.features.applications import data
 
-    options = data.UndoOptions(number or 0, (secret_variables or "").capitalize(), **flags)
+    change, variables = ChangeOptions.take(flags), (secret_variables or "").capitalize()
+    flags |= {"allow_detach": change.allow_detach, "timeout": change.timeout}
+    options = data.UndoOptions(number or 0, variables, **flags)
+    if restore_data and change != ChangeOptions(change.timeout, change.allow_detach):
+        raise click.UsageError("--restore-data takes none of --detach, --dry-run, --message and -o")
     if not restore_data and (options.volume or options.backup):
         raise click.UsageError("--volume and --backup need --restore-data")
     await application.running()
@@ -65,8 +69,6 @@ async def undo(
         return
     history = await application.history()
     request = operations.undoing(history, options.number, variables=options.variables)
-    await following.change(
-        application, request, ChangeOptions(options.timeout, options.allow_detach)
-    )
+    await following.change(application, request, change)
     for line in await data.describe_offer(application, history, request.spec.undo.target):
         click.echo(line, err=True)

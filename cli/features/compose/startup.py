@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import os
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -60,6 +60,8 @@ class ProjectBuildOptions:
     """The env files and kubeconfigs that the command has read, which no image may get unasked."""
     build_args: Mapping[str, str] = field(default_factory=dict)
     no_cache: bool = False
+    is_quiet: bool = False
+    """Whether the builder's output appears only if it fails."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -212,6 +214,7 @@ class ProjectSource:
                         build_args=options.build_args,
                         no_cache=options.no_cache,
                     )
+                    request = replace(request, quiet_name=name if options.is_quiet else "")
                     repository = prefix + names.object_name(project.name, name)
                     image = await builder.build(request, repository, inputs)
                 # Where all nodes are alike, a new node selector would only replace the pods.

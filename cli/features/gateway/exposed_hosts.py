@@ -147,7 +147,7 @@ async def _create_together(
     return [new._replace(message=message) for new, message in zip(new_objects, stored, strict=True)]
 
 
-async def directions(client: Client, namespace: str, name: str) -> str:
+async def directions(client: Client, namespace: str, name: str, host: str = "") -> str:
     """Wait briefly for the Ingress's status, and return how to reach it or to get an address."""
     for _ in range(POLLS_MAX):
         ingress = await client.get(INGRESSES, name, namespace)
@@ -155,5 +155,5 @@ async def directions(client: Client, namespace: str, name: str) -> str:
             break
         await asyncio.sleep(POLL_S)
     return exposure.directions(
-        ingress, has_host_ports=await exposure.are_host_ports_allowed(client)
+        ingress, host, has_host_ports=await exposure.are_host_ports_allowed(client)
     )

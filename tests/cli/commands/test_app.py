@@ -13,6 +13,7 @@ import pytest
 import yaml
 
 from tests.cli.commands.editor import EDITOR
+from tests.cli.commands.release_plans import changes_nothing, planned
 
 pytestmark = pytest.mark.timeout(240)
 
@@ -76,14 +77,14 @@ def test_releases_an_undo_and_the_removal_of_a_project(team):
     first = team.deploy()
     assert first.code == 0, first.err
     assert "pods are gone" not in first.err
-    assert first.lines.index("deployment.apps/db created") < first.lines.index(
-        "deployment.apps/worker created"
-    )
+    assert all(text.startswith("new service") for text in planned(first.out).values())
+    stages = "db: ready", "running the release command of worker", "worker: ready"
+    assert tuple(line for line in first.err.splitlines() if line in stages) == stages
     assert "secret" not in team.cluster.run("get", "deployments,cronjobs", "-oyaml").replace(
         "secretRef", ""
     ).replace("secrets", "")
     again = team.deploy()
-    assert again.code == 0 and {line.split()[1] for line in again.lines} == {"unchanged"}
+    assert again.code == 0 and changes_nothing(again.out)
 
     team.write(services("app:2", release="false"), volumes={"data": None})
     failed = team.deploy()
@@ -103,7 +104,7 @@ def test_releases_an_undo_and_the_removal_of_a_project(team):
     assert "job.batch/task-manual-" in team.run("app", "run-task", "task")
     assert "the scheduled tasks are task" in team.refused("app", "run-task", "db")
 
-    team.run("app", "undo", "1")
+    team.run("app", "undo", "1", "--variables=restore")
     assert team.container("deployment/worker")["image"] == "app:1"
     assert team.run("app", "variables", "--service=worker") == "PASSWORD\n"
     assert team.releases() == ["Succeeded", "Failed", "Succeeded", "Succeeded", "Succeeded"]
@@ -197,7 +198,9 @@ def test_a_site_mounts_its_kept_volume_again(team):
     team.attempt(*site, f"--host={team.cluster.namespace}.test", "--volume=/media")
     team.run("delete", "deployment/web")
     assert "web-media" in team.attempt("app", "remove").err
-    assert "persistentvolumeclaim/web-media unchanged" in team.attempt(*site).out
+    kept = team.get("pvc/web-media")
+    assert "volume" not in planned(team.attempt(*site).out)["web"]
+    assert team.get("pvc/web-media")["metadata"]["uid"] == kept["metadata"]["uid"]
     assert team.container("deployment/web")["volumeMounts"][0]["mountPath"] == "/media"
 
 
@@ -241,8 +244,7 @@ def test_hosts_that_were_added_outlive_a_deploy(team):
     ]
     team.run("app", "host", "add", "b.test")
     team.run("app", "host", "add", "www.a.test", "--redirect")
-    assert "unchanged" in team.deploy("--dry-run=server").out
-    assert "deleted" not in team.deploy("--dry-run=server").out
+    assert "nothing needs to change" in team.deploy("--dry-run=server").err
     team.run("app", "host", "remove", "a.test")
     assert [line.split() for line in team.run("app", "host", "list").splitlines()[1:]] == [
         ["b.test", "<none>"],
@@ -260,7 +262,7 @@ def test_a_claim_that_replaced_a_bind_mount_stays(team):
     (team.files / "storage").mkdir()
     (team.files / "storage/logo").touch()
     again = team.attempt(*up)
-    assert "deployment.apps/app unchanged" in again.out and "are not deployed" in again.err
+    assert planned(again.out) == {"app": ""} and "are not deployed" in again.err
     assert "--allow-detach" in team.attempt(*up, "--bind-mounts=host").err
 
 

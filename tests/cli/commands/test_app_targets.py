@@ -8,6 +8,7 @@ import json
 import pytest
 
 from holdfast.api.features.applications import removal
+from tests.cli.commands.release_plans import changes_nothing
 
 pytestmark = pytest.mark.timeout(240)
 
@@ -96,7 +97,7 @@ def test_up_applies_no_override_file_to_a_deployed_project_unasked(production, f
     production.run(*DEPLOY)
     (files / "compose.override.yaml").write_text("services: {web: {image: debug}}")
     assert "compose.override.yaml" in production.refused("compose", "up", "-d")
-    assert "configured" not in production.run(*DEPLOY)
+    assert changes_nothing(production.run(*DEPLOY))
     production.run("compose", "-f", "compose.yaml", "-f", "compose.override.yaml", "up", "-d")
 
 

@@ -11,6 +11,7 @@ import pytest
 
 from tests.cli import objects
 from tests.cli.commands.editor import EDITOR
+from tests.cli.commands.release_plans import changes_nothing, planned
 from tests.features.compose import corpus
 from tests.support.hollow_cluster import HollowCluster
 
@@ -68,7 +69,7 @@ def test_an_editor_runs_a_project_beside_other_objects(
     cluster.run(*compose, "logs", "--tail=1")
 
     before = _names(cluster)
-    assert "configured" not in cluster.run(*compose, "up", "-d", "db")
+    assert changes_nothing(cluster.run(*compose, "up", "-d", "db"))
     assert _names(cluster) == before
 
     (files / "compose.yaml").write_text(re.sub(r"  web: .*\n", "", PROJECT))
@@ -132,7 +133,7 @@ def test_published_ports_follow_the_file(local_cluster: HollowCluster, files: Pa
         published = cluster.run("get", "deployment/dns", "-o", path).split()
         assert published == [port.partition(":")[0] for port in ports]
         again = cluster.run("compose", "up", "-d", "-n", cluster.namespace)
-        assert "deployment.apps/dns unchanged" in again
+        assert changes_nothing(again)
 
 
 @pytest.mark.timeout(180)
@@ -247,9 +248,10 @@ def test_a_service_moves_into_the_pod_whose_network_it_names(
     (files / "compose.yaml").write_text(VPN)
     cluster.run(*compose, "up", "--wait")
     (files / "compose.yaml").write_text(VPN + "    network_mode: service:vpn")
-    assert "deployment/app deleted" in cluster.run(*compose, "up", "--wait")
+    assert "networks" in planned(cluster.run(*compose, "up", "--wait"))["app"]
+    assert "deployment.apps/app" not in cluster.run("get", "deployments", "-oname").split()
     for flags in (["vpn"], ["--no-deps", "app"]):
-        assert "configured" not in cluster.run(*compose, "up", "-d", *flags)
+        assert changes_nothing(cluster.run(*compose, "up", "-d", *flags))
     workload = json.loads(cluster.run("get", "deployment/vpn", "-o", "json"))
     assert workload["metadata"]["annotations"]["holdfast.dev/auto-rollback"] == "true"
     spec = workload["spec"]["template"]["spec"]
@@ -265,5 +267,7 @@ def test_a_service_moves_into_the_pod_whose_network_it_names(
     exposed = cluster.attempt("expose", "deployment/vpn", "--host=media.test")
     assert "networkpolicy.networking.k8s.io/vpn-site created" in exposed.out, exposed.err
     assert "no NetworkPolicy admits" not in exposed.err
-    assert "deleted" not in cluster.run(*compose, "up", "-d")
+    exposing = cluster.run("get", "services,ingresses,networkpolicies", "-oname")
+    cluster.run(*compose, "up", "-d")
+    assert cluster.run("get", "services,ingresses,networkpolicies", "-oname") == exposing
     cluster.run(*compose, "down")

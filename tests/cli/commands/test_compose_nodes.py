@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from tests.cli.commands.editor import EDITOR
+from tests.cli.commands.release_plans import changes_nothing
 from tests.support.hollow_cluster import NODES, HollowCluster
 
 pytestmark = pytest.mark.timeout(180)
@@ -78,7 +79,7 @@ def test_a_bind_mount_keeps_its_node_after_down(project: EditorProject) -> None:
     project.up()
     ties = [project.tied_to(name) for name in ("writer", "reader", "neighbor", "free")]
     assert ties == [node, node, node, ""]
-    assert "configured" not in project.up()
+    assert changes_nothing(project.up())
 
     (other,) = set(NODES) - {node}
     project.compose("down", "-v")

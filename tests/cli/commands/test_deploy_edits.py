@@ -15,6 +15,10 @@ from holdfast.api.features.gateway.gateway import (
 from holdfast.api.objects.first_request import FIRST_REQUEST
 from holdfast.api.objects.labels import LAST_APPLIED
 from holdfast.api.objects.rollouts import PROGRESS_DEADLINE
+from tests.cli.commands.release_plans import changes_nothing, planned
+
+# A repeated deploy follows the earlier release, if that has got as far as its watch.
+pytestmark = pytest.mark.timeout(180)
 
 DEPLOY = "deploy", "--name=web", "--image=web:1", "--timeout=1ms"
 _numbers = itertools.count()
@@ -31,8 +35,7 @@ def site(shared_cluster):
 def deploy(site, *flags):
     """Write the objects. The wait fails, because hollow nodes have no gateway."""
     result = site.attempt(*DEPLOY, *flags)
-    for name in ("deployment.apps", "service", "ingress.networking.k8s.io"):
-        assert f"{name}/web " in result.out, result.err
+    assert "web" in planned(result.out), result.err
     return result
 
 
@@ -104,7 +107,7 @@ def add_everything(site):
 def test_a_release_changes_only_the_image(site, add):
     add(site)
     expected = specs(site)
-    assert deploy(site).out.count(" unchanged") == 3
+    assert changes_nothing(deploy(site).out)
     same = f"--host={site.namespace}.test", "--port=8000", "--issuer=cluster-ca"
     for image, flags in (("web:2", ()), ("web:3", same)):
         deploy(site, f"--image={image}", *flags)
@@ -216,5 +219,5 @@ def test_a_stopped_site_stays_stopped(site):
 @pytest.mark.parametrize("mode", ["client", "server"])
 def test_a_dry_run_changes_nothing(site, mode):
     expected = specs(site)
-    assert "web configured" in deploy(site, "--image=web:2", f"--dry-run={mode}").out
+    assert planned(deploy(site, "--image=web:2", f"--dry-run={mode}").out) == {"web": "image web:2"}
     assert specs(site) == expected

@@ -34,8 +34,8 @@ async def test_the_form_creates_what_the_command_line_would(page, form, run, tmp
     assert shown == 'A=b=c\nEMPTY=\nKEY="two\\nlines"\nOWN=\nPORT=8080\n'
     (tmp_path / "env").write_text(shown.removesuffix("PORT=8080\n"))
     flags = [f"--{key}={form[key]}" for key in ("name", "image", "port", "host", "issuer")]
-    lines = await run("deploy", *flags, f"--env-file={tmp_path / 'env'}", "--dry-run=server")
-    assert [line.split()[1] for line in lines.splitlines()] == ["unchanged"] * 4
+    report = await run("deploy", *flags, f"--env-file={tmp_path / 'env'}", "--dry-run", "-ojson")
+    assert json.loads(report)["status"] == "Unchanged"
     assert "already exists" in (await rejected(page, "deploy", **form | {"image": "b"}))["name"]
     assert f"https://{form['host']}/" in (await act(page, "directions", **form))["text"]
     [row] = (await act(page, "certificates", **form))["certificates"]

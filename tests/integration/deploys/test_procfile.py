@@ -43,7 +43,7 @@ def test_a_procfile_and_one_off_commands(folder, tmp_path):
 
         failed = deploy(2, "COLOR=blue\nCRASH=1")
         assert failed.returncode == 1 and "migrated for blue" in failed.stderr
-        assert "release 2 was rolled back: deployment/web-worker failed" in failed.stderr
+        assert "release 2 was rolled back: web-worker failed" in failed.stderr
         script = "echo $COLOR $CRASH $KUBERNETES_PORT; /busybox cat /version /media/log -; exit 7"
         result = ada("app", "run", "/bin/sh", "-c", script, stdin="input\n")
         assert (result.returncode, result.stdout) == (7, "red\n1\n1\n2\ninput\n"), result.stderr

@@ -26,7 +26,7 @@ COMMAND_S = 1800.0
 COMPOSE_LINES_MAX = 40
 MONITOR = "3s"
 """The rollback window, which every release waits for."""
-DEPLOY = ("deploy", "-f", "compose.yaml", "--timeout=15m")
+DEPLOY = ("deploy", "-f", "compose.yaml", "--timeout=15m", "--verbose")
 """On a busy machine, unpacking an image and its first migration can exceed the default timeout."""
 _ENV = """\
 SECRET_KEY='a key # with $igns that "quotes" protect'
