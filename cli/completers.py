@@ -40,26 +40,26 @@ def complete_objects(
             if name.startswith(incomplete)
         ]
     if words and "/" not in words[0]:
-        return _with_prefix(_names(context, words[0]), incomplete)
+        return with_prefix(_names(context, words[0]), incomplete)
     with contextlib.suppress(ApiError):
-        return _with_prefix(
+        return with_prefix(
             {k.plural for k in (*_supported_kinds(), *discovery.fetch_custom_kinds())}, incomplete
         )
-    return _with_prefix((k.plural for k in _supported_kinds()), incomplete)
+    return with_prefix((k.plural for k in _supported_kinds()), incomplete)
 
 
 def kind_names(_context: click.Context, _parameter: click.Parameter, incomplete: str) -> list[str]:
     """Complete the name of a built-in resource type."""
     from holdfast.api import kinds
 
-    return _with_prefix((kind.plural for kind in kinds.all_kinds()), incomplete)
+    return with_prefix((kind.plural for kind in kinds.all_kinds()), incomplete)
 
 
 def names_of(word: str) -> Completer:
     """Return a completer for the names of objects of the resource type `word`, such as "nodes"."""
 
     def complete(context: click.Context, _parameter: click.Parameter, incomplete: str) -> list[str]:
-        return _with_prefix(_names(context, word), incomplete)
+        return with_prefix(_names(context, word), incomplete)
 
     return complete
 
@@ -75,7 +75,7 @@ def complete_contexts(
         entries = kubeconfig.contexts(kubeconfig.read(session.target_of(context).files))
     except ApiError:
         return []
-    return _with_prefix((item.name for item in entries), incomplete)
+    return with_prefix((item.name for item in entries), incomplete)
 
 
 def _supported_kinds() -> list[Kind]:
@@ -85,7 +85,8 @@ def _supported_kinds() -> list[Kind]:
     return [kind for kind in kinds.all_kinds() if kind.built]
 
 
-def _with_prefix(words: Iterable[str], incomplete: str) -> list[str]:
+def with_prefix(words: Iterable[str], incomplete: str) -> list[str]:
+    """Return the words that begin with what the user has typed, in order."""
     return sorted(word for word in words if word.startswith(incomplete))
 
 

@@ -56,14 +56,19 @@ def command(
         remote = source_spec if source_spec.pod else destination_spec
         pod = await client.get("pods", remote.pod, remote.namespace or target.namespace)
         runner = ContainerCommandRunner(client, pod, pods.resolve_container(pod, container))
-        if source_spec.pod:
-            await _download(runner, source_spec, Path(destination_spec.path))
-        else:
-            await _upload(
-                runner, Path(source_spec.path), destination_spec, preserve=not no_preserve
-            )
+        await copy(runner, source_spec, destination_spec, preserve=not no_preserve)
 
     session.run(target, work)
+
+
+async def copy(
+    runner: ContainerCommandRunner, source: FileSpec, destination: FileSpec, *, preserve: bool
+) -> None:
+    """Copy files out of a container if `source` is in it, or else into it. Raises ApiError."""
+    if source.pod:
+        await _download(runner, source, Path(destination.path))
+    else:
+        await _upload(runner, Path(source.path), destination, preserve=preserve)
 
 
 class ContainerCommandRunner:

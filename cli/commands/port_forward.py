@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import socket
 import struct
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import click
 
@@ -19,24 +20,26 @@ from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
+    from holdfast.api.core.v1.core_pb2 import Pod, Service
     from holdfast.api.rpc.v1 import sessions_pb2
 
 READ_BYTES = 64 << 10
 LOCALHOST = ("127.0.0.1", "::1")
 _POD_GONE_REASONS = (Reason.NOT_FOUND, Reason.CONFLICT)
 """The errors that mean that the pod was deleted or replaced."""
+address_flag = click.option(
+    "--address",
+    default="localhost",
+    show_default=True,
+    help="Comma-separated addresses to listen on.",
+)
 
 
 @click.command("port-forward")
 @click.argument("word", metavar="(POD | TYPE/NAME)", shell_complete=completers.names_of("pods"))
 @click.argument("pairs", metavar="[LOCAL:]REMOTE...", nargs=-1, required=True)
 @session.flags
-@click.option(
-    "--address",
-    default="localhost",
-    show_default=True,
-    help="Comma-separated addresses to listen on.",
-)
+@address_flag
 def command(target: ClusterTarget, word: str, pairs: tuple[str, ...], address: str) -> None:
     """Forward local ports to a pod until you press Ctrl-C.
 
@@ -45,21 +48,48 @@ def command(target: ClusterTarget, word: str, pairs: tuple[str, ...], address: s
     connections go to another pod.
     """
     port_pairs = [ports.parse(pair) for pair in pairs]
-    addresses = [
-        bind_address for name in address.split(",") for bind_address in _addresses(name.strip())
-    ]
 
     async def work(client: Client) -> None:
-        forwarder = PodForwarder(client, word, target.namespace)
-        await forwarder.choose()
-        pod_ports = [forwarder.port(pair.remote) for pair in port_pairs]
-        async with contextlib.AsyncExitStack() as listening:
-            for pair, number in zip(port_pairs, pod_ports, strict=True):
-                for server in await _listen(forwarder, addresses, pair, number):
-                    await listening.enter_async_context(server)
-            await forwarder.lost
+        forwarder = PodForwarder(client, partial(_find_pod, client, word, target.namespace))
+        await forward(forwarder, port_pairs, address)
 
     session.run(target, work)
+
+
+async def _find_pod(client: Client, word: str, namespace: str) -> ForwardingTarget:
+    service = None
+    if "/" in word:
+        kind, name = resource_args.parse_one((word,))
+        if kind.resource == "services":
+            service = await client.get("services", name, namespace)
+    pod = await pods.resolve_pod(client, word, namespace)
+    if pod.status.phase != "Running":
+        name, phase = pod.metadata.name, pod.status.phase or "Pending"
+        raise ApiError(Reason.BAD_REQUEST, f"pod {name} is not running: it is {phase}")
+    return ForwardingTarget(pod, service)
+
+
+async def forward(
+    forwarder: PodForwarder,
+    pairs: Sequence[ports.PortPair],
+    address: str,
+    *,
+    is_exclusive: bool = False,
+) -> None:
+    """Forward ports until no pod is left. `address` is the value of --address. Raises ApiError.
+
+    With `is_exclusive`, no other program may listen on a port at any of the addresses. A client of
+    "localhost" could otherwise reach either.
+    """
+    addresses = [each for name in address.split(",") for each in _addresses(name.strip())]
+    await forwarder.choose()
+    pod_ports = [forwarder.port(pair.remote) for pair in pairs]
+    async with contextlib.AsyncExitStack() as listening:
+        for pair, number in zip(pairs, pod_ports, strict=True):
+            servers = _listen(forwarder, addresses, pair, number, is_exclusive=is_exclusive)
+            async for server in servers:
+                await listening.enter_async_context(server)
+        await forwarder.lost
 
 
 def _addresses(name: str) -> tuple[str, ...]:
@@ -67,57 +97,59 @@ def _addresses(name: str) -> tuple[str, ...]:
 
 
 async def _listen(
-    forwarder: PodForwarder, addresses: list[str], pair: ports.PortPair, pod_port: int
-) -> list[asyncio.Server]:
-    """Listen for one port pair on every address that is available.
-
-    Raises ApiError if none is.
-    """
-    servers: list[asyncio.Server] = []
-    local_port, last_error = pair.local, ""
+    forwarder: PodForwarder,
+    addresses: list[str],
+    pair: ports.PortPair,
+    pod_port: int,
+    *,
+    is_exclusive: bool,
+) -> AsyncIterator[asyncio.Server]:
+    """Listen for one port pair on every address that is available. Raises ApiError if none is."""
+    local_port, last_error, lines = pair.local, "", []
     for address in addresses:
         try:
             server = await asyncio.start_server(
                 partial(forwarder.serve, pair.remote), address, local_port
             )
         except OSError as error:
+            if is_exclusive and error.errno == errno.EADDRINUSE:
+                advice = f"give another as LOCAL:{pod_port}, or :{pod_port} for a free one"
+                message = f"port {local_port} of this machine is in use: {advice}"
+                raise ApiError(Reason.BAD_REQUEST, message) from None
             last_error = error.strerror or str(error)
             continue
-        servers.append(server)
+        yield server
         local_port = server.sockets[0].getsockname()[1]
         host = f"[{address}]" if ":" in address else address
-        click.echo(f"Forwarding from {host}:{local_port} -> {pod_port}")
-    if not servers:
+        lines.append(f"Forwarding from {host}:{local_port} -> {pod_port}")
+    if not lines:
         raise ApiError(Reason.BAD_REQUEST, f"cannot listen on port {local_port}: {last_error}")
-    return servers
+    click.echo("\n".join(lines))
+
+
+class ForwardingTarget(NamedTuple):
+    """Where connections go."""
+
+    pod: Pod
+    service: Service | None = None
+    """The Service whose ports the user names, if any."""
 
 
 class PodForwarder:
-    """Forwards connections to a named pod, or to one of the pods of a workload or Service.
+    """Forwards connections to the pod that `find` returns, and asks again when that is gone.
 
-    `word` is the command's argument, POD or TYPE/NAME. The future `lost` fails with the reason when
-    no pod is left.
+    The future `lost` fails with the reason when no pod is left.
     """
 
-    def __init__(self, client: Client, word: str, namespace: str) -> None:
-        self._client = client
-        self._pod_argument = word
-        self._namespace = namespace
+    def __init__(self, client: Client, find: Callable[[], Awaitable[ForwardingTarget]]) -> None:
+        self._client, self._find = client, find
         self._pod: Any = None
         self._service: Any = None
         self.lost: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
     async def choose(self) -> None:
         """Select the pod to forward to. Raises ApiError if none is running."""
-        if "/" in self._pod_argument:
-            kind, name = resource_args.parse_one((self._pod_argument,))
-            if kind.resource == "services":
-                self._service = await self._client.get("services", name, self._namespace)
-        pod = await pods.resolve_pod(self._client, self._pod_argument, self._namespace)
-        if pod.status.phase != "Running":
-            name, phase = pod.metadata.name, pod.status.phase or "Pending"
-            raise ApiError(Reason.BAD_REQUEST, f"pod {name} is not running: it is {phase}")
-        self._pod = pod
+        self._pod, self._service = await self._find()
 
     def port(self, remote: str) -> int:
         """Resolve a remote port to the pod's port number. Raises ApiError."""

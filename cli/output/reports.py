@@ -5,6 +5,7 @@ A command that prints API objects takes `printer.flag` instead, which has more f
 
 from __future__ import annotations
 
+import time
 from collections.abc import Mapping, Sequence
 
 import click
@@ -39,3 +40,8 @@ def print_table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
 
     printable = [[escapes.printable(cell) for cell in row] for row in rows]
     click.echo("\n".join(format_table(header, printable)))
+
+
+def time_of(seconds: float) -> str | None:
+    """Return Unix seconds for a JSON report. 0 stands for no time."""
+    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(seconds)) if seconds else None

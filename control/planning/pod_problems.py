@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api.event_correlator import REPEAT_S_MAX
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import (
+    application_helpers,
     first_request,
     intorstring,
     probe_failures,
@@ -119,7 +120,8 @@ def status_problem(pod: core.Pod) -> HealthProblem | None:
             termination.ClearField("message")
     now = float("inf") if readiness.pod_ready(pod) else 0.0  # A ready pod's restarts are over.
     problems = _all_container_problems(pod, {}, (), now)
-    return next((problem for problem in problems if problem.reason not in _NO_FAULTS), None)
+    found = next((problem for problem in problems if problem.reason not in _NO_FAULTS), None)
+    return found and HealthProblem(found.reason, application_helpers.reword(pod, found.cause))
 
 
 def _terminations_with_message(pod: core.Pod) -> Iterator[core.ContainerStateTerminated]:

@@ -22,6 +22,7 @@ from holdfast.api.applications.v1.applications_pb2 import (
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.applications import (
     descriptions,
+    edited_hosts,
     names,
     objects,
     observation,
@@ -40,6 +41,7 @@ if TYPE_CHECKING:
     from holdfast.api.features.applications.names import ObjectName
     from holdfast.api.messages import UnknownObject
     from holdfast.api.meta.v1.meta_pb2 import Time
+    from holdfast.api.networking.v1.networking_pb2 import Ingress
 
 DEPLOY_SUMMARY, UP_SUMMARY = "deploy", "compose up"
 """The summaries of the releases that the two commands request."""
@@ -111,7 +113,11 @@ async def removing_host(application: ApplicationClient, host: str) -> ReleaseReq
     running, stored = await application.running(), application.stored
     is_copy = stored is not None and bool(stored.status.copiedFrom)
     status = running.status
-    changed = overrides.removing_host(status.spec, status.overrides, host, is_copy=is_copy)
+    if host in overrides.hosts_of(status.spec, status.overrides, is_copy=is_copy):
+        changed = overrides.removing_host(status.spec, status.overrides, host, is_copy=is_copy)
+    else:
+        live = objects.trees_of(await application.objects(("Ingress",)))
+        changed = edited_hosts.removing(status.spec, live, host)
     return ReleaseRequest(_overriding(running, f"remove host {host}", changed))
 
 
@@ -150,8 +156,8 @@ def undoing(
     return ReleaseRequest(spec)
 
 
-async def check_idle(application: ApplicationClient) -> None:
-    """Refuse to go on while a release or a restore has left the application half changed."""
+async def check_no_restore(application: ApplicationClient) -> None:
+    """Refuse to go on while the application's data is being restored."""
     name = records.data_restore_name(application.object_name)
     if await application.secrets([name]):
         raise ApiError(
@@ -159,6 +165,11 @@ async def check_idle(application: ApplicationClient) -> None:
             "the application's data is being restored. If that was interrupted, complete it:"
             f" holdfast app undo --restore-data {application.flags}",
         )
+
+
+async def check_idle(application: ApplicationClient) -> None:
+    """Refuse to go on while a release or a restore has left the application half changed."""
+    await check_no_restore(application)
     if (busy := next(filter(records.is_busy, await application.releases()), None)) is not None:
         subject = f"release {busy.status.number}" if busy.status.number else "a release"
         message = f"{subject} has not finished: holdfast app releases {application.flags}"
@@ -195,7 +206,7 @@ def hosts_in(live: Mapping[ObjectName, UnknownObject]) -> dict[str, str]:
     }
 
 
-def url_of(ingress: UnknownObject, host: str) -> str:
+def url_of(ingress: Ingress | UnknownObject, host: str) -> str:
     """Return the address at which an Ingress serves a host."""
     return f"{'https' if ingress.spec.tls else 'http'}://{host}/"
 
@@ -234,15 +245,11 @@ async def run_task(application: ApplicationClient, service: str) -> Job:
         listed = ", ".join(each.name for each in spec.services if each.schedule)
         hint = f"the scheduled tasks are {listed}" if listed else "use `holdfast app run`"
         raise ApiError(Reason.BAD_REQUEST, f"{service} has no schedule: {hint}")
-    runs = [
-        job
-        for job in (await client.list("jobs.batch", namespace)).objects
-        if any(owner.uid == task.metadata.uid for owner in job.metadata.ownerReferences)
-    ]
+    runs = await runs_of(application, task)
     prefix, busy = f"{task.metadata.name[:50]}-manual-", f"{service} is already running"
     naming = {"generateName": prefix}
     if task.spec.concurrencyPolicy != "Allow":
-        if active := next((job for job in runs if not _has_ended(job)), None):
+        if active := next((job for job in runs if not has_ended(job)), None):
             raise ApiError(Reason.CONFLICT, f"{busy}, in job/{active.metadata.name}")
         # Two callers who have seen the same runs choose the same name, so only one succeeds.
         seen = " ".join((task.metadata.uid, *sorted(job.metadata.uid for job in runs)))
@@ -254,7 +261,15 @@ async def run_task(application: ApplicationClient, service: str) -> Job:
     raise ApiError(Reason.CONFLICT, busy)
 
 
-def _has_ended(job: Job) -> bool:
+async def runs_of(application: ApplicationClient, task: UnknownObject) -> list[Job]:
+    """Return the Jobs of a scheduled task."""
+    jobs = (await application.client.list("jobs.batch", application.namespace)).objects
+    uid = task.metadata.uid
+    return [job for job in jobs if any(each.uid == uid for each in job.metadata.ownerReferences)]
+
+
+def has_ended(job: Job) -> bool:
+    """Return whether a Job has completed or failed."""
     return any(conditions.is_true(job.status.conditions, end) for end in ("Complete", "Failed"))
 
 

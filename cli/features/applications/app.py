@@ -10,11 +10,17 @@ import click
 from holdfast.api.features.applications.client import ApplicationClient
 from holdfast.cli import session
 from holdfast.cli.features.applications import (
+    completers,
+    containers,
     hosts,
+    lifecycle,
     listing,
+    logs,
+    maintenance,
     release_flags,
     releases,
     remove,
+    status,
     tasks,
     undo,
     variables,
@@ -26,14 +32,20 @@ from holdfast.cli.features.applications.selection import with_application
 def command() -> None:
     """Manage an application that `deploy` or `compose up` has made.
 
-    Each change is a release, which is rolled back if it fails, and which later deploys keep.
+    Later deploys keep what you change here. A change of variables or hosts is a release, which is
+    rolled back if it fails.
     """
 
 
 @command.command("copy")
 @click.argument("destination", metavar="NAMESPACE")
 @click.option("--host", default="", help="Host name under which to serve the copy.")
-@click.option("--service", default="", help="Service that gets --host, if several have hosts.")
+@click.option(
+    "--service",
+    default="",
+    shell_complete=completers.service_names,
+    help="Service that gets --host, if several have hosts.",
+)
 @click.option(
     "--allow-egress",
     is_flag=True,
@@ -56,6 +68,16 @@ async def copy(application: ApplicationClient, destination: str, **flags: Any) -
 
 
 command.add_command(listing.list_applications)
+command.add_command(status.command)
+command.add_command(logs.command)
+command.add_command(containers.execute)
+command.add_command(containers.copy_files)
+command.add_command(containers.forward)
+command.add_command(lifecycle.restart)
+command.add_command(lifecycle.stop)
+command.add_command(lifecycle.start)
+command.add_command(lifecycle.scale)
+command.add_command(maintenance.command)
 command.add_command(releases.list_releases)
 command.add_command(undo.undo)
 command.add_command(variables.list_variables)

@@ -11,5 +11,5 @@ def register(commands: CommandTable) -> None:
     )
     commands["app"] = (
         f"{__package__}.app",
-        "Undo a release, set variables and hosts, and run commands.",
+        "Inspect, restart, scale, configure and undo an application.",
     )

@@ -10,7 +10,7 @@ from holdfast.api.features.applications import (
     operations,
 )
 from holdfast.api.features.applications.client import ApplicationClient
-from holdfast.cli.features.applications import following, release_flags
+from holdfast.cli.features.applications import completers, following, release_flags
 from holdfast.cli.features.applications.following import ChangeOptions
 from holdfast.cli.features.applications.selection import (
     changing_application,
@@ -26,10 +26,16 @@ def host_command() -> None:
 
 
 @host_command.command("list")
+@reports.flag
 @with_application
-async def list_hosts(application: ApplicationClient) -> None:
+async def list_hosts(application: ApplicationClient, *, as_json: bool) -> None:
     """List the hosts, and where they redirect to."""
     served = operations.hosts_in(await application.objects(("Ingress",)))
+    if as_json:
+        reports.print_items(
+            [{"host": host, "redirect": url or None} for host, url in served.items()]
+        )
+        return
     reports.print_table(
         ["HOST", "REDIRECT"], [[host, url or "<none>"] for host, url in served.items()]
     )
@@ -61,7 +67,7 @@ async def add_host(
 
 
 @host_command.command("remove")
-@click.argument("host")
+@click.argument("host", shell_complete=completers.hosts)
 @release_flags.change
 @changing_application
 async def remove_host(application: ApplicationClient, host: str, **flags: Any) -> None:

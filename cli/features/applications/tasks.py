@@ -14,7 +14,7 @@ from holdfast.api.features.applications import (
 )
 from holdfast.api.features.applications.client import ApplicationClient
 from holdfast.cli import waits
-from holdfast.cli.features.applications import following, one_off_pods
+from holdfast.cli.features.applications import completers, following, one_off_pods
 from holdfast.cli.features.applications.one_off_pods import OneOffOptions
 from holdfast.cli.features.applications.selection import (
     changing_application,
@@ -42,7 +42,7 @@ async def run(
 
 
 @click.command("run-task")
-@click.argument("service")
+@click.argument("service", shell_complete=completers.service_names)
 @waits.duration_option(
     "--timeout", default="1h", help="How long to wait for the task, or 0 for no limit."
 )

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import math
 import os
 import shlex
 import signal
@@ -17,31 +16,49 @@ import click
 
 from holdfast.api import codec
 from holdfast.api.concurrency import in_background, shield
-from holdfast.api.features.applications import inventory, names, removal, shared_pods
+from holdfast.api.features.applications import names, removal
+from holdfast.api.features.applications import services as deployed_services
 from holdfast.api.features.applications.descriptions import ServiceMode
 from holdfast.api.features.compose import loader, manifests, projects, short_forms
 from holdfast.api.features.compose.description import DescribeOptions, is_job
 from holdfast.api.features.compose.errors import located
 from holdfast.api.features.compose.projects import ComposeProject
-from holdfast.cli import confirmation, pods, session
+from holdfast.cli import confirmation, session
 from holdfast.cli.commands import apply
-from holdfast.cli.commands.exec import run_in_pod
-from holdfast.cli.features.applications import one_off_pods, release_flags, targets
+from holdfast.cli.features.applications import (
+    completers,
+    containers,
+    one_off_pods,
+    release_flags,
+    targets,
+)
+from holdfast.cli.features.applications.logs import LogFlags
+from holdfast.cli.features.applications.logs import flags as log_flags
 from holdfast.cli.features.applications.one_off_pods import OneOffOptions
-from holdfast.cli.features.compose import bind_flags, builds, lifecycle, status, teardown
+from holdfast.cli.features.compose import (
+    bind_flags,
+    builds,
+    known_values,
+    lifecycle,
+    status,
+    teardown,
+)
 from holdfast.cli.features.compose.files import LocalFiles
 from holdfast.cli.features.compose.targets import ProjectUse
+from holdfast.cli.output import reports
 from holdfast.cli.progress import StatusLine
 from holdfast.cli.session import ClusterTarget, WarningPrinter
-from holdfast.cli.waits import duration_option, parse_timeout
+from holdfast.cli.waits import parse_timeout
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
     from holdfast.api.features.applications.client import ApplicationClient
-    from holdfast.api.features.applications.inventory import ApplicationObject
+    from holdfast.api.features.applications.services import DeployedService
 
 _SIGNALS = (signal.SIGINT, signal.SIGTERM)
-_services = click.argument("services", metavar="[SERVICE...]", nargs=-1)
+_services = click.argument(
+    "services", metavar="[SERVICE...]", nargs=-1, shell_complete=completers.service_names
+)
 
 
 @click.group("compose")
@@ -78,19 +95,39 @@ def command(**_options: Any) -> None:
     """
 
 
-def _load(files: LocalFiles | None = None) -> ComposeProject:
-    return loader.load(targets.load_options(), files or LocalFiles(), WarningPrinter().warn)
+def _load() -> ComposeProject:
+    return loader.load(targets.load_options(), LocalFiles(), WarningPrinter().warn)
 
 
-def _identify(services: Sequence[str]) -> tuple[str, ComposeProject | None]:
-    """Return the project's name, and the project unless -p without -f makes its files needless."""
+def _project_name() -> str:
+    """Return the project's name, for which neither its variables nor its other files are needed."""
     options = targets.load_options()
     if options.name and not options.files:
         loader.check_name(options.name)
-        return options.name, None
-    project = _load()
-    project.select(services, with_dependencies=False)  # Rejects unknown services.
-    return project.name, project
+        return options.name
+    if (outline := loader.outline(options, LocalFiles(), lambda _warning: None)) is None:
+        raise loader.missing_file(options)
+    return outline.name
+
+
+async def _load_deployed(cluster: ApplicationClient) -> ComposeProject | None:
+    """Return the project with the cluster's values, unless -p without -f names it."""
+    options = targets.load_options()
+    if options.name and not options.files:
+        return None
+    warn = WarningPrinter().warn
+    return await known_values.load_project(cluster, options, LocalFiles(), warn, is_deploy=True)
+
+
+async def _select(
+    cluster: ApplicationClient, deployed: Sequence[DeployedService], wanted: Sequence[str]
+) -> list[DeployedService]:
+    """Return those of the named services that are deployed. The files must have the others."""
+    labels = set(map(names.label_value, wanted))
+    found = [each for each in deployed if names.label_value(each.name) in labels]
+    if len(found) < len(labels) and (project := await _load_deployed(cluster)):
+        project.select(wanted, with_dependencies=False)
+    return found
 
 
 def _namespace(target: ClusterTarget, project_name: str) -> str:
@@ -208,14 +245,15 @@ def up(
     if build and no_build:
         raise click.UsageError("--build and --no-build cannot be used together")
     options, files, warn = startup.UpOptions(**flags), LocalFiles(), WarningPrinter().warn
-    project = _load(files)
-    selected = startup.select(project, services, with_dependencies=not options.no_deps)
-    private = [*files.env_files(), *target.files]
-    building = startup.ProjectBuildOptions(
-        build, no_build, builder, bind_mounts, bind_nodes, private_files=private
-    )
 
     async def work(cluster: ApplicationClient) -> None:
+        loading = targets.load_options()
+        project = await known_values.load_project(cluster, loading, files, warn, is_deploy=False)
+        selected = startup.select(project, services, with_dependencies=not options.no_deps)
+        private = [*files.env_files(), *target.files]
+        building = startup.ProjectBuildOptions(
+            build, no_build, builder, bind_mounts, bind_nodes, private_files=private
+        )
         await _check_no_override(cluster, project)
         source = await startup.open_project(cluster, project, selected, building, warn)
         spec = await startup.bring_up(source, options, warn)
@@ -223,7 +261,7 @@ def up(
             ending = {each.name for each in spec.services if each.mode != ServiceMode.SERVER}
             await _attach(cluster, project, services or selected, ending)
 
-    _run(target, project.name, work, ProjectUse.CHANGE)
+    _run(target, _project_name(), work, ProjectUse.CHANGE)
 
 
 async def _check_no_override(cluster: ApplicationClient, project: ComposeProject) -> None:
@@ -250,10 +288,12 @@ async def _attach(
 
     The services in `ending` are those that may finish.
     """
-    from holdfast.cli.features.compose.logs import ComposeLogOptions, LogPrinter
+    from holdfast.cli.features.compose.logs import ProjectLogs
 
     shown = [name for name in services if project.services[name].get("attach", True)]
-    printer = LogPrinter(cluster, shown, ComposeLogOptions())
+    deployed = await deployed_services.list_all(cluster)
+    chosen = await _select(cluster, deployed, shown)
+    printer = ProjectLogs(cluster, deployed, chosen, LogFlags(follow=True))
     may_end = all(name in ending and (name in shown or is_job(project, name)) for name in services)
     labels = {names.label_value(project.pod_of(name)) for name in services}
 
@@ -264,7 +304,7 @@ async def _attach(
             session.warn(removal.describe_unstopped(unstopped))
 
     async with in_background(
-        printer.follow(WarningPrinter().warn, until_finished=may_end)
+        printer.attach(WarningPrinter().warn, until_finished=may_end)
     ) as following:
         if not await _is_interrupted(shield(following)):
             return
@@ -300,12 +340,13 @@ def down(target: ClusterTarget, services: tuple[str, ...], **flags: bool) -> Non
 
     With -v, it asks before it deletes the data of a project that `deploy` has made.
     """
-    name, project = _identify(services)
 
     async def work(cluster: ApplicationClient) -> None:
+        if project := await _load_deployed(cluster):
+            project.select(services, with_dependencies=False)  # Rejects unknown services.
         await teardown.take_down(cluster, project, services, teardown.DownOptions(**flags))
 
-    _run(target, name, work, ProjectUse.CHANGE)
+    _run(target, _project_name(), work, ProjectUse.CHANGE)
 
 
 @command.command("ps")
@@ -318,15 +359,24 @@ def down(target: ClusterTarget, services: tuple[str, ...], **flags: bool) -> Non
     default="table",
     help="Output format.",
 )
+@reports.flag
 @click.option("-q", "--quiet", is_flag=True, help="Print only the names of the pods.")
 @targets.project_flags
 def ps(
-    target: ClusterTarget, services: tuple[str, ...], output: str, *, everything: bool, quiet: bool
+    target: ClusterTarget,
+    services: tuple[str, ...],
+    output: str,
+    *,
+    everything: bool,
+    as_json: bool,
+    quiet: bool,
 ) -> None:
     """List the project's containers."""
     labels = set(map(names.label_value, services))
 
     async def work(cluster: ApplicationClient) -> None:
+        if services:
+            await _select(cluster, await deployed_services.list_all(cluster), services)
         published = await cluster.labelled("services")
         rows = [
             status.row(pod, published, time.time())
@@ -334,50 +384,37 @@ def ps(
             if (everything or not status.has_finished(pod))
             and (not labels or status.service_of(pod) in labels)
         ]
-        if quiet or output == "json":
+        if as_json:
+            reports.print_items(
+                [{key[0].lower() + key[1:]: row[key] for key in row} for row in rows]
+            )
+        elif quiet or output == "json":
             for row in rows:
                 click.echo(row["Name"] if quiet else json.dumps(row))
         else:
             click.echo(status.table(rows))
 
-    _run(target, _identify(services)[0], work)
+    _run(target, _project_name(), work)
 
 
 @command.command("logs")
 @_services
-@click.option("-f", "--follow", is_flag=True, help="Stream new log lines as they are written.")
-@click.option("--tail", default="all", help="Number of recent lines of each container, or all.")
-@duration_option("--since", help="Print only logs newer than a duration, such as 10s, 5m or 2h.")
-@click.option("-t", "--timestamps", is_flag=True, help="Include a timestamp on each line.")
-@click.option("--no-log-prefix", is_flag=True, help="Do not print the service before each line.")
-@click.option("--no-color", is_flag=True, help="Do not color the names of services.")
+@log_flags("Number of recent lines of each container, or all, which is the default.")
 @targets.project_flags
-def logs(target: ClusterTarget, services: tuple[str, ...], tail: str, **flags: Any) -> None:
-    """Print the logs of the project's containers."""
-    from holdfast.cli.features.compose.logs import ComposeLogOptions, LogPrinter
-
-    if tail != "all" and not (tail.isdecimal() and len(tail) < 10):
-        raise click.UsageError(f'--tail must be a number of lines or all, not "{tail}"')
-    options = ComposeLogOptions(
-        tail=None if tail == "all" else int(tail),
-        since_s=math.ceil(flags["since"]) if flags["since"] else None,
-        timestamps=flags["timestamps"],
-        prefix=not flags["no_log_prefix"],
-        color=not flags["no_color"],
-    )
+def logs(target: ClusterTarget, services: tuple[str, ...], **flags: Any) -> None:
+    """Print the logs of the project's containers, in order of time."""
+    from holdfast.cli.features.compose.logs import ProjectLogs
 
     async def work(cluster: ApplicationClient) -> None:
-        printer = LogPrinter(cluster, services or None, options)
-        if flags["follow"]:
-            await printer.follow(WarningPrinter().warn, until_finished=False)
-        else:
-            await printer.print_all()
+        deployed = await deployed_services.list_all(cluster)
+        chosen = await _select(cluster, deployed, services) if services else None
+        await ProjectLogs(cluster, deployed, chosen, LogFlags(**flags)).print()
 
-    _run(target, _identify(services)[0], work)
+    _run(target, _project_name(), work)
 
 
 @command.command("run", context_settings={"allow_interspersed_args": False})
-@click.argument("service")
+@click.argument("service", shell_complete=completers.service_names)
 @click.argument("arguments", metavar="[COMMAND [ARG...]]", nargs=-1, type=click.UNPROCESSED)
 @click.option("--rm", is_flag=True, help="Delete the pod after it exits.")
 @click.option("--entrypoint", help="Program to run instead of the image's entry point.")
@@ -396,15 +433,15 @@ def run(
 
     async def work(cluster: ApplicationClient) -> None:
         one_off_pods.announce(target, cluster.namespace, cluster.title)
-        workload, container = await _find_service(cluster, service)
-        code = await one_off_pods.run(cluster, workload.message, container, arguments, options)
+        _, workload, container = await _find_service(cluster, service)
+        code = await one_off_pods.run(cluster, workload.message, container.name, arguments, options)
         click.get_current_context().exit(code)
 
-    _run(target, _identify([service])[0], work)
+    _run(target, _project_name(), work)
 
 
 @command.command("exec", context_settings={"allow_interspersed_args": False})
-@click.argument("service")
+@click.argument("service", shell_complete=completers.service_names)
 @click.argument(
     "arguments", metavar="COMMAND [ARG...]", nargs=-1, required=True, type=click.UNPROCESSED
 )
@@ -417,20 +454,16 @@ def execute(
 
     async def work(cluster: ApplicationClient) -> None:
         one_off_pods.announce(target, cluster.namespace, cluster.title)
-        workload, container = await _find_service(cluster, service)
-        pod = await pods.resolve_pod(cluster.client, workload.reference, cluster.namespace)
-        opts = {"container": container, **one_off_pods.attachment(no_tty=no_tty)}
-        click.get_current_context().exit(await run_in_pod(cluster.client, pod, arguments, opts))
+        found = await _find_service(cluster, service)
+        code = await containers.execute_in(cluster, found, arguments, no_tty=no_tty)
+        click.get_current_context().exit(code)
 
-    _run(target, _identify([service])[0], work)
+    _run(target, _project_name(), work)
 
 
-async def _find_service(cluster: ApplicationClient, service: str) -> tuple[ApplicationObject, str]:
-    """Return the workload that runs a service, and the name of its container."""
-    for item in inventory.listed(await cluster.objects(names.WORKLOADS)):
-        containers = shared_pods.containers_of(item.template)
-        if (container := containers.get(names.label_value(service))) is not None:
-            return item, container.name
+async def _find_service(cluster: ApplicationClient, service: str) -> DeployedService:
+    if found := await _select(cluster, await deployed_services.list_all(cluster), [service]):
+        return found[0]
     raise click.ClickException(
         f'the service "{service}" is not deployed in the namespace "{cluster.namespace}":'
         " run `holdfast compose up` first"

@@ -1,153 +1,139 @@
-"""Print the logs of a project's pods, each line behind the name of its service.
-
-Following polls the pods, so that it picks up new and restarted containers, and survives a change
-of leader.
-"""
+"""Print a project's logs as Compose does: only of the pods that exist, and with a tail for each."""
 
 from __future__ import annotations
 
 import asyncio
-import sys
+import contextlib
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-import click
-
-from holdfast.api.concurrency import cancel_and_wait
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.concurrency import in_background
+from holdfast.api.errors import Reason, tolerating
 from holdfast.api.features.applications import names
-from holdfast.api.rpc.v1 import sessions_pb2
-from holdfast.cli import streams, terminal
+from holdfast.api.features.applications.logs import LogSelection, one_off_purpose
+from holdfast.api.messages import copy_of
+from holdfast.cli import streams
+from holdfast.cli.features.applications.logs import LogFlags, LogPrinter
 from holdfast.cli.features.compose import status
 from holdfast.cli.features.compose.lifecycle import POLL_S, pods_of
+from holdfast.cli.features.log_search import cursor, search
 
 if TYPE_CHECKING:
-    from asyncio import Task
-
     from holdfast.api.core.v1.core_pb2 import Pod
     from holdfast.api.features.applications.client import ApplicationClient
+    from holdfast.api.features.applications.services import DeployedService
+    from holdfast.api.rpc.v1.log_search_pb2 import LogLine, LogSearchRequest
 
-STREAMS_MAX = 100
-LINE_BYTES_MAX = 1 << 20
-"""A longer line is printed in parts."""
-_COLORS = ("cyan", "yellow", "green", "magenta", "blue")
-
-
-@dataclass(frozen=True, slots=True)
-class ComposeLogOptions:
-    """The flags of `compose logs`."""
-
-    tail: int | None = None
-    since_s: int | None = None
-    timestamps: bool = False
-    prefix: bool = True
-    color: bool = True
+_OVERLAP_S = cursor.OVERLAP_NS / 1e9
+"""How far a search that continues another one goes back, because clocks differ."""
 
 
-class LogPrinter:
-    """Prints the logs of some services, or of all if `services` is None."""
+class ProjectLogs:
+    """The logs of some of a project's `deployed` services, or of all if `chosen` is None."""
 
     def __init__(
-        self, project: ApplicationClient, services: Sequence[str] | None, options: ComposeLogOptions
+        self,
+        project: ApplicationClient,
+        deployed: Sequence[DeployedService],
+        chosen: Sequence[DeployedService] | None,
+        options: LogFlags,
     ) -> None:
-        self._project = project
-        self._services = None if services is None else set(map(names.label_value, services))
-        self._options = options
-        self._output = terminal.LogWriter(sys.stdout)
+        self._project, self._options = project, options
+        self._shown = deployed if chosen is None else chosen
+        self._is_whole = chosen is None
+        self._selection = LogSelection(project, deployed, chosen)
+        self._printer = LogPrinter(self._selection, options, self._title_of, len("-1 "))
         self._counts: Counter[str] = Counter()
-        self._titles: dict[str, str] = {}  # By pod UID, such as "web-1".
-        self._broken_at: dict[tuple[str, int], float] = {}
+        self._titles: dict[tuple[str, str], str] = {}  # by service and pod, such as "web-1"
+        self._printed_ns: dict[tuple[str, str], int] = {}  # by pod and container
+        self._gone: set[str] = set()  # the deleted pods whose lines a search has found
 
-    async def print_all(self) -> None:
-        """Print what each container has written so far."""
-        for pod in filter(status.has_started, await self._pods()):
-            await self._print(pod, follow=False)
+    async def print(self) -> None:
+        """Print what the containers have written so far, and with --follow what they write."""
+        request, tail = self._options.request(self._selection), self._options.tail_lines
+        pods = await self._present_pods()
+        if pods:  # The nodes need not read the logs of the pods before them.
+            oldest_s = min(pod.metadata.creationTimestamp.seconds for pod in pods)
+            request.since_time = max(request.since_time, oldest_s - _OVERLAP_S)
+        if tail:
+            started_at = time.time()
+            await self._print_tails(request, pods, tail)
+            request.since_time = max(request.since_time, started_at - _OVERLAP_S)
+        elif tail == 0 or not pods:
+            request.tail_lines = 0
+        if request.follow or tail is None:
+            await self._search(request, pods)
 
-    async def follow(self, warn: Callable[[str], None], *, until_finished: bool) -> None:
-        """Print logs as they are written. With `until_finished`, return when all pods end."""
-        tasks: dict[tuple[str, int], Task[None]] = {}
-        try:
-            while True:
-                pods = await self._pods()
-                runs = {_run_of(pod): pod for pod in pods if status.has_started(pod)}
-                for run in [run for run, task in tasks.items() if task.done()]:
-                    tasks[run].result()
-                    if run not in runs or run in self._broken_at:
-                        del tasks[run]
-                for run in runs:
-                    if run not in tasks and sum(not t.done() for t in tasks.values()) < STREAMS_MAX:
-                        tasks[run] = asyncio.create_task(self._print(runs[run], follow=True))
+    async def attach(self, warn: Callable[[str], None], *, until_finished: bool) -> None:
+        """Follow the logs, and warn of failed starts. With `until_finished`, end with the pods."""
+        async with in_background(self.print()) as printing:
+            while not printing.done():
+                pods = await self._present_pods()
                 for pod in filter(status.start_failure, pods):
                     warn(f"{status.service_of(pod)} cannot start: {status.start_failure(pod)}")
                 if until_finished and pods and await self._have_finished(pods):
-                    await asyncio.gather(*tasks.values())
-                    return
+                    break
                 await asyncio.sleep(2 * POLL_S)
-        finally:
-            await cancel_and_wait(*tasks.values())
+            else:
+                printing.result()
+        # The last lines may not have arrived yet.
+        await self._search(self._selection.request(), await self._present_pods())
 
     async def _have_finished(self, pods: Sequence[Pod]) -> bool:
         """Return whether the pods have ended, and none of the services is about to get another."""
+        keys = {each.key for each in self._shown}
         return all(map(status.has_finished, pods)) and not any(
             deployment.spec.replicas
-            for deployment in await self._project.labelled("deployments.apps")
-            if self._services is None or status.service_of(deployment) in self._services
+            for key, deployment in (await self._project.objects(("Deployment",))).items()
+            if key in keys
         )
 
-    async def _pods(self) -> list[Pod]:
+    async def _present_pods(self) -> list[Pod]:
+        """Return the selected pods, a shared one once for each service, and number the new ones."""
+        shown = {names.label_value(each.name): each.name for each in self._shown}
         pods = await pods_of(self._project)
-        if self._services is not None:
-            pods = [pod for pod in pods if status.service_of(pod) in self._services]
-        known, self._titles = self._titles, {}
+        for pod in (each for each in pods if status.service_of(each) in shown):
+            self._title_of(shown[status.service_of(pod)], pod.metadata.name)
+        return [pod for pod in pods if self._is_whole or status.service_of(pod) in shown]
+
+    async def _print_tails(self, request: LogSearchRequest, pods: Sequence[Pod], tail: int) -> None:
+        lines = []
         for pod in pods:
-            uid, service = pod.metadata.uid, status.service_of(pod)
-            self._counts[service] += uid not in known
-            self._titles[uid] = known.get(uid) or f"{service}-{self._counts[service]}"
-        return pods
+            own = copy_of(request)
+            own.resource, own.name, own.follow = "pods", pod.metadata.name, False
+            own.container, own.tail_lines = pod.spec.containers[0].name, tail
+            with tolerating(Reason.NOT_FOUND):
+                lines += await streams.read_matches(self._project.client, own)
+        await self._print(sorted(lines, key=lambda line: line.time_ns))
 
-    def _prefix(self, pod: Pod) -> bytes:
-        if not self._options.prefix:
-            return b""
-        service = status.service_of(pod)
-        width = max(map(len, self._counts)) + 3
-        text = f"{self._titles.get(pod.metadata.uid, service):<{width}} | "
-        if self._options.color and sys.stdout.isatty():
-            text = click.style(text, fg=_COLORS[list(self._counts).index(service) % len(_COLORS)])
-        return text.encode()
+    async def _search(self, request: LogSearchRequest, pods: Sequence[Pod]) -> None:
+        """Print what is new: the earlier lines of `pods`, and the later ones of any pod."""
+        present, printed_ns = {pod.metadata.name for pod in pods}, dict(self._printed_ns)
+        batches = search.batches(self._project.client, request, must_be_complete=False)
+        async with contextlib.aclosing(batches):
+            async for lines, is_history in batches:
+                if is_history and not {line.pod for line in lines} <= present | self._gone:
+                    present |= {pod.metadata.name for pod in await self._present_pods()}
+                    self._gone |= {line.pod for line in lines} - present
+                await self._print(
+                    [
+                        line
+                        for line in lines
+                        if line.pod in present or not (is_history or one_off_purpose(line.pod))
+                        if line.time_ns > printed_ns.get((line.pod, line.container), -1)
+                    ]
+                )
 
-    async def _print(self, pod: Pod, *, follow: bool) -> None:
-        options, prefix, rest = self._options, self._prefix(pod), b""
-        broken_at = self._broken_at.pop(_run_of(pod), None)
-        request = sessions_pb2.LogsRequest(
-            namespace=pod.metadata.namespace,
-            pod=pod.metadata.name,
-            container=pod.spec.containers[0].name,
-            follow=follow,
-            timestamps=options.timestamps,
-            tail_lines=None if broken_at else options.tail,
-            since_s=int(time.monotonic() - broken_at) + 1 if broken_at else options.since_s,
-        )
-        try:
-            async for data in streams.logs(self._project.client, request):
-                broken_at = None
-                *lines, rest = (rest + data).split(b"\n")
-                if len(rest) > LINE_BYTES_MAX:
-                    lines, rest = [*lines, rest], b""
-                await self._output.write(b"".join(prefix + line + b"\n" for line in lines))
-        except ApiError as error:
-            if error.reason is Reason.FORBIDDEN:
-                raise
-            if follow and error.reason is Reason.UNAVAILABLE:
-                self._broken_at[_run_of(pod)] = broken_at or time.monotonic()
-            elif error.reason is not Reason.NOT_FOUND:
-                click.echo(f"Warning: {pod.metadata.name}: {error.message}", err=True)
-        if rest:
-            await self._output.write(prefix + rest + b"\n")
+    async def _print(self, lines: Sequence[LogLine]) -> None:
+        for line in lines:
+            key = line.pod, line.container
+            self._printed_ns[key] = max(line.time_ns, self._printed_ns.get(key, 0))
+        await self._printer.print(lines)
 
-
-def _run_of(pod: Pod) -> tuple[str, int]:
-    """Return what identifies one run of a pod's container."""
-    return pod.metadata.uid, pod.status.containerStatuses[0].restartCount
+    def _title_of(self, service: str, pod: str) -> str:
+        if (service, pod) not in self._titles:
+            self._counts[service] += 1
+            self._titles[service, pod] = f"{service}-{self._counts[service]}"
+        return self._titles[service, pod]

@@ -10,7 +10,7 @@ import time
 import zlib
 from collections.abc import AsyncGenerator, Iterable
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import click
 
@@ -64,8 +64,8 @@ async def print_matches(
     output, bytes_left = terminal.ThreadedWriter(sys.stdout), opts["limit_bytes"] or sys.maxsize
     is_terminal, timestamps, is_empty = sys.stdout.isatty(), opts["timestamps"], True
     color = is_terminal and not os.environ.get("NO_COLOR")
-    async with contextlib.aclosing(_search(client, request)) as batches:
-        async for lines in batches:
+    async with contextlib.aclosing(batches(client, request)) as found:
+        async for lines, _ in found:
             is_empty = False
             text = format_lines(lines, color=color, timestamps=timestamps, is_terminal=is_terminal)
             await output.write(text[:bytes_left])
@@ -76,13 +76,24 @@ async def print_matches(
         click.echo(f"No matching lines{container} found.", err=True)
 
 
-async def _search(
-    client: Client, request: wire.LogSearchRequest
-) -> AsyncGenerator[list[wire.LogLine]]:
-    """Yield the lines of a search, and continue it if the leader changes or restarts."""
+class LogBatch(NamedTuple):
+    """The next lines of a search."""
+
+    lines: list[wire.LogLine]
+    is_history: bool
+    """Whether they were written before the search began."""
+
+
+async def batches(
+    client: Client, request: wire.LogSearchRequest, *, must_be_complete: bool = True
+) -> AsyncGenerator[LogBatch]:
+    """Yield the lines of a search, and continue it if the leader changes or restarts.
+
+    Raises ApiError, with `must_be_complete` also at the end if a node's lines may be missing.
+    """
     status = await client.status()
     client.learn([address for member in status.members for address in member.endpoints])
-    cursor, broken_at = LogCursor(request, time.time_ns()), None
+    cursor, broken_at, is_history = LogCursor(request, time.time_ns()), None, True
     while True:
         is_incomplete = False
         try:
@@ -95,7 +106,8 @@ async def _search(
                         session.warn(warning)
                     is_incomplete = reply.incomplete or is_incomplete
                     if lines := cursor.advance(reply.lines, caught_up=reply.caught_up):
-                        yield lines
+                        yield LogBatch(lines, is_history)
+                    is_history = is_history and not reply.caught_up
             break
         except ApiError as error:
             if error.reason not in _INTERRUPTIONS:
@@ -107,7 +119,7 @@ async def _search(
                 raise
         await asyncio.sleep(RETRY_PAUSE_S)
         request = cursor.resume(time.time_ns())
-    if is_incomplete:
+    if is_incomplete and must_be_complete:
         raise incomplete_logs()
 
 
@@ -119,7 +131,7 @@ def format_lines(
         b"%s %s%s\n"
         % (
             _prefix(line.pod, line.container, color=color),
-            _timestamp(line.time_ns) if timestamps else b"",
+            f"{format_timestamp(line.time_ns)} ".encode() if timestamps else b"",
             escapes.escape_log_line(line.text) if is_terminal else line.text,
         )
         for line in lines
@@ -134,6 +146,7 @@ def _prefix(pod: str, container: str, *, color: bool) -> bytes:
     return prefix.encode()
 
 
-def _timestamp(time_ns: int) -> bytes:
+def format_timestamp(time_ns: int) -> str:
+    """Return the time of a line in RFC 3339, with nanoseconds."""
     seconds, nanoseconds = divmod(time_ns, 10**9)
-    return f"{time.strftime('%Y-%m-%dT%H:%M:%S', time.gmtime(seconds))}.{nanoseconds:09}Z ".encode()
+    return f"{time.strftime('%Y-%m-%dT%H:%M:%S', time.gmtime(seconds))}.{nanoseconds:09}Z"

@@ -15,7 +15,7 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.features.applications import descriptions
-from holdfast.api.objects import conditions, readiness, terminations
+from holdfast.api.objects import application_helpers, conditions, readiness, terminations
 from holdfast.control.features.applications.released_workloads import (
     ReleasedWorkload,
     ServiceNeed,
@@ -64,7 +64,8 @@ class ContainerCrash(NamedTuple):
         ended = self.status.lastState.terminated
         verb = "crashed" if ended.exitCode else "ended"
         cause = f"{ended.reason or 'Error'}, exit code {ended.exitCode}"
-        return f'pod {self.pod.metadata.name}: container "{self.status.name}" {verb} ({cause})'
+        subject = application_helpers.describe_container(self.pod, self.status.name)
+        return f"pod {self.pod.metadata.name}: {subject} {verb} ({cause})"
 
 
 class CrashResult(NamedTuple):

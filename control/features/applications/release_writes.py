@@ -14,7 +14,8 @@ import structlog
 
 from holdfast.api import phrases
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.applications import objects, observation
+from holdfast.api.features.applications import kinds, maintenance, objects, observation
+from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import owners
 from holdfast.control.controllers.reconcile import Decision, WriteAction
@@ -132,6 +133,15 @@ def intent_of(
         return Intent.deletion_of(entry)
     updated = objects.updated(change, entry.message)
     return None if updated is None else Intent.update_of(entry, updated)
+
+
+def in_maintenance(view: ClusterView, release: ApplicationRelease, intent: Intent) -> Intent:
+    """Let a new Ingress share the maintenance of its application, and return the same intent."""
+    if (intent.verb, intent.resource) == (IntentVerb.CREATE, INGRESSES):
+        entry = view.get(kinds.APPLICATIONS, release.metadata.namespace, release.spec.application)
+        annotations = maintenance.inherited(entry.message, intent.message) if entry else {}
+        intent.message.metadata.annotations.update(annotations)
+    return intent
 
 
 def owned_by(release: ApplicationRelease, creation: Intent) -> Intent:

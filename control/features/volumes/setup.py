@@ -13,6 +13,7 @@ from holdfast.control.features.volumes import snapshot_class
 from holdfast.control.features.volumes.deleted_service import DeletedVolumeService
 from holdfast.control.features.volumes.local_driver import LocalCsiDriver
 from holdfast.control.features.volumes.moves.component import MoveDependencies, run_moves
+from holdfast.control.features.volumes.usage_service import VolumeUsageService
 from holdfast.control.registry.shipped_crds import CrdBundle
 
 VOLUME_SNAPSHOTS = CrdBundle(snapshots.GROUP, "volume_snapshots")
@@ -32,6 +33,7 @@ def register(manager: ControlManager) -> None:
 
     hooks.crds.append(VOLUME_SNAPSHOTS)
     hooks.services.append(DeletedVolumeService(cache, registry, clock).handlers)
+    hooks.services.append(lambda rpc: VolumeUsageService(cache, manager.streams).handlers(rpc))
     hooks.controller_inputs.append(add_local_driver)
     hooks.leader_components |= {
         "volume-moves": move_volumes,

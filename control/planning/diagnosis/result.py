@@ -6,7 +6,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Hashable, Iterable, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, NamedTuple, Self, TypedDict, Unpack
@@ -249,6 +249,20 @@ class Diagnosis:
         self.problems = [
             replace(problem, **changes) if not reasons or problem.reason in reasons else problem
             for problem in self.problems
+        ]
+
+    def reword(self, rewrite: Callable[[str], str]) -> None:
+        """Pass the sentences of its own problems, and of its hints, through a function."""
+        self.hints = [hint._replace(text=rewrite(hint.text)) for hint in self.hints]
+        self.problems = [
+            replace(
+                each,
+                cause=rewrite(each.cause),
+                detail=rewrite(each.detail),
+                headline=rewrite(each.headline),
+                step=each.step and each.step._replace(text=rewrite(each.step.text)),
+            )
+            for each in self.problems
         ]
 
     def include(self, other: Diagnosis) -> None:

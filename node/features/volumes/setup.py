@@ -1,4 +1,4 @@
-"""Connects snapshots, clones, moves and the forecast for volumes to the node agent."""
+"""Connects snapshots, clones, moves and the measurement of volumes to the node agent."""
 
 from __future__ import annotations
 
@@ -15,8 +15,10 @@ from holdfast.api.objects.storage import claims
 from holdfast.node.extensions import AgentParts, NodeHooks
 from holdfast.node.features.volumes import growth
 from holdfast.node.features.volumes.moves import VolumeMover
+from holdfast.node.features.volumes.usage import VolumeMeter
 from holdfast.node.machine.instructions import RecordPodEvent
 from holdfast.node.stats.full_volumes import ClaimName
+from holdfast.node.volumemanager import pvc
 
 
 def register(hooks: NodeHooks) -> None:
@@ -31,6 +33,9 @@ def register(hooks: NodeHooks) -> None:
 def _attach(agent: AgentParts) -> None:
     mover = VolumeMover(agent.volume_tasks, agent.deps.objects)
     agent.performers["volume_move"] = lambda ticket, stream: mover.serve(ticket.volume_move, stream)
+    context = agent.deps.node_context
+    meter = VolumeMeter(pvc.volumes_dir(context.data), agent.pods.machines, context.pod_directory)
+    agent.performers["volume_usage"] = meter.serve
     agent.claim_observers.append(partial(_warn_of_growth, agent, growth.VolumeForecaster()))
 
 

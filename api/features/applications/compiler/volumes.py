@@ -13,6 +13,7 @@ from holdfast.api import codec, quantity
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.features.applications import descriptions, names, placement
 from holdfast.api.features.applications.descriptions import VolumeOrigin
+from holdfast.api.objects import application_helpers
 from holdfast.api.objects.storage import colocation, replicated
 
 if TYPE_CHECKING:
@@ -144,7 +145,7 @@ def colocate_claims(compilation: Compilation) -> None:
 def tools_container(image: str) -> core.Container:
     """Return an init container that copies a static busybox into the pod's volume "tools"."""
     return core.Container(
-        name="compose-tools",
+        name=application_helpers.TOOLS,
         image=image,
         imagePullPolicy="IfNotPresent",
         command=["/bin/busybox", "cp", "/bin/busybox", TOOLS_DIRECTORY],
@@ -284,7 +285,7 @@ def _filling_container(pod: PodDraft, mounts: Sequence[core.VolumeMount]) -> cor
     has_tools = bool(pod.compilation.facts.tools_image)
     script = _SHARED_FILL_SCRIPT if _has_rivals(pod) else _FILL_SCRIPT
     container = core.Container(
-        name="compose-volumes",
+        name=application_helpers.FILLER,
         image=pod.container.image,
         imagePullPolicy=pod.container.imagePullPolicy,
         command=[*([BUSYBOX] if has_tools else ()), "sh", "-c", script, "sh"],
@@ -314,7 +315,7 @@ def _seeding_containers(pod: PodDraft) -> list[core.Container]:
         volumeMounts=[core.VolumeMount(name=_TOOLS, mountPath=TOOLS_DIRECTORY)],
     )
     seeder = core.Container(
-        name="compose-folders",
+        name=application_helpers.SEEDER,
         image=compilation.facts.tools_image,
         command=[BUSYBOX, "sh", "-c", _SEED_SCRIPT, "sh"],
         securityContext=core.SecurityContext(runAsUser=0, runAsGroup=0),
@@ -331,7 +332,7 @@ def _seeding_containers(pod: PodDraft) -> list[core.Container]:
     if not any(writes.values()):
         return [seeder]
     # Only the runtime knows for certain as whom the service's image runs.
-    asker = core.Container(name="compose-user", image=pod.container.image)
+    asker = core.Container(name=application_helpers.USER, image=pod.container.image)
     asker.MergeFrom(tools)
     asker.command.extend((BUSYBOX, "sh", "-c", _OWNER_SCRIPT))
     asker.imagePullPolicy = pod.container.imagePullPolicy

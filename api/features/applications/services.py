@@ -1,0 +1,155 @@
+"""Find the workloads and the pods of an application by the names of its services.
+
+Only labels decide, so this works with the role `view`, and before an upgrade has given the
+application its Application. Every function raises ApiError.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING, NamedTuple
+
+from holdfast.api import phrases
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.applications import inventory, names, shared_pods
+from holdfast.api.features.applications.client import follow_list
+from holdfast.api.objects import owners, readiness
+
+if TYPE_CHECKING:
+    from holdfast.api.core.v1.core_pb2 import Container, ContainerStatus, Pod
+    from holdfast.api.features.applications.client import ApplicationClient
+    from holdfast.api.features.applications.inventory import ApplicationObject
+    from holdfast.api.features.applications.names import ObjectName
+    from holdfast.api.messages import UnknownObject
+
+_NAMED_MAX = 20
+
+
+class DeployedService(NamedTuple):
+    """A service of a project, or a process type of a site."""
+
+    name: str
+    """Its name in the Compose file or the Procfile."""
+    workload: ApplicationObject
+    """What runs it. Services that share a network share their workload."""
+    container: Container
+    """Its container in the workload's template."""
+
+    @property
+    def key(self) -> ObjectName:
+        """The kind and the name of its workload."""
+        return self.workload.kind, self.workload.name
+
+    @property
+    def is_lasting(self) -> bool:
+        """Whether it runs all the time, unlike a scheduled task and a job."""
+        return self.workload.kind == "Deployment"
+
+    @property
+    def label(self) -> tuple[str, str]:
+        """The label that tells its pods from the other pods of the application."""
+        if self.workload.service:
+            return names.SERVICE_LABEL, self.workload.service
+        return names.SITE_LABEL, self.workload.name
+
+    def pods_among(self, pods: Iterable[Pod]) -> list[Pod]:
+        """Return its own among an application's pods, without those of `run` and of releases."""
+        (key, value), kind = self.label, "ReplicaSet" if self.is_lasting else "Job"
+        return [
+            pod
+            for pod in pods
+            if pod.metadata.labels.get(key) == value
+            if (owner := owners.controller_of(pod.metadata)) and owner.kind == kind
+        ]
+
+    def status_in(self, pod: Pod) -> ContainerStatus | None:
+        """Return the status of its container in one of its pods, if there is one yet."""
+        statuses = (*pod.status.containerStatuses, *pod.status.initContainerStatuses)
+        return next((each for each in statuses if each.name == self.container.name), None)
+
+
+def services_in(
+    application: ApplicationClient, live: Mapping[ObjectName, UnknownObject]
+) -> list[DeployedService]:
+    """Return the services that some live objects run, by name."""
+    described = application.stored.spec.services if application.stored else ()
+    spellings = {names.label_value(each.name): each.name for each in described}
+    found = []
+    for item in (each for each in inventory.listed(live) if each.is_workload):
+        if application.is_site:
+            process = item.template.metadata.annotations.get(names.PROCESS_ANNOTATION, item.name)
+            containers = item.template.spec.containers
+            main = next((each for each in containers if each.name == item.name), containers[0])
+            found.append(DeployedService(process, item, main))
+            continue
+        for label, container in shared_pods.containers_of(item.template).items():
+            found.append(DeployedService(spellings.get(label, label), item, container))
+    return sorted(found, key=lambda each: each.name)
+
+
+def select(
+    application: ApplicationClient, deployed: Sequence[DeployedService], wanted: Sequence[str]
+) -> list[DeployedService]:
+    """Return the services with these names, or all if there are no names."""
+    if not deployed:
+        raise ApiError(Reason.NOT_FOUND, f"the {application.title} has no services: deploy it")
+    by_name = {each.container.name: each for each in deployed}
+    by_name |= {names.label_value(each.name): each for each in deployed}
+    for name in wanted:
+        if names.label_value(name) not in by_name:
+            listed = phrases.join_first([each.name for each in deployed], _NAMED_MAX)
+            message = f'the {application.title} has no service "{name}", only {listed}'
+            raise ApiError(Reason.NOT_FOUND, message)
+    chosen = {by_name[names.label_value(name)].name for name in wanted}
+    return [each for each in deployed if each.name in chosen or not wanted]
+
+
+async def list_all(application: ApplicationClient) -> list[DeployedService]:
+    """Return the services of an application, by name."""
+    return services_in(application, await application.objects(names.WORKLOADS))
+
+
+async def find(application: ApplicationClient, name: str) -> DeployedService:
+    """Return the service of that name."""
+    return select(application, await list_all(application), [name])[0]
+
+
+async def list_pods(application: ApplicationClient) -> list[Pod]:
+    """Return pods among which are all of the application's. See `DeployedService.pods_among`."""
+    selector = _pod_selector(application)
+    return (await application.client.list("pods", application.namespace, labels=selector)).objects
+
+
+def follow_pods(application: ApplicationClient) -> AsyncGenerator[list[Pod]]:
+    """Yield the result of `list_pods` at once, and after each change."""
+    selector = _pod_selector(application)
+    return follow_list(application.client, "pods", application.namespace, labels=selector)
+
+
+async def running_pod(application: ApplicationClient, service: DeployedService) -> Pod:
+    """Return a pod in which a service runs: if possible a ready one that is not stopping."""
+    running = [
+        pod
+        for pod in service.pods_among(await list_pods(application))
+        if (status := service.status_in(pod)) and status.state.HasField("running")
+    ]
+    if running:
+        return min(running, key=_preference)
+    name, flags = service.name, application.flags
+    if not service.is_lasting:
+        advice = f"To get a new container: holdfast app run --service {name} {flags}"
+    elif service.workload.message.spec.replicas:
+        advice = f"To see why: holdfast app status {flags}"
+    else:
+        advice = f"To start it: holdfast app start {name} {flags}"
+    raise ApiError(Reason.NOT_READY, f"{name} is not running. {advice}")
+
+
+def _preference(pod: Pod) -> tuple[bool, bool, str]:
+    is_stopping = pod.metadata.HasField("deletionTimestamp")
+    return is_stopping, not readiness.pod_ready(pod), pod.metadata.name
+
+
+def _pod_selector(application: ApplicationClient) -> str:
+    """A site's pods have only the name of their workload as a label."""
+    return names.SITE_LABEL if application.is_site else application.selector

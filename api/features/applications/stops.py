@@ -1,0 +1,74 @@
+"""The mark of a service that was stopped on purpose, which releases leave stopped.
+
+The planner merges a release into the workload as if it ran, and then stops the result again. So a
+stopped service gets each release's code and number of pods, and has them when it starts.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING
+
+from holdfast.api.features.applications import objects
+from holdfast.api.objects.dependencies import DEPENDS_ON
+
+if TYPE_CHECKING:
+    from holdfast.api.features.applications.changes import LiveTrees
+    from holdfast.api.features.applications.merge import Tree
+    from holdfast.api.features.applications.names import ObjectName
+
+STOPPED = "holdfast.dev/stopped"
+"""On a Deployment or a CronJob: the number of pods that it gets when the application starts."""
+
+
+def is_idle(workload: Tree) -> bool:
+    """Return whether a Deployment is scaled to 0, or a CronJob is suspended."""
+    return bool(workload["spec"].get("suspend")) or not objects.has_pods(workload)
+
+
+def remembered(workload: Tree | None) -> int | None:
+    """Return the number of pods in the mark, or None unless the workload was stopped."""
+    if workload is None or workload["kind"] not in ("Deployment", "CronJob"):
+        return None
+    text = objects.annotations_of(workload).get(STOPPED, "")
+    return int(text) if re.fullmatch("[0-9]{1,9}", text) and is_idle(workload) else None
+
+
+def stopped(workload: Tree, replicas: int) -> Tree:
+    """Return a shallow copy that is stopped, and remembers this number of pods."""
+    fields = {"suspend": True} if workload["kind"] == "CronJob" else {"replicas": 0}
+    marked = objects.annotated(workload, {STOPPED: str(replicas)})
+    return marked | {"spec": marked["spec"] | fields}
+
+
+def started(workload: Tree, replicas: int) -> Tree:
+    """Return a shallow copy without the mark, which has this number of pods or is not suspended."""
+    fields = {"suspend": False} if workload["kind"] == "CronJob" else {"replicas": replicas}
+    unmarked = objects.annotated(workload, {STOPPED: None})
+    return unmarked | {"spec": unmarked["spec"] | fields}
+
+
+def dependencies_of(workload: Tree) -> list[ObjectName]:
+    """Return the Deployments without which a workload's pods do not start."""
+    text = objects.annotations_of(workload).get(DEPENDS_ON, "")
+    return [("Deployment", name) for name in re.findall(r"\bdeployment/([\w.-]+)", text)]
+
+
+def unmet_dependencies(
+    starting: Iterable[ObjectName], trees: LiveTrees, flags: str
+) -> Iterator[str]:
+    """Yield a sentence for each stopped service on which new pods would wait in vain.
+
+    `flags` select the application in `holdfast app`.
+    """
+    needs = {
+        other: key[1]
+        for key in sorted(starting)
+        for other in dependencies_of(trees[key])
+        if remembered(trees.get(other)) is not None
+    }
+    for (_, name), dependent in needs.items():
+        yield f"{dependent} needs {name}, which is stopped: holdfast app start {name} {flags}"

@@ -1,0 +1,178 @@
+"""`holdfast app exec`, `cp` and `forward`, which reach into a running container of a service."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+import click
+
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.applications import descriptions, one_off, services
+from holdfast.api.features.applications.compiler import networks
+from holdfast.cli.commands import port_forward
+from holdfast.cli.commands.exec import run_in_pod
+from holdfast.cli.cp.file_specs import FileSpec
+from holdfast.cli.features.applications import completers, one_off_pods
+from holdfast.cli.features.applications.selection import entering_application
+from holdfast.cli.input import pflag, ports
+
+if TYPE_CHECKING:
+    from click.shell_completion import CompletionItem
+
+    from holdfast.api.features.applications.client import ApplicationClient
+    from holdfast.api.features.applications.services import DeployedService
+
+_UNPRIVILEGED_PORT_MIN, _PORT_OFFSET = 1024, 8000
+"""A lower port, on which only root may listen, is forwarded from this much higher one."""
+
+
+class _ServiceAndProgram(click.Command):
+    """A command whose flags may also stand between SERVICE and the program."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        before, rest = self._split(args)
+        if not rest:
+            return super().parse_args(ctx, args)
+        between, program = self._split(rest[1:])
+        return super().parse_args(ctx, [*before, *between, "--", rest[0], *program])
+
+    def _split(self, words: Sequence[str]) -> tuple[list[str], list[str]]:
+        """Return the leading flags, each as one word with its value, and what follows them."""
+        words = pflag.normalize(self, words)
+        ends = (i for i, word in enumerate(words) if word == "--" or not word.startswith("-"))
+        flags, rest = words[: (end := next(ends, len(words)))], words[end:]
+        return flags, rest[1:] if rest[:1] == ["--"] else rest
+
+
+async def execute_in(
+    application: ApplicationClient,
+    service: DeployedService,
+    command: Sequence[str],
+    *,
+    no_tty: bool,
+) -> int:
+    """Run a command in a service's container, and return its exit code. Raises ApiError."""
+    pod = await services.running_pod(application, service)
+    options = {"container": service.container.name, **one_off_pods.attachment(no_tty=no_tty)}
+    return await run_in_pod(application.client, pod, tuple(command), options)
+
+
+@click.command("exec", cls=_ServiceAndProgram, context_settings={"allow_interspersed_args": False})
+@completers.service_argument
+@click.argument("arguments", metavar="[COMMAND [ARG...]]", nargs=-1, type=click.UNPROCESSED)
+@one_off_pods.no_tty
+@entering_application
+async def execute(
+    application: ApplicationClient, name: str, arguments: Sequence[str], *, no_tty: bool
+) -> None:
+    """Run a command, or a shell, in a running container of SERVICE, and exit with its exit code.
+
+    Unless both are a terminal, input and output pass byte for byte, as in `app exec db pg_dump -U
+    postgres >dump.sql` and `app exec db psql -U postgres <dump.sql`. All words from COMMAND on
+    belong to the command.
+    """
+    service = await services.find(application, name)
+    code = await execute_in(application, service, arguments or one_off.SHELL, no_tty=no_tty)
+    click.get_current_context().exit(code)
+
+
+def _parse_place(
+    _context: click.Context, _parameter: click.Parameter, text: str | None
+) -> FileSpec:
+    """A word with a slash before its colon is a path on this machine."""
+    service, colon, path = (text or "").partition(":")
+    if not (colon and service) or "/" in service:
+        return FileSpec(text or "")
+    if not path:
+        raise click.UsageError(f'"{text}": the path is missing')
+    return FileSpec(path, service)
+
+
+def _complete_place(
+    context: click.Context, parameter: click.Parameter, incomplete: str
+) -> list[str] | list[CompletionItem]:
+    from click.shell_completion import CompletionItem
+
+    found = incomplete and completers.services_with(":")(context, parameter, incomplete)
+    return found or [CompletionItem(incomplete, type="file")]
+
+
+@click.command("cp")
+@click.argument(
+    "source", metavar="[SERVICE:]SOURCE", callback=_parse_place, shell_complete=_complete_place
+)
+@click.argument(
+    "destination",
+    metavar="[SERVICE:]DESTINATION",
+    callback=_parse_place,
+    shell_complete=_complete_place,
+)
+@click.option(
+    "--preserve",
+    is_flag=True,
+    help="Keep the owners and permissions of the files that you copy into the container.",
+)
+@entering_application
+async def copy_files(
+    application: ApplicationClient, source: FileSpec, destination: FileSpec, *, preserve: bool
+) -> None:
+    """Copy a file or a directory out of a service or into it, as in `app cp web:/app/media media`.
+
+    The container must have `tar`. What you copy to a path outside the service's volumes is in only
+    one of its pods, and is gone when that is replaced.
+    """
+    from holdfast.cli.commands import cp
+
+    if bool(source.pod) is bool(destination.pod):
+        raise click.UsageError(
+            "one of the two must be in a service, as SERVICE:PATH, and one on this machine"
+        )
+    service = await services.find(application, source.pod or destination.pod)
+    pod = await services.running_pod(application, service)
+    runner = cp.ContainerCommandRunner(application.client, pod, service.container.name)
+    await cp.copy(runner, source, destination, preserve=preserve)
+
+
+@click.command("forward")
+@completers.service_argument
+@click.argument("pairs", metavar="[[LOCAL:]REMOTE...]", nargs=-1)
+@port_forward.address_flag
+@entering_application
+async def forward(
+    application: ApplicationClient, name: str, pairs: Sequence[str], address: str
+) -> None:
+    """Forward ports of this machine to SERVICE until you press Ctrl-C, as in `app forward db`.
+
+    Without ports, it forwards those that the service or its image declares, each from the same
+    number, or from 8000 more if that is below 1024. It follows the service to its next pod.
+    """
+    given, service = [*map(ports.parse, pairs)], await services.find(application, name)
+
+    async def find_pod() -> port_forward.ForwardingTarget:
+        current = await services.find(application, name)
+        return port_forward.ForwardingTarget(await services.running_pod(application, current))
+
+    forwarder = port_forward.PodForwarder(application.client, find_pod)
+    wanted = given or await _declared_ports(application, service)
+    await port_forward.forward(forwarder, wanted, address, is_exclusive=True)
+
+
+async def _declared_ports(
+    application: ApplicationClient, service: DeployedService
+) -> list[ports.PortPair]:
+    numbers = [each.containerPort for each in service.container.ports if each.protocol == "TCP"]
+    if not numbers:
+        spec = (await application.running()).status.spec
+        for each in spec.services:
+            if descriptions.container_name(spec, each.name) == service.container.name:
+                numbers = networks.tcp_ports(each) or [*each.resolvedImage.ports]
+    if not numbers:
+        example = f"holdfast app forward {service.name} 8080 {application.flags}"
+        raise ApiError(
+            Reason.BAD_REQUEST, f"{service.name} declares no port: name one, as in {example}"
+        )
+    return [
+        ports.PortPair(number + _PORT_OFFSET * (number < _UNPRIVILEGED_PORT_MIN), str(number))
+        for number in dict.fromkeys(numbers)
+    ]
