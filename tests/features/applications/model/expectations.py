@@ -78,6 +78,8 @@ class Expectation:
 
     tried: set[Image] = field(default_factory=set)
     """The images of the database in the releases of `unconfirmed`."""
+    proven: Image | None = None
+    """The last of them that has become ready since, which a rollback must keep."""
     owes_migration: bool = False
     """Whether a first release has failed before its code started. A `set` then goes on with it."""
 
@@ -115,7 +117,7 @@ class Expectation:
         self.owes_migration = is_stuck and self.good is None
         if phase == "Failed":
             assert broken or migration_fails, "the result is untrue: a sound release has failed"
-            self._take_back(converted)
+            self._take_back()
             return
         assert not migration_fails, "the result is untrue: a success after a failed migration"
         # `up` does not wait, and no release answers for what was broken before it.
@@ -125,6 +127,10 @@ class Expectation:
             assert not broken, f"the result is untrue: a success, but these cannot run: {broken}"
         self.succeeded[number] = state
         self._confirm()
+
+    def note_database(self, image: Image) -> None:
+        """Take the news that a database has become ready."""
+        self.proven = image if image in self.tried else self.proven
 
     def _wanted_by(self, command: Command) -> State | None:
         """Return what a command asks for, or None if that is impossible."""
@@ -151,18 +157,15 @@ class Expectation:
 
     def _confirm(self) -> None:
         self.good, self.good_number = self.state, self.number
-        self.unconfirmed.clear()
-        self.tried.clear()
+        self.unconfirmed, self.tried, self.proven = [], set(), None
 
-    def _take_back(self, converted: Image | None) -> None:
+    def _take_back(self) -> None:
         if self.good is not None:
             for command in self.unconfirmed:
                 if command.verb == "set" and command is not self.unconfirmed[-1]:
                     self.owed.append(command)
                 elif command.verb == "undo":  # It was meant to take back what came before it.
                     self.owed.clear()
-            if converted in self.tried and converted.version > self.good.database.version:
-                self.good = self.good._replace(database=converted)
+            self.good = self.good._replace(database=self.proven or self.good.database)
             self.state, self.number = self.good, self.good_number
-        self.unconfirmed.clear()
-        self.tried.clear()
+        self.unconfirmed, self.tried, self.proven = [], set(), None

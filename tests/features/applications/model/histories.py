@@ -43,6 +43,7 @@ class History:
         self._project = projects.draw(self._rng, self._publish(CODE), self._publish(DATABASES))
         self._machine.shares_media = bool(self._project.sharing)
         self._machine.cache.subscribe(kinds.RELEASES, self._note_news)
+        self._machine.on_database_ready = lambda image: self._expected.note_database(image)
         self.counts: Counter[str] = Counter()
 
     async def begin(self) -> None:
