@@ -327,6 +327,8 @@ class _Planner:
         live, base = self._live.get(key), self._bases.get(key)
         base = described if self._options.adopts else base
         wanted = DescribedObject(described.tree, base and base.tree, stated=())
+        if self._resumes and key[0] == "Deployment" and not objects.has_pods(live):
+            wanted = wanted._replace(forced=("replicas",))  # The failed release has stopped it.
         if not self._is_description or described.service not in (*self._selected, ""):
             is_kept = live is not None and key[0] == "Job"
             return live if live and is_kept else changes.update_of(wanted, live).after
