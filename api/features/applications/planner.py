@@ -133,7 +133,12 @@ class _Planner:
         self._is_description = self._request.HasField("description")
         self._is_site = description.spec.layout == descriptions.SITE
         selected = transitions.selected_services(self._request)
-        self._resumes = not self._is_description and self._is_half_written()
+        begun, unwritten = self._split_failure()
+        self._unwritten = {change.key for change in unwritten}
+        # A variable may be all that a first release lacked, so the next change writes the rest of
+        # it, unless the application was removed meanwhile.
+        is_intact = all(c.key in self._live for c in begun if c.kind in WORKLOADS and c.after)
+        self._resumes = bool(unwritten) and is_intact and not self._is_description
         if self._resumes and self._request.HasField("overrides"):
             selected = {service.name for service in description.spec.services}
         self._selected = compilation.pod_owners(description, selected)
@@ -219,22 +224,14 @@ class _Planner:
                 described.objects[key] = base._replace(tree=objects.emptied(base.tree))
         return described.objects
 
-    def _is_half_written(self) -> bool:
-        """Return whether a first release has failed before its last step, and is as it was left.
-
-        A variable may be all that it lacked, so the next change writes the rest of it.
-        """
-        previous, history = self._previous, self._basis.history
-        if (
-            previous is None
-            or not previous.is_first
-            or history[-1].status.phase != ReleasePhase.FAILED
-        ):
-            return False
-        begun = previous.steps[: history[-1].status.failedStep + 1]
-        workloads = (each for each in records.lasting_changes(begun) if each.kind in WORKLOADS)
-        is_intact = all(each.key in self._live for each in workloads if each.after)
-        return len(begun) < len(previous.steps) and is_intact
+    def _split_failure(self) -> tuple[list[ObjectChange], list[ObjectChange]]:
+        """Return the changes that a first release had begun when it failed, and the others."""
+        previous, last = self._previous, self._basis.history[-1:]
+        if previous is None or not previous.is_first or last[0].status.phase != ReleasePhase.FAILED:
+            return [], []
+        count = last[0].status.failedStep + 1
+        begun, rest = previous.steps[:count], previous.steps[count:]
+        return [*records.lasting_changes(begun)], [*records.lasting_changes(rest)]
 
     def _has_command(self) -> bool:
         return any(
@@ -326,6 +323,8 @@ class _Planner:
     def _update(self, key: ObjectName, described: RecordedObject) -> Tree:
         live, base = self._live.get(key), self._bases.get(key)
         base = described if self._options.adopts else base
+        if key in self._unwritten and DESCRIBED not in objects.annotations_of(live or {}):
+            base = None  # What the object lacks of it was not removed by an edit.
         wanted = DescribedObject(described.tree, base and base.tree, stated=())
         if self._resumes and key[0] == "Deployment" and not objects.has_pods(live):
             wanted = wanted._replace(forced=("replicas",))  # The failed release has stopped it.
