@@ -24,6 +24,7 @@ from holdfast.cli.features.applications import (
     tasks,
     undo,
     variables,
+    wait,
 )
 from holdfast.cli.features.applications.selection import with_application
 
@@ -79,6 +80,7 @@ command.add_command(lifecycle.start)
 command.add_command(lifecycle.scale)
 command.add_command(maintenance.command)
 command.add_command(releases.list_releases)
+command.add_command(wait.wait)
 command.add_command(undo.undo)
 command.add_command(variables.list_variables)
 command.add_command(variables.set_variables)

@@ -55,15 +55,6 @@ async def add_host(
     """Serve the application under another HOST, with a certificate if it has HTTPS."""
     request = await operations.adding_host(application, host, service, redirects=redirect)
     await following.change(application, request, ChangeOptions(**flags))
-    for (_, name), message in (await application.objects(("Ingress",))).items():
-        if any(rule.host == host for rule in message.spec.rules):
-            entries = message.status.loadBalancer.ingress
-            addresses = ", ".join(filter(None, (each.ip or each.hostname for each in entries)))
-            why = f"holdfast why ingress/{name} -n {application.namespace}"
-            click.echo(
-                f"Point {host} at {addresses or 'the gateway'} in DNS, and check it with: {why}",
-                err=True,
-            )
 
 
 @host_command.command("remove")
