@@ -22,7 +22,7 @@ from holdfast.api.applications.v1.applications_pb2 import (
     ServiceValues,
 )
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.applications import changes, descriptions, names, objects
+from holdfast.api.features.applications import changes, descriptions, edited_hosts, names, objects
 from holdfast.api.features.applications.descriptions import SITE, Description, ServiceMode
 from holdfast.api.features.applications.merge import EditConflict
 from holdfast.api.features.gateway import exposure
@@ -211,7 +211,11 @@ def applied(
         value = given.get(variable.service, {}).get(variable.name, b"")
         set_variable(result, variable.service, variable.name, None if variable.removed else value)
     for host in request.hosts:
-        _apply_host(result, host, is_copy=bool(observed.copied_from))
+        is_copy = bool(observed.copied_from)
+        is_described = host.host in hosts_of(result.spec, result.overrides, is_copy=is_copy)
+        # The planner takes a host that was added by hand out of its Ingress.
+        if is_described or not (host.removed and edited_hosts.serving(observed.live, host.host)):
+            _apply_host(result, host, is_copy=is_copy)
     return result
 
 

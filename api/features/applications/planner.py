@@ -21,6 +21,7 @@ from holdfast.api.features.applications import (
     changes,
     compilation,
     descriptions,
+    edited_hosts,
     guards,
     handovers,
     image_volumes,
@@ -31,6 +32,7 @@ from holdfast.api.features.applications import (
     rollbacks,
     service_changes,
     steps,
+    stops,
     stored_variables,
     transitions,
 )
@@ -172,6 +174,7 @@ class _Planner:
         self._spec = self._volumes.spec
         self._has_workloads = any(kind in WORKLOADS for kind, _ in self._live)
         self._warnings = [*self._volumes.warnings]
+        self._flags = f"-a {self._spec.name} -n {observed.namespace}"
         self._replaced_variables = stored_variables.by_service(self._request, description)
 
     def run(self, staged: Sequence[str]) -> ReleasePlan:
@@ -371,7 +374,25 @@ class _Planner:
         return key in self._bases or (is_whole and DESCRIBED in objects.annotations_of(tree))
 
     def _update(self, key: ObjectName, described: RecordedObject) -> Tree:
-        live, base = self._live.get(key), self._bases.get(key)
+        """A service that was stopped on purpose stays so, unless the request is to start it."""
+        live = self._live.get(key)
+        if live is None or (count := stops.remembered(live)) is None:
+            return self._merge(key, described, live)
+        usual = count or described.tree["spec"].get("replicas", 1)
+        after = self._merge(key, described, stops.started(live, usual))
+        is_web = self._is_site and key[1] == self._spec.name
+        is_started = self._options.unwatched or (is_web and self._options.forceReplicas)
+        if described.service in self._selected:
+            if is_started:
+                return after
+            name = (
+                descriptions.service_of(self._spec, described.service).process or described.service
+            )
+            self._warnings.append(f"{name} stays stopped: holdfast app start {name} {self._flags}")
+        return stops.stopped(after, count and after["spec"].get("replicas", 1))
+
+    def _merge(self, key: ObjectName, described: RecordedObject, live: Tree | None) -> Tree:
+        base = self._bases.get(key)
         base = described if self._options.adopts else base
         if key in self._unwritten and DESCRIBED not in objects.annotations_of(live or {}):
             base = None  # What the object lacks of it was not removed by an edit.
@@ -414,6 +435,9 @@ class _Planner:
         if self._is_description:
             return after
         key = after["kind"], after["metadata"]["name"]
+        if key[0] == "Ingress":
+            removed = {each.host for each in self._request.overrides.hosts if each.removed}
+            return edited_hosts.without(after, removed - {*objects.hosts_of(described.tree)})
         for variable in self._replaced_variables:
             if key == variables_key(self._spec, variable.service):
                 data = (
@@ -477,6 +501,7 @@ class _Planner:
             yield from guards.detached_volumes(everything, result)
         starting = [each for each in everything if each.key in replaced or not each.before]
         yield from guards.deleted_volumes(starting, self._observed)
+        yield from stops.unmet_dependencies(self._starting(wanted, replaced), result, self._flags)
         renamed = transitions.predecessors(self._running, self._spec)
         for name, paths in self._volumes.unsaved.items():
             former = descriptions.service_of(self._running, renamed.get(name, name))
@@ -508,6 +533,22 @@ class _Planner:
             result,
             is_deploy=not options.unwatched,
         )
+
+    def _starting(
+        self, wanted: dict[ObjectName, ObjectChange], replaced: set[ObjectName]
+    ) -> set[ObjectName]:
+        """Return the workloads that get new pods, or whose release command runs."""
+        commanding = (
+            s for s in self._spec.services if s.name in self._selected and s.releaseCommand
+        )
+        keys = {descriptions.workload_of(self._spec, each) for each in commanding}
+        for key, each in wanted.items():
+            is_new = (
+                each.after != each.before if key[0] == "Job" else not objects.has_pods(each.before)
+            )
+            if key[0] != "CronJob" and objects.has_pods(each.after) and (is_new or key in replaced):
+                keys.add(key)
+        return {key for key in keys if key in wanted and wanted[key].after is not None}
 
     def _shadowed_variables(
         self, wanted: dict[ObjectName, ObjectChange], result: changes.LiveTrees

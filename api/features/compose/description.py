@@ -351,7 +351,7 @@ def _set_processes(
             existing[name].pod.terminationGracePeriodSeconds = SITE_GRACE_S
             warnings.append(
                 f"the new process type {process} has no pods. If it is to run all the time:"
-                f" holdfast scale deployment/{name} --replicas=1 -n {flags.namespace}"
+                f" holdfast app scale {process}=1 -a {flags.name} -n {flags.namespace}"
             )
         writer = processes.TemplateWriter(_own_values(description, name))
         existing[name].command[:] = writer.words(commands.get(process, ()))

@@ -280,6 +280,7 @@ class Execution:
             if size_bytes > ATOMIC_BYTES_MAX * 0.9 and intents:
                 break
             if intent is not None:
+                intent = release_writes.in_maintenance(self._view, self._release, intent)
                 intents.append(
                     release_writes.owned_by(self._release, intent) if is_owned else intent
                 )

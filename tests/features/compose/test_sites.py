@@ -81,7 +81,7 @@ def test_a_new_process_type_has_no_pods_until_it_is_scaled(site):
     processes = procfiles.parse("web: serve\nseed: fill")
     site = deploy(site, processes=processes)
     (warning,) = site.warnings
-    assert "holdfast scale deployment/web-seed --replicas=1 -n shop" in warning
+    assert "holdfast app scale seed=1 -a web -n shop" in warning
     assert site.objects["Deployment", "web-seed"]["spec"]["replicas"] == 0
     assert not deploy(site, image="web:2", processes=processes).warnings
 
