@@ -307,6 +307,7 @@ def values_from(
     """Return the values that a spec needs, from the data of its `valuesFrom` or else `previous`."""
     values, earlier = copy_of(previous), {each.name: each for each in previous.services}
     values.ClearField("services")
+    values.ClearField("stored")
     for service in spec.services:
         own, old = values.services.add(name=service.name), earlier.get(service.name)
         old = old or ServiceValues()

@@ -227,6 +227,11 @@ def _described(
         is_copy=bool(observed.copied_from),
     )
     description = _with_stored(description, previous, observed, forced=options.forceConflicts)
+    # Its value is in the request, and may be one that a rollback has taken back meanwhile.
+    for name in sorted(values.stored.keys() - description.values.stored.keys()):
+        if stored_variables.is_referred(description, name):
+            message = f"{name} is no longer stored, as it was when the deploy began: deploy again"
+            raise ApiError(Reason.CONFLICT, message)
     kept = stored_variables.overruled(description, selected)
     kept.update(name for name in values.kept if name in description.values.stored)
     if orphans:

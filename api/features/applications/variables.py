@@ -93,7 +93,7 @@ async def change(
             " ${NAME} in the services that need it"
         )
         raise ApiError(Reason.BAD_REQUEST, message)
-    _check_settled(releases, variables)
+    check_settled(releases, variables)
     for _ in range(ATTEMPTS_MAX - 1):
         with tolerating(Reason.CONFLICT, Reason.ALREADY_EXISTS):
             await _store(application, variables, dry_run=dry_run)
@@ -116,7 +116,7 @@ def _request(
     return ApplicationReleaseSpec(summary=summary, commit=running.spec.commit, overrides=changed)
 
 
-def _check_settled(releases: Sequence[ApplicationRelease], names: Collection[str]) -> None:
+def check_settled(releases: Sequence[ApplicationRelease], names: Collection[str]) -> None:
     """Refuse to stage what a release, its rollback or its repetition would overwrite."""
     pending = [each for each in releases if not records.is_finished(each)]
     for release in reversed(records.history(releases) if pending else ()):
@@ -125,8 +125,12 @@ def _check_settled(releases: Sequence[ApplicationRelease], names: Collection[str
         elif records.is_finished(release):
             break
     for release in pending:
-        if shared := stored_variables.named_in(release.spec).intersection(names):
-            message = f"a release is still changing {min(shared)}: try again when it has ended"
+        changing, spec = stored_variables.named_in(release.spec), release.status.spec
+        written = {(o.kind, o.name) for step in release.status.steps for o in step.objects}
+        if stored_variables.key_of(spec) in written and not release.spec.HasField("overrides"):
+            changing = {*names}  # An undo does not say which ones it restores.
+        if shared := changing.intersection(names):
+            message = f"a release may still change {min(shared)}: try again when it has ended"
             raise ApiError(Reason.CONFLICT, message)
 
 

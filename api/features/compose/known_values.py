@@ -56,7 +56,12 @@ class ValueLedger:
         self._references: dict[str, str | None] = {}
         """The template of each value that was used, or None if included files disagree."""
         self._env_files: dict[str, EnvFileValues] = {}
-        self._fixed, self._shadowed, self._kept, self._reused = (set[str]() for _ in range(4))
+        self._shadowed: set[str] = set()
+        """The stored variables for which the shell or `.env` has another value."""
+        self._filled: set[str] = set()
+        """The stored variables that were used."""
+        self._fixed: set[str] = set()
+        self._reused: set[str] = set()
 
     def with_stored(self, local: Mapping[str, str]) -> dict[str, str]:
         """Return the variables of the shell and `.env`, with those that take precedence."""
@@ -87,8 +92,8 @@ class ValueLedger:
         seen = set(pending)
         while pending:
             name = pending.pop()
-            if name in self._shadowed:
-                self._kept.add(name)
+            if name in self._stored:
+                self._filled.add(name)
             if name in self._stored or name not in values or name.startswith(_SETTINGS_PREFIX):
                 continue
             if name not in environment:
@@ -149,7 +154,8 @@ class ValueLedger:
         values.references.update({n: to_bytes(t) for n, t in used.items() if t is not None})
         values.envFiles.extend(self._env_files[path] for path in sorted(self._env_files))
         values.fixed.extend(sorted(self._fixed))
-        values.kept.extend(sorted(self._kept))
+        values.stored.update({name: self.known.stored[name] for name in self._filled})
+        values.kept.extend(sorted(self._filled & self._shadowed))
         values.reused.extend(sorted(self._reused))
 
     def _earlier_file(self, path: str) -> EnvFileValues | None:

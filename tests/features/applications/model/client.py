@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
+
 from holdfast.api import codec
 from holdfast.api import kinds as all_kinds
 from holdfast.api.applications.v1.applications_pb2 import (
@@ -12,11 +14,21 @@ from holdfast.api.applications.v1.applications_pb2 import (
     ReleaseOptions,
 )
 from holdfast.api.bulk.batching import BulkKey
-from holdfast.api.features.applications import inventory, kinds, names, objects, overrides, records
+from holdfast.api.features.applications import (
+    inventory,
+    kinds,
+    names,
+    objects,
+    overrides,
+    records,
+    variables,
+)
 from holdfast.api.features.applications.client import ReleaseRequest
+from holdfast.api.features.applications.descriptions import Description
 from holdfast.api.features.backups.restore import plan
 from holdfast.api.features.backups.restore.objects import BackupContents
 from holdfast.api.features.compose.folders import PackedFolder
+from holdfast.api.features.compose.known_values import KnownValues
 from holdfast.api.features.compose.reading import DescribeOptions
 from holdfast.api.features.images import images
 from holdfast.api.objects.application_labels import application_in
@@ -24,7 +36,7 @@ from holdfast.cli.features.applications import copy_plans
 from holdfast.control.registry.intents import Intent, IntentVerb
 from tests.features.applications.model import projects
 from tests.features.applications.model.machine import Image, Machine
-from tests.support.releases import NAME
+from tests.support.releases import NAME, Shop
 
 _RESOURCES = tuple(map(records.resource_of, names.API_VERSIONS))
 _SAVED = (*_RESOURCES, "replicasets.apps", "pods", kinds.APPLICATIONS, kinds.RELEASES)
@@ -75,7 +87,28 @@ class Client:
     async def _create(self, resource: str, message: object) -> None:
         await self._machine.do(Intent(IntentVerb.CREATE, resource, self.namespace, "", message))
 
-    async def deploying(self, project: projects.Project, options: ReleaseOptions) -> ReleaseRequest:
+    @property
+    def description(self) -> Description | None:
+        """The description that is in effect."""
+        found = self._machine.all("secrets", self.namespace)
+        record = records.load_in_effect(self.history, {each.metadata.name: each for each in found})
+        return record and record.description
+
+    @property
+    def stored(self) -> dict[str, bytes]:
+        """The stored variables, with the staged ones."""
+        name = names.stored_secret(NAME, is_site=False)
+        entry = self._machine.cache.get("secrets", self.namespace, name)
+        return {} if entry is None else dict(entry.message.data)
+
+    async def stage(self, name: str, value: str) -> None:
+        """Raises ApiError while a release is changing that variable."""
+        variables.check_settled(self.releases, [name])
+        await Shop(self._machine).stage({name: value.encode()}, self.namespace)
+
+    async def deploying(
+        self, project: projects.Project, options: ReleaseOptions, *, reuses: bool = True
+    ) -> ReleaseRequest:
         """Push the images of a project, and return the request of `deploy` or `compose up`."""
         machine, pushed = self._machine, [project.code]
 
@@ -90,18 +123,24 @@ class Client:
             claims={item.name for item in self._live if item.kind == names.CLAIM},
             pack=pack,
         )
-        spec, values, _ = projects.describe(project, describe_options)
+        previous = None if project.color else self.description
+        known = KnownValues(self.stored, previous and previous.values, reuses)
+        spec, values, _ = projects.describe(project, describe_options, known)
         for name in pushed:
             await machine.store(name, self.namespace)
         return ReleaseRequest(ApplicationReleaseSpec(description=spec, options=options), values)
 
-    def setting(self, name: str, value: str) -> ReleaseRequest:
-        changed, values = overrides.changing_variables(self.running, {name: value.encode()})
+    def setting(self, assigned: Mapping[str, str], services: Sequence[str]) -> ReleaseRequest:
+        """Without variables, it releases the staged ones."""
+        encoded = {name: value.encode() for name, value in assigned.items()}
+        changed, values = overrides.changing_variables(self.running, encoded, services)
         return ReleaseRequest(ApplicationReleaseSpec(overrides=changed), values)
 
-    def undoing(self, number: int) -> ReleaseRequest:
+    def undoing(self, number: int, choice: str) -> ReleaseRequest:
         """Raises ApiError if there is nothing to return to."""
-        return ReleaseRequest(ApplicationReleaseSpec(undo=records.undo_of(self.history, number)))
+        undo = records.undo_of(self.history, number)
+        undo.variables = choice
+        return ReleaseRequest(ApplicationReleaseSpec(undo=undo))
 
     async def take_down(self, *, with_data: bool) -> None:
         """Delete what `compose down` does. With the data, the Application goes too."""
@@ -121,8 +160,7 @@ class Client:
             for resource in (*_SAVED, images.RESOURCE)
             for entry in machine.cache.list(resource, source)
         }
-        secrets = {each.metadata.name: each for each in machine.all("secrets", source)}
-        description = records.load_in_effect(original.history, secrets).description
+        description = original.description
         scope = copy_plans.scope_of(description.spec, source, self.namespace, allows_egress=False)
         whole = plan.decide(plan.prepare(BackupContents("copy", saved, {}), scope), scope, {}, ())
         live = {(item.kind, item.name): objects.tree_of(item.message) for item in original._live}

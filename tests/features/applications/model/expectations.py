@@ -6,11 +6,12 @@ one that does not must fail, and a refusal needs a reason.
 
 from __future__ import annotations
 
+from collections.abc import Container
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from tests.features.applications.model.machine import Image, Program
-from tests.features.applications.model.projects import Project
+from tests.features.applications.model.projects import PASSWORD, Project
 
 
 class State(NamedTuple):
@@ -21,15 +22,54 @@ class State(NamedTuple):
     database: Image
     variables: dict[str, dict[str, str]]
     """What `app set` has given to each service. One that has left keeps it for its return."""
+    references: dict[str, str]
+    """What COLOR and PASSWORD stand for."""
+    stored: dict[str, str]
+    """The stored variables that have been released."""
+
+    @property
+    def code_services(self) -> list[str]:
+        return [name for role, name in self.project.names.items() if role != "db"]
+
+    def with_stored(self, stored: dict[str, str], named: Container[str] = ()) -> State:
+        """A name that nothing refers to goes to the services with the code, when it changes."""
+        variables = {
+            service: {
+                name: stored[name] if value == self.stored.get(name) else value
+                for name, value in own.items()
+                if name in stored or value != self.stored.get(name)
+            }
+            for service, own in self.variables.items()
+        }
+        for name in stored.keys() - self.references.keys():
+            if name in named or stored[name] != self.stored.get(name):
+                for service in self.code_services:
+                    variables.setdefault(service, {})[name] = stored[name]
+        references = {name: stored.get(name, value) for name, value in self.references.items()}
+        return self._replace(variables=variables, references=references, stored={**stored})
+
+    def with_variables_of(self, current: State) -> State:
+        """Return this earlier state with all that was stored and set since."""
+        names, present = self.project.names, current.project.names
+        former = {present[role]: names[role] for role in names.keys() & present.keys()}
+        left = {name: own for name, own in self.variables.items() if name not in former.values()}
+        result = self._replace(variables=left).with_stored(current.stored)
+        for name, own in current.variables.items():
+            if name in former or name not in former.values():
+                for service in (former.get(name, name), name):
+                    result.variables.setdefault(service, {}).update(own)
+        return result
 
     @property
     def programs(self) -> list[Program]:
-        project, found = self.project, []
+        project, found, password = self.project, [], self.references["PASSWORD"]
         for role, name in project.names.items():
             if role == "db":
-                found.append(Program(role, self.database, (), "", has_media=False))
+                listed = (("PASSWORD", password),)
+                found.append(Program(role, self.database, listed, "", has_media=False))
                 continue
-            variables = {"COLOR": project.color} | self.variables.get(name, {})
+            variables = {"COLOR": self.references["COLOR"], "URL": f"db://{password}"}
+            variables |= self.variables.get(name, {})
             listed = tuple(sorted(variables.items()))
             has_media = role in project.media_roles
             program = Program(role, self.code, listed, project.settings, has_media)
@@ -53,10 +93,17 @@ class Command(NamedTuple):
     allows_detach: bool = False
     variables: tuple[tuple[str, str], ...] = ()
     services: tuple[str, ...] = ()
-    """The services that had the code when a `set` was typed."""
+    """The services of a `set`. Without any, its variables are stored."""
     target: int = 0
     current: int = 0
     """The release that the user of an undo has meant to take back."""
+    restores: bool = False
+    """Whether an undo has `--variables restore`."""
+    since: tuple[str, ...] = ()
+    """The verbs of the releases after its target. It is "apply" if one released staged values."""
+    filled: frozenset[str] = frozenset()
+    """The references that were stored when a deploy was typed."""
+    serial: int = 0
 
 
 @dataclass
@@ -75,7 +122,10 @@ class Expectation:
     """The command of the unfinished release, after those that it has taken over from."""
     owed: list[Command] = field(default_factory=list)
     """The `set` commands that a rollback took back although they had not failed."""
-
+    store: dict[str, str] = field(default_factory=dict)
+    """The stored variables, with the staged ones."""
+    overwritten: dict[str, str | None] = field(default_factory=dict)
+    """What `store` had before the commands in `unconfirmed`."""
     tried: set[Image] = field(default_factory=set)
     """The images of the database in the releases of `unconfirmed`."""
     proven: Image | None = None
@@ -99,9 +149,29 @@ class Expectation:
         assert wanted is not None, f"what must be refused is released: {command}"
         if self.good is None and has_served:
             self._confirm()
+        self._write_store(command, wanted, has_served=has_served)
         self.state, self.number = wanted, number
         self.unconfirmed.append(command)
         self.tried.add(wanted.database)
+
+    def _write_store(self, command: Command, wanted: State, *, has_served: bool) -> None:
+        """A rotated password is a part of what a failure returns to."""
+        released = self.state.stored if self.state else {}
+        named = {} if command.services else dict(command.variables)
+        password, is_staged = None, self.store.get("PASSWORD") != released.get("PASSWORD")
+        if has_served and self.unconfirmed and self.unconfirmed[-1].verb == "set":
+            password = released.get("PASSWORD")
+        if is_staged and command.verb not in ("undo", "copy") and "PASSWORD" not in named:
+            password = self.store["PASSWORD"]
+        if password and self.good and password != self.good.stored.get("PASSWORD"):
+            self.good = self.good.with_stored(self.good.stored | {"PASSWORD": password})
+            self.overwritten.pop("PASSWORD", None)
+        for name in {*released, *wanted.stored}:
+            if name in named or self.store.get(name) == released.get(name) != wanted.stored.get(
+                name
+            ):
+                self.overwritten.setdefault(name, self.store.pop(name, None))
+                self.store |= {name: wanted.stored[name]} if name in wanted.stored else {}
 
     def end(self, phase: str, number: int, converted: Image | None) -> None:
         """Take the result of a release. `converted` is the database that last became ready."""
@@ -138,18 +208,27 @@ class Expectation:
             self.owed.remove(command)
         state = self.state
         if command.verb == "undo":
-            return self.succeeded.get(command.target) if command.current == self.number else None
-        names, variables = (state.project.names, {**state.variables}) if state else ({}, {})
-        if command.verb in ("set", "copy"):
+            target = self.succeeded.get(command.target) if command.current == self.number else None
+            return target and _undone(command, target, state)
+        if command.verb == "copy":
+            return state
+        if command.verb == "set":
+            if state is None or not {*command.services} <= {*state.project.names.values()}:
+                return None
+            named = {} if command.services else dict(command.variables)
+            state = state.with_stored(self.store | named, named)
             for name in command.services:
-                variables[name] = variables.get(name, {}) | dict(command.variables)
-            is_possible = state and {*command.services} <= {*names.values()}
-            return state._replace(variables=variables) if is_possible else None
-        if command.project is None:
+                state.variables.setdefault(name, {}).update(command.variables)
+            return state
+        if command.project is None or not command.filled <= self.store.keys():
             return None
+        names, variables = (state.project.names, {**state.variables}) if state else ({}, {})
         for role, name in command.project.names.items():  # They follow a service that is renamed.
             variables[name] = variables.get(name, {}) | variables.get(names.get(role, ""), {})
-        return State(command.project, *command.images, variables)
+        references = {"COLOR": command.project.color, "PASSWORD": PASSWORD}
+        released = state.stored if state else {}
+        described = State(command.project, *command.images, variables, references, released)
+        return described.with_stored(self.store)
 
     def _detaches(self, command: Command, wanted: State) -> bool:
         has_moved = self.state and self.state.project.media_roles != wanted.project.media_roles
@@ -157,7 +236,7 @@ class Expectation:
 
     def _confirm(self) -> None:
         self.good, self.good_number = self.state, self.number
-        self.unconfirmed, self.tried, self.proven = [], set(), None
+        self.unconfirmed, self.tried, self.proven, self.overwritten = [], set(), None, {}
 
     def _take_back(self) -> None:
         if self.good is not None:
@@ -168,4 +247,19 @@ class Expectation:
                     self.owed.clear()
             self.good = self.good._replace(database=self.proven or self.good.database)
             self.state, self.number = self.good, self.good_number
-        self.unconfirmed, self.tried, self.proven = [], set(), None
+            restored = (self.store | self.overwritten).items()
+            self.store = {name: value for name, value in restored if value is not None}
+        self.unconfirmed, self.tried, self.proven, self.overwritten = [], set(), None, {}
+
+
+def _undone(command: Command, target: State, current: State) -> State | None:
+    """An undo takes back code. It changes the password only if it is asked to."""
+    password = current.references["PASSWORD"]
+    if command.restores or (
+        command.since == ("set",) and target.references["PASSWORD"] == password
+    ):
+        return target
+    wanted = target.with_variables_of(current)
+    keeps = (wanted.stored, wanted.programs) != (target.stored, target.programs)
+    has_no_code = command.since and {*command.since} <= {"set", "apply"}
+    return None if wanted.references["PASSWORD"] != password or (keeps and has_no_code) else wanted

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import random
 from collections import Counter
 from collections.abc import Callable
@@ -34,6 +35,7 @@ class History:
 
     def __init__(self, family: int, trace: Callable[[str], None] = lambda _: None) -> None:
         self._rng, self._trace = random.Random(f"family {family}"), trace
+        self._values_rng = random.Random(f"values {family}")
         self._machine = Machine(family)
         self._client, self._expected = Client(self._machine, _ORIGINAL), Expectation()
         self._commands: dict[str, Command] = {}  # by their summaries, which a repeat keeps
@@ -54,6 +56,7 @@ class History:
         Shop(machine).change_leader()
         if rng.random() < 0.1:
             self._project = replace(self._project, code=self._publish(CODE, rng.choice(FAULTS)))
+        await self._stage()
         await self._deploy()
         await self._finish()
         for _ in range(rng.choice(ROUNDS)):
@@ -62,6 +65,7 @@ class History:
     async def end(self, seed: int) -> None:
         """Run the last round of a seed."""
         self._rng.seed(seed)
+        self._values_rng.seed(f"values {seed}")
         self._machine.rng.seed(seed)
         await self._round()
 
@@ -70,6 +74,7 @@ class History:
         rng = self._rng
         await self._begin_round(rng.random())
         for left in reversed(range(rng.choice(COMMANDS))):
+            await self._stage()
             await rng.choice((self._edit, self._edit, self._edit, self._set, self._undo))()
             for _ in range(rng.choice((0, 1, 2, 4)) if left else 0):
                 await self._tick(1)
@@ -147,7 +152,7 @@ class History:
 
     async def _send(self, command: Command, request: ReleaseRequest) -> None:
         summary = f"{command.verb} #{self._next()}"
-        self._commands[summary] = command
+        self._commands[summary] = command._replace(serial=self._serial)
         self._trace(f"{summary}: {command}")
         await self._client.send(request, summary)
 
@@ -160,8 +165,15 @@ class History:
         verb, detaches = "up" if self._rng.random() < 0.2 else "deploy", self._must_detach(project)
         options = ReleaseOptions(unwatched=verb == "up", allowDetach=detaches)
         images = published[project.code], published[project.database]
-        request = await self._client.deploying(project, options)
-        await self._send(Command(verb, project, images, detaches), request)
+        files, state = project, self._expected.state
+        is_idle = all(map(records.is_finished, self._client.releases))
+        if state and is_idle and verb == "deploy" and self._values_rng.random() < 0.25:
+            self._note("a clone has no .env")
+            files = replace(project, color="")
+            project = replace(project, color=state.references["COLOR"])
+        filled = frozenset(self._client.stored.keys() & {"COLOR", "PASSWORD"})
+        request = await self._client.deploying(files, options)
+        await self._send(Command(verb, project, images, detaches, filled=filled), request)
 
     async def _make_mistake(self) -> None:
         """Request what must be refused. Nobody commits these files."""
@@ -170,27 +182,48 @@ class History:
         match self._rng.randrange(4):
             case 0:
                 project = replace(project, database=f"{DATABASES}:mistyped")
+            case 1 if "COLOR" not in self._client.stored and self._values_rng.random() < 0.5:
+                project, options = replace(project, color=""), ReleaseOptions(unwatched=True)
             case 1:
-                project = replace(project, color="")
+                project = replace(project, has_unknown_value=True)
             case 2 if good.names_database_volume:  # The old database would run beside the new one.
                 project = projects.renamed(project, "db", "other")
                 options = ReleaseOptions(unwatched=True, keepOrphans=True)
             case _:
                 project = replace(project, media_roles=())
         self._trace(f"a mistake: {project}")
-        await self._send(Command("mistake"), await self._client.deploying(project, options))
+        request = await self._client.deploying(project, options, reuses=not options.unwatched)
+        await self._send(Command("mistake"), request)
 
     async def _set(self) -> None:
+        """Store a variable, give one to a single service, or release the staged ones."""
         name, value = self._rng.choice(("DEBUG", "REGION")), f"value{self._next()}"
-        if (spec := self._client.running) is not None:
-            services = tuple(each.name for each in spec.services if "db" not in each.name)
-            command = Command("set", variables=((name, value),), services=services)
-            await self._send(command, self._client.setting(name, value))
+        if (spec := self._client.running) is None:
+            return
+        name = self._values_rng.choice((name, name, name, "COLOR", "PASSWORD", "PASSWORD", ""))
+        code = [each.name for each in spec.services if "db" not in each.name]
+        is_for_one = name == "REGION" and self._values_rng.random() < 0.6
+        services = (self._values_rng.choice(code),) if is_for_one else ()
+        assigned = {name: value} if name else {}
+        command = Command("set", variables=(*assigned.items(),), services=services)
+        await self._send(command, self._client.setting(assigned, services))
+
+    async def _stage(self) -> None:
+        """Perhaps stage a value. A release that waits may or may not have read it."""
+        if self._values_rng.random() >= 0.2 or self._is_waiting():
+            return
+        name = self._values_rng.choice(("DEBUG", "COLOR", "PASSWORD", "PASSWORD"))
+        value = f"staged{self._values_rng.randrange(10**6)}"
+        with contextlib.suppress(ApiError):
+            await self._client.stage(name, value)
+            self._expected.store[name] = value
+            self._note(f"{name} is staged")
 
     async def _undo(self) -> None:
         known = self._expected.succeeded
         try:
-            request = self._client.undoing(self._rng.choice((0, 0, *sorted(known)[-3:])))
+            choice = self._values_rng.choice(("", "", "Restore"))
+            request = self._client.undoing(self._rng.choice((0, 0, *sorted(known)[-3:])), choice)
         except ApiError:
             await self._edit()
             return
@@ -198,7 +231,7 @@ class History:
         detaches = undo.target in known and self._must_detach(known[undo.target].project)
         request.spec.options.allowDetach = detaches
         command = Command("undo", allows_detach=detaches, target=undo.target, current=undo.current)
-        await self._send(command, request)
+        await self._send(command._replace(restores=bool(choice)), request)
 
     async def _take_down(self, *, with_data: bool) -> None:
         self._note("down with data" if with_data else "down")
@@ -220,7 +253,7 @@ class History:
         self._machine.freeze(_ORIGINAL)
         request = await self._client.copying(original)
         self._machine.copy_data(_ORIGINAL, _COPY)
-        self._expected = Expectation(self._expected.good)
+        self._expected = Expectation(self._expected.good, store=self._expected.store)
         await self._send(Command("copy"), request)
         await self._finish()
 
@@ -253,6 +286,8 @@ class History:
                 waiting.append(command)
             elif uid not in self._begun:
                 self._begun.add(uid)
+                if command.verb == "undo":
+                    command = command._replace(since=self._verbs_since(command.target, release))
                 owed = self._expected.owed
                 is_next = command == owed[0] if owed else not waiting
                 assert is_next, f"{release.spec.summary} has overtaken an older request"
@@ -262,6 +297,14 @@ class History:
             if records.is_finished(release) and uid not in self._ended:
                 self._ended.add(uid)
                 self._follow_end(command, release)
+
+    def _verbs_since(self, number: int, undo: ApplicationRelease) -> tuple[str, ...]:
+        return tuple(
+            "apply" if verb == "set" and each.status.stagedVariables else verb
+            for each in self._client.history
+            if each.status.number > number and each != undo and not records.was_rolled_back(each)
+            for verb in [self._commands[each.spec.summary].verb]
+        )
 
     def _follow_end(self, command: Command, release: ApplicationRelease) -> None:
         status = release.status
@@ -307,6 +350,8 @@ class History:
     def _check_programs(self) -> None:
         machine, expected, namespace = self._machine, self._expected, self._client.namespace
         assert not expected.owed, f"variables are gone: {expected.owed}"
+        stored = {name: value.decode() for name, value in self._client.stored.items()}
+        assert stored == expected.store, f"the stored variables are {stored}, not {expected.store}"
         if expected.good is None:
             return
         # After an `up` of something broken, old pods may run on, and others wait.

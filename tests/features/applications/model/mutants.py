@@ -85,6 +85,16 @@ MUTANTS = (
         "what must be refused",
         Edit(f"{_API}/guards.py", "if old.get(unset.variable) and ", "if False and "),
     ),
+    ReleaseMutant(
+        "a rollback brings the old password back",
+        _UNTRUE,
+        Edit(f"{_API}/rollbacks.py", "is None or not passwords:", "is None or True:"),
+    ),
+    ReleaseMutant(
+        "an undo takes back what was stored since",
+        "the stored variables are",
+        Edit(f"{_API}/undo.py", "dict(current.values.stored)", "dict(target.values.stored)"),
+    ),
 )
 
 

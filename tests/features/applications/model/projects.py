@@ -11,10 +11,13 @@ from holdfast.api.features.applications.descriptions import Description
 from holdfast.api.features.compose import loader
 from holdfast.api.features.compose.description import describe_project
 from holdfast.api.features.compose.folders import FolderEntry, FolderScan
+from holdfast.api.features.compose.known_values import KnownValues
 from holdfast.api.features.compose.reading import BuiltImage, DescribeOptions
 from tests.support.releases import OneFile
 
 HOST = "shop.test"
+PASSWORD = "first"
+"""The database's password in .env, which nobody updates after a rotation."""
 SETTINGS, MEDIA, DATABASE = "/etc/app", "/media", "/var/lib/db"
 
 
@@ -43,6 +46,8 @@ class Project:
     """The contents of the one file in the read-only folder ./settings."""
     color: str = "red"
     """The value of COLOR in .env, or "" if that file is missing."""
+    has_unknown_value: bool = False
+    """Whether the file refers to a secret that nobody has."""
     directory: str = "/home/a/shop"
 
     def replicas_of(self, role: str) -> int:
@@ -92,11 +97,11 @@ def with_worker_toggled(project: Project) -> Project:
     return replace(project, names={r: name for r, name in project.names.items() if r != "worker"})
 
 
-def describe(project: Project, options: DescribeOptions) -> Description:
+def describe(project: Project, options: DescribeOptions, known: KnownValues) -> Description:
     """Read the project's files, as the client does."""
     files = _ProjectFiles(project)
-    environment = {"COLOR": project.color} if project.color else {}
-    load_options = loader.LoadOptions(project.directory, environment, ["compose.yaml"])
+    environment = {"COLOR": project.color, "PASSWORD": PASSWORD} if project.color else {}
+    load_options = loader.LoadOptions(project.directory, environment, ["compose.yaml"], known=known)
     loaded = loader.load(load_options, files, lambda _: None)
     if project.source == "build":
         built = (name for role, name in project.names.items() if role != "db")
@@ -114,7 +119,8 @@ def _service(project: Project, role: str) -> dict[str, object]:
     }
     if role == "db":
         volumes = [f"data:{DATABASE}"] if project.names_database_volume else []
-        return service | {"image": project.database, "volumes": volumes}
+        variables = {"PASSWORD": "${PASSWORD}"}
+        return service | {"image": project.database, "volumes": volumes, "environment": variables}
     if project.sharing == "start-first":
         update["order"] = "start-first"
     if project.source == "build":
@@ -123,7 +129,8 @@ def _service(project: Project, role: str) -> dict[str, object]:
         service |= {"image": project.code, "pull_policy": project.source}
     media = [f"{project.media}:{MEDIA}"] if role in project.media_roles else []
     service["volumes"] = [f"./settings:{SETTINGS}:ro", *media]
-    service["environment"] = {"COLOR": "${COLOR}"}
+    unknown = {"TOKEN": "${TOKEN}"} if project.has_unknown_value else {}
+    service["environment"] = {"COLOR": "${COLOR}", "URL": "db://${PASSWORD}", **unknown}
     if role == "task":
         return service | {"restart": "no", "x-holdfast": {"schedule": "0 3 * * *"}}
     if role == "web":
