@@ -11,10 +11,11 @@ An ApiError propagates to `cli.main`, which prints it.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import functools
 import os
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -162,6 +163,10 @@ def options(function: Callable[..., None]) -> Callable[..., None]:
         help="Namespace for this request. Defaults to the namespace of the context.",
         shell_complete=completers.names_of("namespaces"),
     )
+    return namespace(_cluster_options(function))
+
+
+def _cluster_options(function: Callable[..., None]) -> Callable[..., None]:
     context = click.option(
         "--context",
         "context_",
@@ -180,17 +185,24 @@ def options(function: Callable[..., None]) -> Callable[..., None]:
     token = click.option(
         "--token", "token_", help="Bearer token to use. Other users of this machine can see it."
     )
-    return namespace(context(file(server(token(user(group(uid(function))))))))
+    return context(file(server(token(user(group(uid(function)))))))
 
 
 def flags(function: Callable[..., None]) -> Callable[..., None]:
     """Add the connection flags to a command and pass them to it as one argument, `target`."""
+    return options(_passing_target(function))
 
-    @options
+
+def cluster_flags(function: Callable[..., None]) -> Callable[..., None]:
+    """Like `flags`, for a command that has a flag -n of its own."""
+    return _cluster_options(_passing_target(function))
+
+
+def _passing_target(function: Callable[..., None]) -> Callable[..., None]:
     @functools.wraps(function)
     def with_target(*arguments: Any, **given: Any) -> None:
         for name in _OPTIONS:
-            del given[name]
+            given.pop(name, None)
         function(*arguments, target=target_of(click.get_current_context()), **given)
 
     return with_target
@@ -248,23 +260,31 @@ def run(
 
     `manager` is the field manager of the writes, such as "kubectl-edit".
     """
+
+    async def with_client() -> _Result:
+        async with connect(target, manager) as client:
+            return await work(client)
+
+    return asyncio.run(with_client())
+
+
+@contextlib.asynccontextmanager
+async def connect(target: ClusterTarget, manager: str = "") -> AsyncIterator[Client]:
+    """Yield the client that `run` uses. Call this only for a second cluster."""
     with deferring(*_SELDOM_USED):
         from holdfast.api import traceparent
         from holdfast.api.client import Client
 
-    async def with_client() -> _Result:
-        endpoint = target.endpoint
-        _warn_of_expiry(endpoint.certificate_pem or b"")
-        parent = traceparent.parse(os.environ.get("TRACEPARENT", ""))
-        metadata = (parent.header,) if parent else ()
-        async with Client.connect(endpoint, manager, metadata) as client:
-            client.warned = WarningPrinter().warn
-            async with in_background(show_connecting(client)):
-                if endpoint.impersonation:
-                    await review_self(client)  # Fails on servers that would ignore impersonation.
-                return await work(client)
-
-    return asyncio.run(with_client())
+    endpoint = target.endpoint
+    _warn_of_expiry(endpoint.certificate_pem or b"")
+    parent = traceparent.parse(os.environ.get("TRACEPARENT", ""))
+    metadata = (parent.header,) if parent else ()
+    async with Client.connect(endpoint, manager, metadata) as client:
+        client.warned = WarningPrinter().warn
+        async with in_background(show_connecting(client)):
+            if endpoint.impersonation:
+                await review_self(client)  # Fails on servers that would ignore impersonation.
+            yield client
 
 
 @functools.cache  # A command may connect several times.

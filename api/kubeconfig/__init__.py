@@ -241,9 +241,20 @@ def ours(credentials: Endpoint, server: str) -> dict[str, Any]:
     return _tree(cluster_entry(credentials, server), NAME, user, "")
 
 
-def for_token(cluster: Mapping[str, Any], user: str, token: str, namespace: str) -> dict[str, Any]:
-    """Return a new kubeconfig tree for a user with a token, given the `cluster_entry`."""
-    return _tree(cluster, user, {"token": token}, namespace)
+def for_token(
+    cluster: Mapping[str, Any], user: str, token: str, namespace: str, context: str = ""
+) -> dict[str, Any]:
+    """Return a new kubeconfig tree for a user with a token, given the `cluster_entry`.
+
+    `context` names the context and the cluster, so that the file can be merged with another
+    cluster's.
+    """
+    return _tree(cluster, user_entry_name(user, context), {"token": token}, namespace, context)
+
+
+def user_entry_name(user: str, context: str) -> str:
+    """Return the name under which `for_token` lists a user."""
+    return f"{user}@{context}" if context else user
 
 
 def cluster_entry(cluster: Endpoint, server: str) -> dict[str, Any]:
@@ -260,16 +271,17 @@ def cluster_entry(cluster: Endpoint, server: str) -> dict[str, Any]:
 
 
 def _tree(
-    cluster: Mapping[str, Any], name: str, user: Mapping[str, str], namespace: str
+    cluster: Mapping[str, Any], name: str, user: Mapping[str, str], namespace: str, title: str = ""
 ) -> dict[str, Any]:
-    context = {"cluster": NAME, "user": name, **({"namespace": namespace} if namespace else {})}
+    context = {"cluster": title or NAME, "user": name}
+    context |= {"namespace": namespace} if namespace else {}
     return {
         "apiVersion": "v1",
         "kind": "Config",
-        "clusters": [{"name": NAME, "cluster": cluster}],
+        "clusters": [{"name": title or NAME, "cluster": cluster}],
         "users": [{"name": name, "user": user}],
-        "contexts": [{"name": name, "context": context}],
-        "current-context": name,
+        "contexts": [{"name": title or name, "context": context}],
+        "current-context": title or name,
         "preferences": {},
     }
 

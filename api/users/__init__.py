@@ -8,3 +8,4 @@ kubeconfigs do not belong here.
 HOME = "kube-system"
 """The accounts' namespace. Whoever may edit it can act as them."""
 LABEL = "holdfast.dev/user"
+SERVICE = "holdfast.api.rpc.v1.UserAccess"

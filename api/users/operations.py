@@ -40,12 +40,19 @@ class GrantReport:
 
 
 async def add_user(
-    client: Client, subject: SubjectKey, role: str, scope: str, *, may_exist: bool
+    client: Client,
+    subject: SubjectKey,
+    role: str,
+    scope: str,
+    *,
+    may_exist: bool,
+    along_with: Sequence[str] = (),
 ) -> GrantReport:
     """Create a service account with one role. With `may_exist`, an existing user gains the role.
 
-    `scope` is a namespace, or "" for the whole cluster. Raises ApiError: AlreadyExists for a name
-    that is taken, and otherwise as `grant_role` does.
+    `scope` is a namespace, or "" for the whole cluster. `along_with` has the other namespaces in
+    which the caller grants that role, which need no warning. Raises ApiError: AlreadyExists for a
+    name that is taken, and otherwise as `grant_role` does.
     """
     account, own = await find_user(client, subject)
     # A program's account, or a binding that awaits one, would give away its permissions.
@@ -61,11 +68,12 @@ async def add_user(
     if account is None:
         writes.append(_new_account(subject))
     report = await _prepare_grant(client, subject, role, scope, writes)
-    if others and account:
-        report.warnings.append(
-            f"{subject.name} keeps these roles: {bindings.describe_roles(others)}"
-        )
-    elif others:
+    kept = [
+        it for it in others if it.roleRef.name != role or it.metadata.namespace not in along_with
+    ]
+    if account and kept:
+        report.warnings.append(f"{subject.name} keeps these roles: {bindings.describe_roles(kept)}")
+    if others and not account:
         await withdraw_roles(client, subject, others)
         roles = bindings.describe_roles(others)
         report.changes.append(f"the roles of an earlier {subject.name} were removed: {roles}")

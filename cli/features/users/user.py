@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -10,18 +11,26 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holdfast.api import codec, kubeconfig, names, times, users
-from holdfast.api.authentication.v1.authentication_pb2 import TokenRequestSpec
-from holdfast.api.describe.table import format_table
+from holdfast.api.authentication.v1.authentication_pb2 import TokenRequestSpec, TokenRequestStatus
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.kubeconfig import files
 from holdfast.api.users import bindings, operations
-from holdfast.cli import session, waits
+from holdfast.cli import completers, session, waits
+from holdfast.cli.output import reports
 from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
 
 DURATION_S_MIN, DURATION_S_MAX = 600, 3650 * 86400
+_namespace_flag = click.option(
+    "-n",
+    "--namespace",
+    "namespaces",
+    multiple=True,
+    help="Namespace of the team. May be repeated.",
+    shell_complete=completers.names_of("namespaces"),
+)
 
 
 @click.group("user")
@@ -31,6 +40,7 @@ def command() -> None:
 
 @command.command("add")
 @click.argument("name")
+@_namespace_flag
 @click.option(
     "--role", default="edit", show_default=True, help="ClusterRole to grant, such as view or admin."
 )
@@ -47,32 +57,49 @@ def command() -> None:
 @waits.duration_option(
     "--duration", default="365d", show_default=True, help="How long the kubeconfig works."
 )
-@session.connected
-async def add(client: Client, target: ClusterTarget, name: str, role: str, **opts: Any) -> None:
-    """Give the user NAME a role in the namespace of -n, and write a kubeconfig for them.
+@click.option(
+    "--context-name",
+    default="",
+    help="Name of the context in the kubeconfig, for an environment whose `context` names it.",
+)
+@session.cluster_flags
+def add(target: ClusterTarget, name: str, role: str, **opts: Any) -> None:
+    """Give the user NAME a role in the namespaces of -n, and write a kubeconfig for them.
 
     A namespace that does not exist is created, closed to the pods of other namespaces. For a role
     that runs pods, the namespace gets the Pod Security level baseline, and the command refuses if
-    its workloads need more. Run it again for another role or a new kubeconfig.
+    its workloads need more. Run it again for another role or a new kubeconfig. Each kubeconfig
+    works in all of the user's namespaces, and selects the first of -n.
     """
-    scope, path = target.namespace_flag or "", Path(opts["file"] or f"{name}.kubeconfig")
+    scopes, context = _namespaces(target, opts["namespaces"]), opts["context_name"]
+    path = Path(opts["file"] or f"{name}.kubeconfig")
     if problem := names.subdomain(name):
         raise click.UsageError(f"NAME: {problem}")
-    if bool(scope) == opts["everywhere"]:
+    if bool(scopes) == opts["everywhere"]:
         raise click.UsageError("give either -n NAMESPACE or --all-namespaces")
     if not DURATION_S_MIN <= opts["duration"] <= DURATION_S_MAX:
         raise click.UsageError("--duration must be from 10m to 3650d")
+    if context and (problem := names.subdomain(context)):
+        raise click.UsageError(f"--context-name: {problem}")
     if not (prints := opts["file"] == "-"):
-        _check_destination(path, name)
-    report = await operations.add_user(client, _subject(name), role, scope, may_exist=True)
-    for change in report.changes:
-        click.echo(change, err=True)
-    for warning in report.warnings:
-        session.warn(warning)
-    spec = TokenRequestSpec(expirationSeconds=int(opts["duration"]))
-    status = await client.account_token(name, users.HOME, spec)
-    tree = kubeconfig.for_token(_cluster_entry(target), name, status.token, scope)
-    click.echo(f"{name} has the role {role} in {scope or 'all namespaces'}", err=prints)
+        _check_destination(path, name, context)
+
+    async def work(client: Client) -> TokenRequestStatus:
+        for scope in scopes or [""]:
+            report = await operations.add_user(
+                client, _subject(name), role, scope, may_exist=True, along_with=scopes
+            )
+            for change in report.changes:
+                click.echo(change, err=True)
+            for warning in report.warnings:
+                printer.warn(warning)
+            click.echo(f"{name} has the role {role} in {scope or 'all namespaces'}", err=prints)
+        spec = TokenRequestSpec(expirationSeconds=int(opts["duration"]))
+        return await client.account_token(name, users.HOME, spec)
+
+    printer = session.WarningPrinter()
+    status, default = session.run(target, work), next(iter(scopes), "")
+    tree = kubeconfig.for_token(_cluster_entry(target), name, status.token, default, context)
     if prints:
         click.echo(codec.dump_yaml(tree), nl=False)
         return
@@ -82,12 +109,23 @@ async def add(client: Client, target: ClusterTarget, name: str, role: str, **opt
     )
 
 
-def _check_destination(path: Path, name: str) -> None:
+def _namespaces(target: ClusterTarget, given: Sequence[str]) -> list[str]:
+    """Return the namespaces of -n, which may also precede the command."""
+    namespaces = [*dict.fromkeys(given or filter(None, [target.namespace_flag]))]
+    for namespace in namespaces:
+        if problem := names.label(namespace):
+            hint = "repeat -n for each namespace" if "," in namespace else problem
+            raise click.UsageError(f'-n "{namespace}": {hint}')
+    return namespaces
+
+
+def _check_destination(path: Path, name: str, context: str) -> None:
     if not os.access(path.parent, os.W_OK):
         raise ApiError(
             Reason.BAD_REQUEST, f"cannot write to {path.absolute().parent}: give another --file"
         )
-    if path.exists() and set(kubeconfig.read((path,)).users) != {name}:
+    own = {name}, {kubeconfig.user_entry_name(name, context)}
+    if path.exists() and set(kubeconfig.read((path,)).users) not in own:
         raise ApiError(
             Reason.ALREADY_EXISTS, f"{path} is not {name}'s kubeconfig: give another --file"
         )
@@ -103,21 +141,28 @@ def _cluster_entry(target: ClusterTarget) -> dict[str, Any]:
 
 
 @command.command("isolate")
-@session.connected
-async def isolate(client: Client, target: ClusterTarget) -> None:
-    """Keep the pods of other namespaces out of the namespace of -n.
+@_namespace_flag
+@session.cluster_flags
+def isolate(target: ClusterTarget, namespaces: Sequence[str]) -> None:
+    """Keep the pods of other namespaces out of each namespace of -n.
 
     It creates the NetworkPolicy that `user add` gives a new namespace. The namespace's own policies
     still decide for the pods that they select, and published ports stay reachable.
     """
-    if not target.namespace_flag:
+    if not (scopes := _namespaces(target, namespaces)):
         raise click.UsageError("give -n NAMESPACE")
-    click.echo(await operations.isolate(client, target.namespace_flag))
+
+    async def work(client: Client) -> None:
+        for scope in scopes:
+            click.echo(await operations.isolate(client, scope))
+
+    session.run(target, work)
 
 
 @command.command("list")
+@reports.flag
 @session.connected
-async def list_users(client: Client, _target: ClusterTarget) -> None:
+async def list_users(client: Client, _target: ClusterTarget, *, as_json: bool) -> None:
     """List the users that were added with `user add` or in the dashboard, and their roles.
 
     One whom a team has added in the dashboard is listed as NAMESPACE:NAME.
@@ -126,7 +171,7 @@ async def list_users(client: Client, _target: ClusterTarget) -> None:
     for binding in await operations.list_bindings(client, users.HOME):
         for user in {subject.user for subject in bindings.subjects_of(binding)}:
             by_user.setdefault(user, []).append(binding)
-    rows = []
+    found: dict[str, list[bindings.Binding]] = {}
     accounts = (await client.list(operations.ACCOUNTS, users.HOME)).objects
     with tolerating(Reason.FORBIDDEN):
         labelled = (await client.list(operations.ACCOUNTS, labels=users.LABEL)).objects
@@ -135,11 +180,18 @@ async def list_users(client: Client, _target: ClusterTarget) -> None:
         name = f"{account.metadata.namespace}:{account.metadata.name}"
         subject, name = _subject(name), name.removeprefix(f"{users.HOME}:")
         if bindings.is_user(subject, account, own := by_user.get(subject.user, [])):
-            rows.append([name, bindings.describe_roles(own) or "<none>"])
-    if rows:
-        click.echo("\n".join(format_table(["NAME", "ROLES"], rows)))
+            found[name] = own
+    if as_json:
+        reports.print_items([{"name": name, "roles": _roles_of(found[name])} for name in found])
+    elif found:
+        rows = [[name, bindings.describe_roles(own) or "<none>"] for name, own in found.items()]
+        reports.print_table(["NAME", "ROLES"], rows)
     else:
         click.echo("No users found. Add one with `holdfast user add`.", err=True)
+
+
+def _roles_of(own: Sequence[bindings.Binding]) -> list[dict[str, str | None]]:
+    return [{"role": it.roleRef.name, "namespace": it.metadata.namespace or None} for it in own]
 
 
 @command.command("remove")

@@ -1,0 +1,1 @@
+"""Tells users who may not list namespaces which ones are theirs."""
