@@ -26,12 +26,13 @@ from holdfast.api.applications.v1.applications_pb2 import (
 )
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.escapes import printable
-from holdfast.api.features.applications import descriptions, names
+from holdfast.api.features.applications import descriptions, names, promotion
 from holdfast.api.features.applications.descriptions import VolumeOrigin
 from holdfast.api.features.applications.names import SEEDED_PATH
 from holdfast.api.features.compose import folders
 from holdfast.api.features.compose.folders import FolderEntry, FolderScan, PackedFolder
 from holdfast.api.features.compose.loader import COPY_BYTES_MAX, COPY_ENTRIES_MAX
+from holdfast.api.messages import copy_of
 
 if TYPE_CHECKING:
     from holdfast.api.features.compose.projects import ComposeProject
@@ -175,8 +176,18 @@ class BindMounts:
     def _asks_to_write(self, bind: BindMount) -> bool:
         """A single file is mostly configuration, so it needs an explicit `rw`."""
         if bind.read_only is None:
-            return not self._files.is_file(bind.source)
+            return not (self._files.is_file(bind.source) or self._promoted_files(bind))
         return not bind.read_only
+
+    def _promoted_files(self, bind: BindMount) -> tuple[ServiceMount, dict[str, bytes]] | None:
+        if (source := self._options.promoted) is None:
+            return None
+        return promotion.deployed_files(source, bind.service, bind.target, str(bind.folder))
+
+    def _promoted_volume(self, root: PurePosixPath) -> ApplicationVolume | None:
+        volumes = self._options.promoted.spec.volumes if self._options.promoted else ()
+        found = (v for v in volumes if v.origin == VolumeOrigin.FOLDER and v.folder == str(root))
+        return next(found, None)
 
     def _is_written(self, bind: BindMount, folder: PurePosixPath) -> bool:
         """Return whether a service can write to a mount's source, through any of its mounts."""
@@ -294,8 +305,15 @@ class BindMounts:
     def _volume_for(
         self, service: ServiceReading, bind: BindMount, root: PurePosixPath
     ) -> ApplicationVolume:
+        promoted = self._promoted_volume(root)
         if not (claim := self._claim_of(root)):
             self._check_move(service, root)
+            if promoted is not None and not self._on_nodes:
+                volume = self._new_volume(root, is_seeded=bool(promoted.seed))
+                volume.MergeFrom(
+                    ApplicationVolume(seed=promoted.seed or None, size=promoted.size or None)
+                )
+                return volume
             scan = self._scan(root, self._inner_roots(root), is_seed=True)
             if root == bind.folder and not bind.creates:
                 self._require(scan)
@@ -308,6 +326,10 @@ class BindMounts:
         earlier = self._earlier_volumes.get(claim)
         if earlier is not None and earlier.seed:
             volume.seed = earlier.seed
+        if promoted is not None:
+            if is_seeded and promoted.seed and not volume.seed:
+                volume.seed = promoted.seed
+            return volume
         try:
             scan = self._scan(root, self._inner_roots(root), is_seed=True)
         except ValueError:  # Nothing depends on the files any more.
@@ -357,6 +379,11 @@ class BindMounts:
     ) -> None:
         """Mount the project's files as they are now."""
         path = self._earlier_volumes.get(earlier.volume, ApplicationVolume()).hostPath.path
+        if found := self._promoted_files(bind):
+            service.add_mount(copy_of(found[0]))
+            service.values.files.update(found[1])
+            self._mount_inner(service, bind, folder, may_hide=True)
+            return
         may_stay = path and _ends_with(path, folder) and not self._options.leaves_nodes
         inner = self._inner_roots(folder)
         try:
@@ -384,6 +411,7 @@ class BindMounts:
         else:
             root = "" if stat.S_ISDIR(entries[0].mode) else SEEDED_PATH
             mount = ServiceMount(path=bind.target, readOnly=True, subPath=root or None)
+            mount.folder = str(folder)
             mount.source.image.reference = self._pack(folder, entries, root)
             service.add_mount(mount)
         self._mount_inner(service, bind, folder, may_hide=True)
@@ -460,6 +488,7 @@ class BindMounts:
             for path, (data, _) in files.items()
         )
         mount = ServiceMount(path=bind.target, readOnly=True, plain=None if is_secret else True)
+        mount.folder = str(folder)
         for path, (data, mode) in files.items():
             name = names.file_key(path or posixpath.basename(bind.source))
             key = f"{names.digest(bind.target)}/{name}"

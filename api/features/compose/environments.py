@@ -119,6 +119,22 @@ def profiles_of(parts: Sequence[EnvironmentPart]) -> list[str]:
     return [profile for part in parts for profile in part.settings.get("profiles", ())]
 
 
+def differing(environments: Environments, first: str, second: str, key: str) -> set[str]:
+    """Return the services to which two environments give different values of a key."""
+
+    def values(name: str) -> dict[str, list[object]]:
+        found: dict[str, list[object]] = {}
+        for part in environments[name]:
+            services = part.override.tree.get("services")
+            for service, settings in services.items() if isinstance(services, dict) else ():
+                if isinstance(settings, dict) and key in settings:
+                    found.setdefault(service, []).append(settings[key])
+        return found
+
+    ours, theirs = values(first), values(second)
+    return {name for name in ours.keys() | theirs.keys() if ours.get(name) != theirs.get(name)}
+
+
 def replaced_hosts(override: Mapping[str, Any]) -> list[KeyPath]:
     """Return the lists of hosts that an environment replaces.
 

@@ -8,14 +8,15 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+import copy
 import posixpath
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple, Protocol
 
 from holdfast.api.errors import ApiError
-from holdfast.api.features.applications.templates import is_private
+from holdfast.api.features.applications.templates import is_private, literal, names_in
 from holdfast.api.features.applications.validation import SERVICES_MAX
 from holdfast.api.features.compose import documents, environments, projects, schema, variables
 from holdfast.api.features.compose.documents import ComposeDocument
@@ -108,6 +109,8 @@ class LoadOptions:
     """Whether compose.override.yaml counts without being named. It never does with a `target`."""
     known: KnownValues | None = None
     """The values that the cluster has for the project."""
+    images: Mapping[str, str] = field(default_factory=dict)
+    """The images that replace those of the files, by service. Nothing is built then."""
 
 
 class ProjectOutline(NamedTuple):
@@ -165,6 +168,7 @@ def load(options: LoadOptions, files: ProjectFiles, warn: Callable[[str], None])
     loader = _Loader(files, warn, options.environment.get("HOME", "/"), options.known)
     if (found := loader.outline(options)) is None:
         raise missing_file(options)
+    loader.images = options.images
     name, directory, source = found.name, found.directory, found.source
     environment = {**found.variables, "COMPOSE_PROJECT_NAME": name}
     profiles = options.profiles or environment.get("COMPOSE_PROFILES", "").split(",")
@@ -246,6 +250,7 @@ class _Loader:
         self._directory = "/"
         self._values = ValueLedger(known)
         self.remarks = LoadRemarks(values=self._values)
+        self.images: Mapping[str, str] = {}
 
     def outline(self, options: LoadOptions) -> ProjectOutline | None:
         """Find the files, and return what they say about the whole project."""
@@ -360,8 +365,10 @@ class _Loader:
         ledger = self._values
         values = ledger.completed(scope.environment)
         interpolator = variables.FileInterpolator(values, self._warn, ledger.known.advice)
-        tree = schema.canonical(interpolator.tree(document.tree))
+        tree = schema.canonical(interpolator.tree(_with_images(document.tree, self.images)))
         used = interpolator.used
+        if self.images:  # The next build still needs the values of its arguments.
+            ledger.note(_names_in_arguments(document.tree), scope.environment)
         ledger.note((name for path in used for name in used[path]), scope.environment)
         ledger.note_fixed(n for path in used if not _TEMPLATE_PATH.match(path) for n in used[path])
         for value in interpolator.incomplete:
@@ -527,6 +534,30 @@ class _Loader:
             elif doubt is not variables.ValueDoubt.DOUBLED:
                 self._warn(f"the value of {name} {doubt}")
         return assigned
+
+
+def _with_images(tree: dict[str, Any], images: Mapping[str, str]) -> dict[str, Any]:
+    """Return a document with other images, which needs no variable for a tag or for a build."""
+    if not images or not isinstance(tree.get("services"), dict):
+        return tree
+    tree = copy.deepcopy(tree)
+    services = {name: each for name, each in tree["services"].items() if isinstance(each, dict)}
+    named = {name: str(each["image"]) for name, each in services.items() if "image" in each}
+    by_template = {named[name]: images[name] for name in named if name in images}
+    for name, service in services.items():
+        # A service that is not among `images` follows those whose image is written like its own.
+        image = images.get(name) or by_template.get(named.get(name, ""))
+        if image and service.keys() & {"image", "extends"}:
+            service["image"] = literal(image)
+        if isinstance(build := service.get("build"), dict) and "args" in build:
+            build["args"] = projects.escape_dollars(build["args"])
+    return tree
+
+
+def _names_in_arguments(tree: dict[str, Any]) -> list[str]:
+    """Return the variables in the build arguments of a document that `schema` has accepted."""
+    builds = (service.get("build") for service in (tree.get("services") or {}).values())
+    return [n for b in builds if isinstance(b, dict) for n in names_in(str(b.get("args")))]
 
 
 def _paths(service: dict[str, Any]) -> list[tuple[dict[str, Any], str]]:

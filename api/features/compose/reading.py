@@ -11,6 +11,7 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
+from holdfast.api.features.applications.descriptions import Description
 from holdfast.api.messages import remove_where
 
 if TYPE_CHECKING:
@@ -63,6 +64,8 @@ class DescribeOptions(NamedTuple):
     """The env files and kubeconfigs that the command has read, which no folder takes along."""
     nodes: Mapping[str, Sequence[str]] = MappingProxyType({})
     """The nodes that have the files of a service, for those that cannot run on any other."""
+    promoted: Description | None = None
+    """What runs in another environment. Its copies of the project's folders replace those here."""
 
 
 @dataclass(slots=True)

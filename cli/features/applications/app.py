@@ -17,6 +17,7 @@ from holdfast.cli.features.applications import (
     listing,
     logs,
     maintenance,
+    promote,
     release_flags,
     releases,
     remove,
@@ -81,6 +82,7 @@ command.add_command(lifecycle.scale)
 command.add_command(maintenance.command)
 command.add_command(releases.list_releases)
 command.add_command(wait.wait)
+command.add_command(promote.promote)
 command.add_command(undo.undo)
 command.add_command(variables.list_variables)
 command.add_command(variables.set_variables)

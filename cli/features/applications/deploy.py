@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import os
 import posixpath
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -11,7 +10,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
-from click.core import ParameterSource
 
 from holdfast.api import names
 from holdfast.api.applications.v1.applications_pb2 import ReleaseOptions
@@ -46,8 +44,6 @@ if TYPE_CHECKING:
     from holdfast.cli.features.applications.preparation import ApplicationSource, DeployedState
     from holdfast.cli.features.applications.release_flags import ChangeOptions
 
-UNLIMITED_START_S = 86400
-"""The time for the start of a pod that `--timeout 0` allows."""
 _SITE_FLAGS = (
     "host",
     "redirect",
@@ -213,15 +209,12 @@ def command(target: ClusterTarget, folder: Path | None, **flags: Any) -> None:
     otherwise when the release has ended. `--dry-run=client -o yaml` prints the manifests.
     """
     options, warn = DeployOptions(**flags), WarningPrinter().warn
-    settings = ReleaseOptions(
-        allowDetach=options.release.allow_detach,
-        allowHostRemoval=options.allow_host_removal,
-        forceConflicts=options.force_conflicts,
-        forceReplicas=options.replicas is not None,
+    settings = preparation.settings_of(
+        options.release,
+        allow_host_removal=options.allow_host_removal,
+        force_conflicts=options.force_conflicts,
     )
-    if click.get_current_context().get_parameter_source("timeout") is not ParameterSource.DEFAULT:
-        start_s = math.ceil(options.release.timeout)
-        settings.startSeconds = min(start_s, 2**31 - 1) or UNLIMITED_START_S
+    settings.forceReplicas = options.replicas is not None
     env_names = [str(options.env_file)] if options.env_file else []
     loading = replace(
         targets.load_options(),

@@ -6,9 +6,14 @@ leader plans it again when its turn comes, and only that plan counts.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
+import click
+from click.core import ParameterSource
+
+from holdfast.api.applications.v1.applications_pb2 import ReleaseOptions
 from holdfast.api.core.v1.core_pb2 import Pod
 from holdfast.api.errors import ApiError
 from holdfast.api.features.applications import guards, objects, operations, records
@@ -16,13 +21,15 @@ from holdfast.api.features.applications.compiler.facts import template_of
 from holdfast.cli.features.applications import commits
 
 if TYPE_CHECKING:
-    from holdfast.api.applications.v1.applications_pb2 import ReleaseOptions
     from holdfast.api.features.applications.client import ApplicationClient
     from holdfast.api.features.applications.descriptions import Description
     from holdfast.api.features.applications.observation import ObservedApplication
     from holdfast.api.features.applications.planner import ReleasePlan
     from holdfast.api.features.applications.requests import ReleaseRequest
+    from holdfast.cli.features.applications.release_flags import ChangeOptions
 
+UNLIMITED_START_S = 86400
+"""The time for the start of a pod that `--timeout 0` allows."""
 _POD_SECURITY = "violates PodSecurity"
 
 
@@ -47,6 +54,20 @@ class ApplicationSource(Protocol):
 
     async def build(self, state: DeployedState) -> None:
         """Build and push the images, and decide whatever else needs the cluster's help."""
+
+
+def settings_of(
+    release: ChangeOptions, *, allow_host_removal: bool, force_conflicts: bool
+) -> ReleaseOptions:
+    """Return what the flags of `release_flags.deploy` say to the leader."""
+    settings = ReleaseOptions(
+        allowDetach=release.allow_detach,
+        allowHostRemoval=allow_host_removal,
+        forceConflicts=force_conflicts,
+    )
+    if click.get_current_context().get_parameter_source("timeout") is not ParameterSource.DEFAULT:
+        settings.startSeconds = min(math.ceil(release.timeout), 2**31 - 1) or UNLIMITED_START_S
+    return settings
 
 
 async def prepare(

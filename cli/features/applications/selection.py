@@ -10,20 +10,32 @@ import click
 
 from holdfast.cli import session
 from holdfast.cli.commands.apply import MANAGER
-from holdfast.cli.features.applications import one_off_pods, targets
+from holdfast.cli.features.applications import completers, one_off_pods, targets
 from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
 
 
+app_flag = click.option(
+    "-a",
+    "--app",
+    "app_name",
+    default="",
+    shell_complete=completers.applications,
+    help="Application. Defaults to the Compose file's, or to the namespace's only one.",
+)
 service_flag = click.option(
-    "--service", default="", help="Service or process type. Defaults to the one with the hosts."
+    "--service",
+    default="",
+    shell_complete=completers.service_names,
+    help="Service or process type. Defaults to the one with the hosts.",
 )
 services_flag = click.option(
     "--service",
     "services",
     multiple=True,
+    shell_complete=completers.service_names,
     help="Service to change. Defaults to all that run the application's own code. May be repeated.",
 )
 
@@ -39,13 +51,7 @@ def with_application(
     With `may_be_new`, a project that a flag or the Compose file names need not exist yet.
     """
 
-    @click.option(
-        "-a",
-        "--app",
-        "app_name",
-        default="",
-        help="Application. Defaults to the Compose file's, or to the namespace's only one.",
-    )
+    @app_flag
     @targets.option
     @session.flags
     @functools.wraps(function)

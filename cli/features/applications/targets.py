@@ -23,7 +23,7 @@ from holdfast.api.features.applications import client as applications
 from holdfast.api.features.compose import environments, loader
 from holdfast.api.features.compose.errors import invalid
 from holdfast.cli import session
-from holdfast.cli.features.applications import sources
+from holdfast.cli.features.applications import completers, sources
 from holdfast.cli.features.compose.files import LocalFiles
 
 if TYPE_CHECKING:
@@ -111,6 +111,7 @@ option = click.option(
     metavar="ENVIRONMENT",
     expose_value=False,
     callback=_remember,
+    shell_complete=completers.environments,
     help="Environment of the Compose file, such as staging.",
 )
 """Adds --to to a command or a group. `load_options` has its value."""

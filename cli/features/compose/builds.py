@@ -7,7 +7,7 @@ read a process's arguments.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -38,6 +38,31 @@ def deployed(project: ComposeProject, running: ApplicationSpec) -> dict[str, Bui
         if "build" in project.services.get(service.name, ())
         if service.image.startswith((names.BUILT_IMAGE_PREFIX, names.PUSHED_IMAGE_PREFIX))
     }
+
+
+def promoted(
+    project: ComposeProject, source: ApplicationSpec, own_images: Container[str]
+) -> dict[str, BuiltImage]:
+    """Return the images that another environment has built, for the services that would get them.
+
+    The services in `own_images` name another `image` here than there.
+    """
+    services = project.services
+    found = {
+        each.name: BuiltImage(each.image, each.build.name, each.build.architecture)
+        for each in source.services
+        if each.HasField("build") and each.name in services
+        if "build" in services[each.name] or each.name not in own_images
+    }
+    # A service that runs only here, such as a scheduled task, often has the build of another.
+    twins = {
+        name: built._replace(name=processes.image_name(project, name))
+        for name in sorted(services.keys() - found.keys())
+        for other, built in found.items()
+        if "build" in services[name]
+        if all(services[name].get(k) == services[other].get(k) for k in ("build", "platform"))
+    }
+    return found | twins
 
 
 def is_current(project: ComposeProject, name: str, build: BuiltImage, *, no_build: bool) -> bool:

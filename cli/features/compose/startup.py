@@ -60,6 +60,9 @@ class ProjectBuildOptions:
     """The env files and kubeconfigs that the command has read, which no image may get unasked."""
     build_args: Mapping[str, str] = field(default_factory=dict)
     no_cache: bool = False
+    promoted: Description | None = None
+    """What runs in the environment whose images and folders are to be used."""
+    promoted_builds: Mapping[str, BuiltImage] = field(default_factory=dict)
     is_quiet: bool = False
     """Whether the builder's output appears only if it fails."""
 
@@ -158,6 +161,7 @@ class ProjectSource:
             pack=self._folders.name,
             private_files=[os.path.abspath(path) for path in options.private_files],  # noqa: PTH100
             nodes=nodes,
+            promoted=options.promoted,
         )
 
     def _check_images(self, options: DescribeOptions) -> None:
@@ -176,6 +180,7 @@ class ProjectSource:
 
     def _images(self, state: DeployedState) -> dict[str, BuiltImage]:
         project, built = self._project, self._kept_builds(state) | self._built
+        built |= self._options.promoted_builds
         # A service without a build can name the image that another one builds.
         by_name = {processes.image_name(project, name): built[name] for name in built}
         return {

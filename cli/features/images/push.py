@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import hashlib
 import sys
+import tempfile
 import zlib
 from collections.abc import Callable, Iterator, Sequence
 from typing import IO, TYPE_CHECKING, Any
@@ -75,17 +77,31 @@ class ImagePusher:
             if len(entries) > 1:
                 manifest = await self._send_manifest(oci.INDEX_TYPES[0], manifests=entries)
             status.text("copying the image to the other control nodes")
-            request = wire.CommitImageRequest(
-                namespace=self._namespace, image=image, manifest=manifest
-            )
-            stored = await self._client.unary(
-                f"/{images.SERVICE}/Commit",
-                request,
-                StoredImage.FromString,
-                timeout_s=images.TRANSFER_S,
-            )
+            stored = await self.commit(image, manifest)
         size = sum(blob.size for blob in stored.spec.blobs)
         return f"{image} pushed ({size_text(self._sent_bytes)} sent of {size_text(size)})"
+
+    async def commit(self, image: str, manifest: ImageBlob, source: str = "") -> StoredImage:
+        """Name a manifest whose blobs were sent, or which the namespace `source` has."""
+        request = wire.CommitImageRequest(
+            namespace=self._namespace, image=image, manifest=manifest, source_namespace=source
+        )
+        method, decode = f"/{images.SERVICE}/Commit", StoredImage.FromString
+        return await self._client.unary(method, request, decode, timeout_s=images.TRANSFER_S)
+
+    async def relay(self, origin: Client, stored: StoredImage) -> None:
+        """Send the blobs that the namespace lacks of an image which another cluster has."""
+        await self._client.find_leader()
+        missing = await self._find_missing([blob.digest for blob in stored.spec.blobs])
+        for digest in missing.digests:
+            request = wire.BlobChunk(namespace=stored.metadata.namespace, digest=digest)
+            method, decode = f"/{images.SERVICE}/Download", wire.BlobChunk.FromString
+            with tempfile.TemporaryFile() as file:
+                while data := (await origin.unary(method, request, decode)).data:
+                    request.offset += file.write(data)
+                file.seek(0)
+                chunks = iter(functools.partial(file.read, images.CHUNK_BYTES), b"")
+                await self._send((chunk, 0) for chunk in chunks)
 
     async def _send_image(
         self, archive: ImageArchive, image: ArchivedImage, status: StatusLine

@@ -104,8 +104,9 @@ class ImagePulls:
         unresolved: Collection[str],
         *,
         is_undo: bool,
+        is_exact: bool,
     ) -> None:
-        self._candidate, self._is_undo = candidate, is_undo
+        self._candidate, self._is_undo, self._is_exact = candidate, is_undo, is_exact
         self._images = [
             image
             for each in candidate.objects
@@ -152,8 +153,9 @@ class ImagePulls:
             pulled |= self._pull_on(behind, exact, now)
         if image.service is None:
             return ResolvedImage()
-        if self._is_undo and image.service.HasField("resolvedImage"):
+        if self._is_undo or self._is_exact:
             _check_unmoved(image, image.service, pulled.values())
+        if self._is_undo and image.service.HasField("resolvedImage"):
             return image.service.resolvedImage
         return _resolution(image.service, pulled[image.nodes[0]], digest)
 
@@ -307,7 +309,7 @@ def _resolution(service: ApplicationService, pulled: PulledImage, digest: str) -
 def _check_unmoved(
     image: _Image, service: ApplicationService, pulled: Collection[PulledImage]
 ) -> None:
-    """Raise ApiError if an undo can name its image only by a tag that means another by now."""
+    """Raise ApiError if an earlier image can only be named by a tag that has moved since."""
     digest = service.resolvedImage.digest
     if not digest or "@" in image.name or service.HasField("build"):
         return

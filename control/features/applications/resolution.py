@@ -62,6 +62,7 @@ class Resolver:
         self._candidate = candidates.candidate_of(release.metadata.namespace, plan, unresolved)
         self._check = AdmissionCheck(self._candidate, authorship.identity_of(release.spec.author))
         self._unresolved, self._is_undo = unresolved, release.spec.HasField("undo")
+        self._is_exact = release.spec.options.exactImages
         self._needs_pulls = earlier is None
         is_resumed = release.status.phase == ReleasePhase.RESOLVING
         self.since: float = earlier.since if earlier else release.status.since.seconds * is_resumed
@@ -90,6 +91,7 @@ class Resolver:
                 pods if self._needs_pulls else {},
                 self._unresolved,
                 is_undo=self._is_undo,
+                is_exact=self._is_exact,
             )
         pulls = self._pulls.advance(view, now)
         errors = [*self._errors, *pulls.errors]

@@ -9,6 +9,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.images import images, oci
 from holdfast.api.images.v1.images_pb2 import ImageBlob, StoredImage
 from holdfast.control.features.images import policy
+from holdfast.control.features.images.store import with_digest
 from holdfast.control.offload import run_offloaded
 from holdfast.control.registry.intents import Intent, IntentVerb
 
@@ -30,6 +31,8 @@ async def commit(
         raise ApiError(Reason.BAD_REQUEST, f"the image's name {problem}")
     if image.partition("@")[2] not in ("", request.manifest.digest):
         raise ApiError(Reason.BAD_REQUEST, f"the manifest has the digest {request.manifest.digest}")
+    if request.source_namespace:
+        await _copy(manager, blobs, request, caller)
     stored = _named(namespace, image)
     stored.spec.blobs.extend(await _contents(blobs, namespace, request.manifest))
     stored.spec.pushTime.seconds = int(manager.clock())
@@ -44,6 +47,17 @@ async def commit(
         if any(error.reason not in (Reason.CONFLICT, Reason.ALREADY_EXISTS) for error in errors):
             break
     raise errors[0]
+
+
+async def _copy(
+    manager: ControlManager, blobs: BlobReplicator, request: CommitImageRequest, caller: Identity
+) -> None:
+    """Give a namespace its own blobs of another's image. They count against its quota."""
+    source, store = request.source_namespace, blobs.store
+    digests = [blob.digest for blob in await _contents(blobs, source, request.manifest)]
+    for digest in await store.missing(request.namespace, digests):
+        policy.require(manager.cache, caller, "get", source)  # A large image takes a while (I15).
+        await store.add(request.namespace, with_digest(store.read(source, digest), digest))
 
 
 def _named(namespace: str, image: str) -> StoredImage:

@@ -51,6 +51,7 @@ class ImageStoreService:
             for name, request_type, method in (
                 ("FindMissing", wire.BlobDigests, self._find_missing),
                 ("Commit", wire.CommitImageRequest, leader_only(rpc.require, self._commit)),
+                ("Download", wire.BlobChunk, self._download),
                 ("Resolve", wire.PodImageRequest, leader_only(rpc.require, self._resolve)),
                 ("Pull", wire.PodImageRequest, pull),
                 ("Replicate", wire.BlobDigests, self._replicate),
@@ -89,11 +90,24 @@ class ImageStoreService:
 
     async def _commit(self, request: wire.CommitImageRequest, caller: Identity) -> StoredImage:
         policy.require(self._cache, caller, "create", request.namespace)
+        if request.source_namespace:
+            policy.require(self._cache, caller, "get", request.source_namespace)
         blobs = await self._blobs()
         from holdfast.control.features.images import commits
 
         with blobs.store.transfer(request.namespace):
             return await commits.commit(self._manager, blobs, request, caller)
+
+    async def _download(self, request: wire.BlobChunk, caller: Identity) -> wire.BlobChunk:
+        namespace, digest = request.namespace, request.digest
+        policy.require(self._cache, caller, "get", namespace)
+        if request.offset < 0:
+            raise ApiError(Reason.BAD_REQUEST, "the offset must not be negative")
+        blobs = await self._blobs()
+        with blobs.store.transfer(namespace):
+            await blobs.ensure(namespace, digest)
+            data = await blobs.store.read_chunk(namespace, digest, request.offset)
+        return wire.BlobChunk(data=data)
 
     async def _resolve(self, request: wire.PodImageRequest, caller: Identity) -> StoredImage:
         if not caller.node or not self._needs_image(caller.node, request):
