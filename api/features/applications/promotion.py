@@ -102,6 +102,17 @@ def _take_files(result: Description, service: ApplicationService, source: Descri
             mount.CopyFrom(found[0])
 
 
+def missing_values(description: Description, source: Description) -> list[str]:
+    """Return the names that a description leaves empty, although `source` has values for them."""
+    needed = {
+        reference.missing
+        for service in description.spec.services
+        for reference in descriptions.unset_references(description, service.name)
+    }
+    known = (descriptions.references_of(source, each.name) for each in source.spec.services)
+    return sorted(needed & {name for values in known for name in values if values[name]})
+
+
 def stored_images(spec: ApplicationSpec, source: ApplicationSpec) -> dict[str, str]:
     """Return the digest, or "", of each image that must be copied from the source's namespace."""
     offered = dict(_images_in(source))

@@ -74,6 +74,8 @@ class PromotedSource:
         source = self.promoted.description
         if self.project is not None:
             description, warnings = self.project.describe(state)
+            if state.previous is None:  # Later, the planner refuses a missing value.
+                self._check_values(description)
         elif state.previous is None:
             raise ApiError(
                 Reason.NOT_FOUND,
@@ -94,6 +96,16 @@ class PromotedSource:
             spec, application = self.describe(state)[0].spec, self.application
             wanted = promotion.stored_images(spec, self.promoted.description.spec)
             await copies.copy(self.image_origin, application.client, application.namespace, wanted)
+
+    def _check_values(self, description: Description) -> None:
+        if missing := promotion.missing_values(description, self.promoted.description):
+            origin, destination = self.promoted.origin.environment, self.application.environment
+            raise ApiError(
+                Reason.BAD_REQUEST,
+                f"{destination} has no value for {phrases.join_first(missing, _NAMED_MAX)}, and"
+                f" gets none from {origin}: run `holdfast app set {' '.join(missing)}"
+                f" {self.application.flags}`",
+            )
 
     def _site_flags(self) -> SiteFlags:
         """A Procfile is part of the code, so its commands come along."""

@@ -59,6 +59,13 @@ def test_without_a_file_the_code_changes_but_no_value_and_no_database():
     assert descriptions.hosts_of(result, "web").hosts == ["shop.test"]
 
 
+def test_a_value_that_only_staging_has_is_missing():
+    described = {"web": {"image": "app:1", "environment": {"A": "$A", "B": "$B", "C": "${C:-c}"}}}
+    staging = describe(described, {"A": "a", "C": "c"})
+    assert promotion.missing_values(describe(described), staging) == ["A"]
+    assert promotion.missing_values(describe(described, {"A": ""}), staging) == []
+
+
 def test_folders_come_from_staging_whatever_the_clone_has(tmp_path):
     mounts = ["./large:/large:ro", "./small:/small:ro", "./uploads:/uploads", "./a.key:/key:ro"]
     for place, files in {
