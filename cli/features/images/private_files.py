@@ -50,7 +50,7 @@ def named_sources(dockerfile: str, arguments: Mapping[str, str]) -> list[str]:
         )
 
     sources = []
-    for instruction, rest in _instructions(dockerfile):
+    for instruction, rest in instructions(dockerfile):
         if instruction in ("ARG", "ENV"):
             for name, equals, value in (word.partition("=") for word in rest.split()):
                 default = expand(value.strip("\"'")) if equals else values.get(name, "")
@@ -94,7 +94,8 @@ def _has_kubeconfig_name(path: str) -> bool:
     return is_at_top or "kubeconfig" in posixpath.basename(path).lower() or ".kube/" in path
 
 
-def _instructions(dockerfile: str) -> Iterator[tuple[str, str]]:
+def instructions(dockerfile: str) -> Iterator[tuple[str, str]]:
+    """Yield the name and the rest of each instruction of a Dockerfile."""
     lines = (line for line in dockerfile.splitlines() if not line.lstrip().startswith("#"))
     for line in re.sub(r"\\[ \t]*\n", "", "\n".join(lines)).splitlines():
         if len(words := line.split(maxsplit=1)) == 2:
