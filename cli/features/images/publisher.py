@@ -18,7 +18,7 @@ import click
 from holdfast.api import phrases
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.escapes import printable
-from holdfast.cli.features.images import builders, contexts
+from holdfast.cli.features.images import builders, cache_keys, contexts
 from holdfast.cli.features.images.archives import ImageArchive, open_archive
 from holdfast.cli.progress import StatusLine
 
@@ -138,10 +138,14 @@ def _prepare_sources(
             if builder == "docker":
                 archive = scratch / "context.tar"
                 return [f"--file={context.write_archive(archive)}", "-"], archive
-        if context.left_out and builder != "docker":
+        keyed = cache_keys.with_cache_keys(context.dockerfile_text, request.environment)
+        if is_keyed := builder != "docker" and keyed != context.dockerfile_text:
+            dockerfile = keyed
+        # A copy of the Dockerfile has no ignore file beside it.
+        if is_keyed or (context.left_out and builder != "docker"):
             context.write_ignore_file(scratch / "ignore")
             flags.append(f"--ignorefile={scratch / 'ignore'}")
     if isinstance(dockerfile, str):
-        (written := scratch / "Dockerfile").write_text(dockerfile, encoding="utf-8")
+        (written := scratch / "Dockerfile").write_text(dockerfile, "utf-8", "surrogateescape")
         dockerfile, stdin = ("-", written) if builder == "docker" else (written, None)
     return [*flags, f"--file={dockerfile}", "--", request.context], stdin
