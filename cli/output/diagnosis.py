@@ -14,6 +14,7 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING
 
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.objects import application_helpers
 from holdfast.cli import session
 
 if TYPE_CHECKING:
@@ -146,11 +147,14 @@ async def _excerpt(client: Client, log: wire.ContainerLog) -> list[str]:
     )
     command = f"holdfast logs {log.pod} -c {log.container} -n {log.namespace}"
     command += " --previous" if log.previous else ""
+    subject = f"container {log.container}"
+    if application_helpers.is_container(log.container):
+        command, subject = f"holdfast logs {log.pod} --search -n {log.namespace}", "it"
 
     async def read() -> bytes:
         return b"".join([piece async for piece in streams.logs(client, request)])
 
-    return await _last_lines(read(), command, f"container {log.container} wrote nothing to its log")
+    return await _last_lines(read(), command, f"{subject} wrote nothing to its log")
 
 
 async def _last_lines(

@@ -81,9 +81,7 @@ def directions(ingress: Ingress, host: str = "", *, has_host_ports: bool = False
     if not rule.HasField("maintenance"):
         return text
     effect = maintenance.effect(rule.maintenance)
-    command = maintenance.end_command(
-        f"ingress/{ingress.metadata.name}", ingress.metadata.namespace
-    )
+    command = maintenance.end_command(f"ingress/{ingress.metadata.name}", ingress.metadata)
     return f"{text}\nThe site is in maintenance, so {effect}. To end that: {command}"
 
 

@@ -28,7 +28,7 @@ def check(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) ->
             "InMaintenance",
             f"it is in maintenance, so {maintenance.effect(settings)}",
             "end the maintenance when you are done",
-            maintenance.end_command(context.object_name(entry), entry.key.namespace),
+            maintenance.end_command(context.object_name(entry), entry.message.metadata),
             label="In maintenance",
             topic="maintenance",
             blocks=False,
