@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import click
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.cli.features.applications import following, release_flags
+from holdfast.cli.features.applications import completers, following, release_flags
 from holdfast.cli.features.applications.release_flags import ChangeOptions
 from holdfast.cli.features.applications.selection import with_application
 from holdfast.cli.output import reports
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 @click.command("wait")
-@click.argument("release", default="", metavar="[RELEASE]")
+@click.argument("release", default="", metavar="[RELEASE]", shell_complete=completers.releases)
 @release_flags.timeout
 @reports.flag
 @with_application
