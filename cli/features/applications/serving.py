@@ -67,8 +67,10 @@ class ServingCheck:
             await follower.report_pending(self._application, self._release, pending, "is not ready")
             return "another part of the application is not ready"
         for key in self._ingresses:  # This comes before the wait: a certificate needs DNS.
-            is_new = not self._added.isdisjoint(self._hosts_of(key))
-            if is_new or (waits and exposure.needs_directions(self._live[key])):
+            hosts = operations.hosts_in({key: self._live[key]})
+            is_site = not all(hosts.values())  # Its redirects would only repeat the advice.
+            needs_advice = waits and is_site and exposure.needs_directions(self._live[key])
+            if needs_advice or not self._added.isdisjoint(hosts):
                 await self._print_directions(key)
         pending = await self._wait(self._ingresses, self._host_of) if waits else {}
         for item, result in pending.items():
@@ -77,14 +79,11 @@ class ServingCheck:
             click.echo(escapes.printable(f"{host}: {result.reason}. See: {why}"), err=True)
         return "the gateway does not serve all of its hosts yet" if pending else ""
 
-    def _hosts_of(self, ingress: ObjectName) -> list[str]:
-        return [*operations.hosts_in({ingress: self._live[ingress]})]
-
     def _choose(self, hosts: Sequence[str]) -> str:
         return next((host for host in hosts if host in self._added), hosts[0])
 
     def _host_of(self, ingress: ObjectName) -> str:
-        return self._choose(self._hosts_of(ingress) or [ingress[1]])
+        return self._choose([*operations.hosts_in({ingress: self._live[ingress]})] or [ingress[1]])
 
     async def _print_directions(self, ingress: ObjectName) -> None:
         client, namespace = self._application.client, self._application.namespace
