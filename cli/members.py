@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from holdfast.api.rpc.v1 import cluster_pb2
+from holdfast.cli.output import reports
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -46,6 +47,11 @@ def role(member: cluster_pb2.Member) -> str:
     if member.leader:
         return "leader"
     return "voter" if member.voter else "learner"
+
+
+def to_json(member: cluster_pb2.Member) -> dict[str, object]:
+    """Return a member as an item of a report."""
+    return reports.of_message(member) | {"role": role(member)}
 
 
 def format_progress(member: cluster_pb2.Member) -> str:

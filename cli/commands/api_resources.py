@@ -11,6 +11,7 @@ import click
 from holdfast.api import kinds
 from holdfast.api.describe.table import format_table
 from holdfast.cli.input import discovery
+from holdfast.cli.output import reports
 
 
 @click.command("api-resources")
@@ -37,7 +38,7 @@ from holdfast.cli.input import discovery
 @click.option(
     "-o",
     "--output",
-    type=click.Choice(["wide", "name"]),
+    type=click.Choice(["wide", "name", "json"]),
     help='Output format. "wide" adds the verbs.',
 )
 def command(
@@ -63,6 +64,9 @@ def command(
     if output == "name":
         click.echo("\n".join(kind.resource for kind in selected))
         return
+    if output == "json":
+        reports.print_items([*map(_to_json, selected)])
+        return
     header = ["NAME", "SHORTNAMES", "APIVERSION", "NAMESPACED", "KIND"]
     rows = [
         [k.plural, ",".join(k.short_names), k.api_version, str(k.namespaced).lower(), k.kind]
@@ -73,3 +77,14 @@ def command(
         for row, kind in zip(rows, selected, strict=True):
             row.append(",".join(kind.verbs))
     click.echo("\n".join(format_table([] if no_headers else header, rows)))
+
+
+def _to_json(kind: kinds.Kind) -> dict[str, object]:
+    return {
+        "name": kind.plural,
+        "shortNames": [*kind.short_names],
+        "apiVersion": kind.api_version,
+        "namespaced": kind.namespaced,
+        "kind": kind.kind,
+        "verbs": [*kind.verbs],
+    }

@@ -11,7 +11,7 @@ from holdfast.api import kinds
 from holdfast.api.describe.table import format_table
 from holdfast.api.errors import ApiError
 from holdfast.cli import session
-from holdfast.cli.output import printer
+from holdfast.cli.output import printer, reports
 from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
@@ -48,6 +48,7 @@ class _Action(NamedTuple):
 @click.option("-q", "--quiet", is_flag=True, help="Print nothing, and only return the exit code.")
 @click.option("--list", "listed", is_flag=True, help="List all allowed actions.")
 @click.option("--no-headers", is_flag=True, help="With --list, do not print headers.")
+@reports.flag
 def can_i(target: ClusterTarget, verb: str, what: str, **opts: Any) -> None:
     """Check whether you may perform VERB, such as get or create, on a resource or URL path.
 
@@ -55,8 +56,13 @@ def can_i(target: ClusterTarget, verb: str, what: str, **opts: Any) -> None:
     """
     if opts["listed"]:
         if verb or opts["quiet"] or opts["all_namespaces"] or opts["subresource"]:
-            raise click.UsageError("--list can be combined only with -n and --no-headers")
-        session.run(target, lambda client: _list(client, target, headers=not opts["no_headers"]))
+            raise click.UsageError("--list can be combined only with -n, -o and --no-headers")
+        session.run(
+            target,
+            lambda client: _list(
+                client, target, headers=not opts["no_headers"], as_json=opts["as_json"]
+            ),
+        )
         return
     if not what:
         raise click.UsageError("specify a verb and a type, as in `can-i create pods`")
@@ -67,7 +73,9 @@ def can_i(target: ClusterTarget, verb: str, what: str, **opts: Any) -> None:
     decision = session.run(
         target, lambda client: _review_access(client, action, opts["subresource"], namespace)
     )
-    if not opts["quiet"]:
+    if opts["as_json"]:
+        reports.print_json({"allowed": decision.allowed, "reason": decision.reason})
+    elif not opts["quiet"]:
         suffix = f" - {decision.reason}" if decision.reason and not decision.allowed else ""
         click.echo(f"{'yes' if decision.allowed else 'no'}{suffix}")
     if not decision.allowed:
@@ -114,7 +122,7 @@ async def _review_access(
     return status
 
 
-async def _list(client: Client, target: ClusterTarget, *, headers: bool) -> None:
+async def _list(client: Client, target: ClusterTarget, *, headers: bool, as_json: bool) -> None:
     from holdfast.api.authorization.v1 import authorization_pb2 as authorization
 
     review = authorization.SelfSubjectRulesReview()
@@ -123,6 +131,9 @@ async def _list(client: Client, target: ClusterTarget, *, headers: bool) -> None
     status = response.status
     if status.incomplete:
         click.echo(f"Warning: the list may be incomplete: {status.evaluationError}", err=True)
+    if as_json:
+        reports.print_json(reports.of_message(status))
+        return
     verbs: dict[tuple[str, str, str], set[str]] = {}
     for rule in status.resourceRules:
         for group in rule.apiGroups:

@@ -11,6 +11,8 @@ from holdfast.api.describe.table import format_table
 from holdfast.cli import session
 from holdfast.cli.extensions import ExtensibleGroup
 from holdfast.cli.members import role
+from holdfast.cli.members import to_json as member_json
+from holdfast.cli.output import reports
 from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
@@ -26,9 +28,14 @@ def command() -> None:
 
 @command.command("status")
 @session.connected
-async def status(client: Client, _target: ClusterTarget) -> None:
+@reports.flag
+async def status(client: Client, _target: ClusterTarget, as_json: bool) -> None:
     """Show the cluster's members, nodes and store."""
     reply = await client.status()
+    by_name = sorted(reply.members, key=lambda member: member.name)
+    if as_json:
+        reports.print_json(reports.of_message(reply) | {"members": [*map(member_json, by_name)]})
+        return
     rows = [
         ["Cluster", reply.cluster_id],
         ["Version", f"{reply.version} (format {reply.format or 1})"],
@@ -41,7 +48,6 @@ async def status(client: Client, _target: ClusterTarget) -> None:
     ]
     for line in format_table([], rows):
         click.echo(line)
-    by_name = sorted(reply.members, key=lambda member: member.name)
     members = [
         [
             cluster_member.name,

@@ -15,7 +15,7 @@ from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.kubeconfig import edits
 from holdfast.cli import completers, session
 from holdfast.cli.input import data_sources
-from holdfast.cli.output import printer
+from holdfast.cli.output import printer, reports
 from holdfast.cli.session import ClusterTarget
 
 
@@ -31,7 +31,9 @@ name_argument = click.argument("name", shell_complete=completers.complete_contex
 @click.argument("names", metavar="[NAME...]", nargs=-1, shell_complete=completers.complete_contexts)
 @session.flags
 @click.option("--no-headers", is_flag=True, help="Do not print headers.")
-@click.option("-o", "--output", type=click.Choice(["name"]), help="Print names only.")
+@click.option(
+    "-o", "--output", type=click.Choice(["name", "json"]), help="Print names only, or JSON."
+)
 def get_contexts(
     target: ClusterTarget, names: tuple[str, ...], no_headers: bool, output: str | None
 ) -> None:
@@ -43,6 +45,10 @@ def get_contexts(
     if output == "name":
         click.echo("\n".join(c.name for c in contexts))
         return
+    if output == "json":
+        fields = "name", "current", "cluster", "user", "namespace"
+        reports.print_items([{field: getattr(c, field) for field in fields} for c in contexts])
+        return
     rows = [["*" if c.current else "", c.name, c.cluster, c.user, c.namespace] for c in contexts]
     header = [] if no_headers else ["CURRENT", "NAME", "CLUSTER", "AUTHINFO", "NAMESPACE"]
     click.echo("\n".join(format_table(header, rows)))
@@ -50,9 +56,14 @@ def get_contexts(
 
 @command.command("current-context")
 @session.flags
-def current_context(target: ClusterTarget) -> None:
+@reports.flag
+def current_context(target: ClusterTarget, as_json: bool) -> None:
     """Print the name of the current context."""
-    click.echo(_current_context_name(kubeconfig.read(target.files)))
+    name = _current_context_name(kubeconfig.read(target.files))
+    if as_json:
+        reports.print_json({"name": name})
+    else:
+        click.echo(name)
 
 
 @command.command("use-context")
@@ -178,9 +189,13 @@ def _register_section_commands(section: str, kind: str) -> None:
 
     @command.command(f"get-{section}", help=f"List the {section}.")
     @session.flags
-    def show(target: ClusterTarget) -> None:
+    @reports.flag
+    def show(target: ClusterTarget, as_json: bool) -> None:
         entries = getattr(kubeconfig.read(target.files), section)
-        click.echo("\n".join(["NAME", *sorted(entries)]))
+        if as_json:
+            reports.print_items([{"name": name} for name in sorted(entries)])
+        else:
+            click.echo("\n".join(["NAME", *sorted(entries)]))
 
     @command.command(f"delete-{kind}", help=f"Delete the {kind} entry NAME from the kubeconfig.")
     @click.argument("name")

@@ -5,7 +5,6 @@ It reads only pods, nodes and usage, with the caller's own rights, and leaves ou
 
 from __future__ import annotations
 
-import json
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -13,6 +12,7 @@ import click
 from holdfast.api import names, phrases
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.cli import session
+from holdfast.cli.output import reports
 from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
@@ -43,7 +43,7 @@ def _check_grouping(_context: click.Context, _parameter: click.Parameter, text: 
 )
 @click.option("-l", "--selector", default="", help="Label selector for the pods.")
 @click.option("-A", "--all-namespaces", is_flag=True, help="Include all namespaces, or fail.")
-@click.option("-o", "--output", type=click.Choice(["json"]), help="Output format.")
+@reports.flag
 @click.option("--no-headers", is_flag=True, help="Do not print headers.")
 async def command(
     client: Client, target: ClusterTarget, by: str, selector: str, **opts: Any
@@ -75,9 +75,8 @@ async def command(
     if not (namespace or selector):
         report.add_unrequested()
     warnings += _caveats(report, has_usage=usage is not None)
-    if opts["output"]:
-        tree = {**report.to_json(), "warnings": warnings}
-        click.echo(json.dumps(tree, indent=4, ensure_ascii=False))
+    if opts["as_json"]:
+        reports.print_json({**report.to_json(), "warnings": warnings})
     else:
         header, rows = report.table()
         click.echo("\n".join(format_table([] if opts["no_headers"] else header, rows)))

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import click
 
 from holdfast.cli import session
+from holdfast.cli.output import reports
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import duration_option
 
@@ -26,11 +27,16 @@ def command() -> None:
 
 @command.command("list")
 @session.connected
-async def list_(client: Client, _target: ClusterTarget) -> None:
+@reports.flag
+async def list_(client: Client, _target: ClusterTarget, as_json: bool) -> None:
     """List the control nodes with their roles and replication progress."""
     from holdfast.api.describe.table import format_table
     from holdfast.cli import members
 
+    found = await members.list_members(client)
+    if as_json:
+        reports.print_items([*map(members.to_json, found)])
+        return
     rows = [
         [
             member.name,
@@ -41,7 +47,7 @@ async def list_(client: Client, _target: ClusterTarget) -> None:
             ",".join(member.endpoints) or "-",
             member.version or "-",
         ]
-        for member in await members.list_members(client)
+        for member in found
     ]
     columns = ["NAME", "ID", "ROLE", "MATCHED", "PEER", "ENDPOINTS", "VERSION"]
     click.echo("\n".join(format_table(columns, rows)))

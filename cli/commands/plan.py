@@ -11,8 +11,8 @@ from __future__ import annotations
 
 import sys
 from collections import Counter
-from collections.abc import Iterable
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import click
 
@@ -26,6 +26,7 @@ from holdfast.cli.commands import diff
 from holdfast.cli.failures import ErrorCollector
 from holdfast.cli.input import discovery, last_applied, manifests
 from holdfast.cli.input.manifests import ObjectManifest
+from holdfast.cli.output import reports
 from holdfast.cli.output.diagnosis import sanitize_line
 from holdfast.cli.progress import StatusLine
 from holdfast.cli.session import ClusterTarget
@@ -38,12 +39,24 @@ PENDING = 3
 """The exit code if some pods would stay pending or be rejected."""
 
 
+class _PlannedChange(NamedTuple):
+    """What the plan does to one object."""
+
+    resource: str
+    namespace: str
+    name: str
+    change: str
+    """One of created, changed, unchanged, pruned and deleted."""
+    diff: list[str]
+
+
 @click.command("plan")
 @manifests.flags
 @session.flags
 @click.option("--show-secrets", is_flag=True, help="Show the values of Secrets.")
 @click.option("--delete", is_flag=True, help="Plan `delete -f FILE` instead of `apply`.")
 @applyset.preview_flags
+@reports.flag
 def command(target: ClusterTarget, show_secrets: bool, delete: bool, **opts: Any) -> None:
     """Show what `apply -f FILE` would change, and which pods it would create and delete where.
 
@@ -63,7 +76,7 @@ def command(target: ClusterTarget, show_secrets: bool, delete: bool, **opts: Any
 
     async def work(client: Client) -> None:
         nonlocal has_pending
-        async with StatusLine("planning") as progress:
+        async with StatusLine("planning"):
             existing = await lookups.get_existing(client, (manifest.key for manifest in objects))
             by_key = {manifest.key: manifest for manifest in objects}  # The last duplicate wins.
             writes = {}
@@ -84,16 +97,16 @@ def command(target: ClusterTarget, show_secrets: bool, delete: bool, **opts: Any
             reply = await _request_plan(client, writes.values())
             if len(reply.outcomes) != len(writes):
                 raise ApiError(Reason.UNAVAILABLE, f"the plan is incomplete: {reply.unfinished}")
-            counts: Counter[str] = Counter()
+            changes: list[_PlannedChange] = []
             for (object_key, write), outcome in zip(writes.items(), reply.outcomes, strict=True):
                 manifest, before = by_key[object_key], existing.get(object_key)
                 with errors.catching(manifest.source):
                     lines = _difference(manifest, before, outcome, show_secrets=show_secrets)
                     change = "created" if write.HasField("create") else "changed"
                     change = "pruned" if write.HasField("delete") else change
-                    counts["deleted" if delete else change if lines else "unchanged"] += 1
-                    progress.echo("\n".join(lines)) if lines else None
-            progress.echo("\n".join(map(sanitize_line, plans.plan_lines(counts, reply, _singular))))
+                    change = "deleted" if delete else change if lines else "unchanged"
+                    changes.append(_PlannedChange(*object_key, change, lines))
+        _print(changes, reply, as_json=opts["as_json"])
         for warning in reply.warnings:
             session.WarningPrinter().warn(warning)
         if reply.unfinished:
@@ -106,6 +119,17 @@ def command(target: ClusterTarget, show_secrets: bool, delete: bool, **opts: Any
     errors.exit_if_failed()
     if has_pending:
         sys.exit(PENDING)
+
+
+def _print(changes: Sequence[_PlannedChange], reply: wire.PlanReply, *, as_json: bool) -> None:
+    if as_json:
+        report = reports.of_message(reply) | {"changes": [each._asdict() for each in changes]}
+        del report["outcomes"]
+        reports.print_json(report)
+        return
+    summary = plans.plan_lines(Counter(each.change for each in changes), reply, _singular)
+    diffs = (line for each in changes for line in each.diff)
+    click.echo("\n".join((*diffs, *map(sanitize_line, summary))))
 
 
 def _write(manifest: ObjectManifest, current: Any) -> wire.PlannedWrite:

@@ -31,7 +31,7 @@ from holdfast.cli import mutation, session, shared_flags
 from holdfast.cli.failures import ErrorCollector
 from holdfast.cli.input import selection
 from holdfast.cli.input.selection import ObjectSelection, SelectedObject
-from holdfast.cli.output import diagnosis, write_results
+from holdfast.cli.output import diagnosis, reports, write_results
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import duration_option
 
@@ -145,10 +145,11 @@ def status(target: ClusterTarget, words: tuple[str, ...], **opts: Any) -> None:
     default=0,
     help="Show the pod template of this revision.",
 )
+@reports.flag
 def history(target: ClusterTarget, words: tuple[str, ...], revision: int, **opts: Any) -> None:
     """List a workload's revisions and their change causes, as in `rollout history deploy/web`."""
     object_selection = _select_workloads(target, words, opts)
-    failures = ErrorCollector()
+    failures, items = ErrorCollector(), list[dict[str, object]]()
 
     async def work(client: Client) -> None:
         for item in await object_selection.items(client):
@@ -156,11 +157,40 @@ def history(target: ClusterTarget, words: tuple[str, ...], revision: int, **opts
                 workload, revisions = await fetch_revisions(
                     client, item.kind, item.namespace, item.name
                 )
+                if opts["as_json"]:
+                    items.extend(_history_json(item, workload, revisions, revision))
+                    continue
                 click.echo(item.full_name + (f" with revision #{revision}" if revision else ""))
                 click.echo(_format_history(item, workload, revisions, revision))
 
     session.run(target, work)
+    if opts["as_json"]:
+        reports.print_items(items)
     failures.exit_if_failed()
+
+
+def _template_of(snapshot: Any) -> object:
+    is_patch = hasattr(snapshot, "data")
+    return pod_template(snapshot) if is_patch else codec.to_json(snapshot.spec.template)
+
+
+def _history_json(
+    item: SelectedObject, workload: Any, revisions: list[tuple[int, Any]], revision: int
+) -> list[dict[str, object]]:
+    """Return `revision` with its pod template, or all revisions if it is 0."""
+    if revision:
+        found = rollout_status.find_revision(workload, revisions, revision, item.kind.singular)
+        revisions = [(revision, found)]
+    return [
+        {
+            "workload": item.full_name,
+            "revision": number,
+            "changeCause": snapshot.metadata.annotations.get(rollout_status.CHANGE_CAUSE),
+            "outcome": outcome_of(snapshot) or None,
+        }
+        | ({"template": _template_of(snapshot)} if revision else {})
+        for number, snapshot in revisions
+    ]
 
 
 def _format_history(
@@ -169,12 +199,7 @@ def _format_history(
     """Return the pod template of `revision` as YAML, or a table of all revisions if it is 0."""
     if revision:
         snapshot = rollout_status.find_revision(workload, revisions, revision, item.kind.singular)
-        template = (
-            pod_template(snapshot)
-            if hasattr(snapshot, "data")
-            else codec.to_json(snapshot.spec.template)
-        )
-        return codec.dump_yaml(template).rstrip("\n")
+        return codec.dump_yaml(_template_of(snapshot)).rstrip("\n")
     rows = [
         [str(number), snapshot.metadata.annotations.get(rollout_status.CHANGE_CAUSE, "<none>")]
         for number, snapshot in revisions

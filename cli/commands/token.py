@@ -8,11 +8,13 @@ from typing import TYPE_CHECKING
 import click
 
 from holdfast.cli import session
+from holdfast.cli.output import reports
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import duration_option
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
+    from holdfast.api.rpc.v1.cluster_pb2 import TokenInfo
 
 
 @click.group("token")
@@ -48,26 +50,44 @@ async def create(
 
 @command.command("list")
 @session.connected
-async def list_(client: Client, _target: ClusterTarget) -> None:
+@reports.flag
+async def list_(client: Client, _target: ClusterTarget, as_json: bool) -> None:
     """List the valid join tokens."""
     from holdfast.api.describe.table import format_table
     from holdfast.api.kinds import cells
     from holdfast.cli import access
 
-    now = time.time()
+    tokens, now = await access.list_tokens(client), time.time()
+    if as_json:
+        reports.print_items([*map(_to_json, tokens)])
+        return
     rows = [
         [
             token.id,
             cells.duration(token.expires_at_s - now),
             "unlimited" if token.uses_left < 0 else str(token.uses_left),
-            "clusters" if token.federation else "control nodes" if token.control else "nodes",
+            _audience(token),
             token.description,
         ]
-        for token in await access.list_tokens(client)
+        for token in tokens
     ]
     click.echo(
         "\n".join(format_table(["ID", "EXPIRES IN", "USES LEFT", "FOR", "DESCRIPTION"], rows))
     )
+
+
+def _audience(token: TokenInfo) -> str:
+    return "clusters" if token.federation else "control nodes" if token.control else "nodes"
+
+
+def _to_json(token: TokenInfo) -> dict[str, object]:
+    return {
+        "id": token.id,
+        "expiresAt": reports.time_of(token.expires_at_s),
+        "usesLeft": None if token.uses_left < 0 else token.uses_left,
+        "for": _audience(token),
+        "description": token.description,
+    }
 
 
 @command.command("revoke")

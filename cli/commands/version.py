@@ -8,6 +8,7 @@ import click
 
 from holdfast.api import build_info, release
 from holdfast.cli import session
+from holdfast.cli.output import reports
 from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
@@ -22,17 +23,22 @@ if TYPE_CHECKING:
     is_flag=True,
     help="Print only the client version, without contacting the cluster.",
 )
-def command(target: ClusterTarget, only_client: bool) -> None:
+@reports.flag
+def command(target: ClusterTarget, only_client: bool, as_json: bool) -> None:
     """Print the client and server versions."""
-    click.echo(f"Client Version: {build_info.version()}")
-    if only_client:
-        return
+    versions = {"clientVersion": build_info.version()}
+    if not as_json:
+        click.echo(f"Client Version: {build_info.version()}")
 
     async def work(client: Client) -> None:
-        server_version = (await client.status()).version
-        click.echo(f"Server Version: {server_version}")
+        server_version = versions["serverVersion"] = (await client.status()).version
+        if not as_json:
+            click.echo(f"Server Version: {server_version}")
         if release.exceeds_skew(build_info.version(), server_version):
             text = "warning: the client supports only servers of the same or an adjacent release"
             click.echo(text, err=True)
 
-    session.run(target, work)
+    if not only_client:
+        session.run(target, work)
+    if as_json:
+        reports.print_json(versions)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
@@ -83,13 +84,18 @@ def _run(context: click.Context, work: Callable[[CriRuntime], Awaitable[None]]) 
 
 
 @command.command("list")
+@click.option("-o", "--output", type=click.Choice(["json"]), help="Print JSON instead of text.")
 @click.pass_context
-def list_images(context: click.Context) -> None:
+def list_images(context: click.Context, output: str | None) -> None:
     """List the images on this machine."""
 
     async def work(runtime: CriRuntime) -> None:
-        rows = [("IMAGE", "ID", "SIZE")]
-        for image in sorted(await runtime.list_images(), key=_name):
+        rows, images = [("IMAGE", "ID", "SIZE")], sorted(await runtime.list_images(), key=_name)
+        if output:
+            items = [{"id": i.id, "tags": [*i.tags], "sizeBytes": i.size_bytes} for i in images]
+            click.echo(json.dumps({"items": items}, indent=4))
+            return
+        for image in images:
             size = f"{image.size_bytes / 1e6:.1f} MB"
             rows += [(name, _short_id(image), size) for name in image.tags or (_name(image),)]
         widths = [max(map(len, column)) for column in zip(*rows, strict=True)]

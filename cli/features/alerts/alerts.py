@@ -18,10 +18,13 @@ from holdfast.api.features.alerts import alerts
 from holdfast.api.features.alerts.alerts import ALERTS, RECEIVERS, SILENCES, ResourcePair
 from holdfast.cli import session
 from holdfast.cli.input import resource_args
+from holdfast.cli.output import reports
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import duration_option
 
 if TYPE_CHECKING:
+    from google.protobuf.message import Message
+
     from holdfast.api.client import Client
 
 _DAY_S = 86400
@@ -128,11 +131,14 @@ def heartbeat(target: ClusterTarget, name: str, every: float, test: bool, **sour
 
 @command.command("receivers")
 @session.connected
-async def receivers(client: Client, target: ClusterTarget) -> None:
+@reports.flag
+async def receivers(client: Client, target: ClusterTarget, as_json: bool) -> None:
     """List the receivers, and whether they work."""
     audience = await _audience(client, target, "list", RECEIVERS)
     resource = RECEIVERS.of(audience)
-    _print_table(resource, (await client.list(resource, audience)).objects, _NO_RECEIVER)
+    _print_table(
+        resource, (await client.list(resource, audience)).objects, _NO_RECEIVER, as_json=as_json
+    )
 
 
 @command.command("remove")
@@ -197,7 +203,10 @@ async def resume(client: Client, target: ClusterTarget, name: str) -> None:
 @command.command("list")
 @session.connected
 @click.option("--all", "shows_all", is_flag=True, help="Also list the resolved alerts.")
-async def list_alerts(client: Client, target: ClusterTarget, shows_all: bool) -> None:
+@reports.flag
+async def list_alerts(
+    client: Client, target: ClusterTarget, shows_all: bool, as_json: bool
+) -> None:
     """List the alerts that are firing or pending."""
     from holdfast.api.features.alerts import actions
 
@@ -212,7 +221,12 @@ async def list_alerts(client: Client, target: ClusterTarget, shows_all: bool) ->
         if namespace in ("", alert.spec.namespace)
         and (shows_all or alert.status.phase != alerts.AlertPhase.RESOLVED)
     ]
-    _print_table(ALERTS.of(audience), shown, "There are no alerts." if is_used else _NO_RECEIVER)
+    _print_table(
+        ALERTS.of(audience),
+        shown,
+        "There are no alerts." if is_used else _NO_RECEIVER,
+        as_json=as_json,
+    )
 
 
 @command.command("silence")
@@ -269,9 +283,12 @@ def silence(target: ClusterTarget, words: tuple[str, ...], everything: bool, **o
 
 @command.command("silences")
 @session.connected
-async def silences(client: Client, target: ClusterTarget) -> None:
+@reports.flag
+async def silences(client: Client, target: ClusterTarget, as_json: bool) -> None:
     """List the silences."""
-    _print_table(SILENCES.cluster, await _silences(client, target), "There are no silences.")
+    _print_table(
+        SILENCES.cluster, await _silences(client, target), "There are no silences.", as_json=as_json
+    )
 
 
 @command.command("unsilence")
@@ -386,7 +403,12 @@ def _seconds(flag: str, value_s: float, days_max: int = 1) -> int:
     return math.ceil(value_s)
 
 
-def _print_table(resource: str, objects: Sequence[object], if_empty: str) -> None:
+def _print_table(
+    resource: str, objects: Sequence[Message], if_empty: str, *, as_json: bool
+) -> None:
+    if as_json:
+        reports.print_items([reports.of_object(resource, item) for item in objects])
+        return
     if not objects:
         click.echo(if_empty, err=True)
         return

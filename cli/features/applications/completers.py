@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from holdfast.api.errors import ApiError
+from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.applications import client, operations, records, services
 from holdfast.api.features.applications.records import ReleasePhase
 from holdfast.api.features.compose import loader
@@ -101,9 +101,16 @@ async def _good_releases(application: ApplicationClient) -> list[str]:
 
 
 async def _variables(application: ApplicationClient) -> set[str]:
-    status = (await application.running()).status
-    described = {each.name for service in status.spec.services for each in service.variables}
-    return described | {each.name for each in status.overrides.variables if not each.removed}
+    from holdfast.api.features.applications.variables import read_stored
+
+    found: set[str] = set()
+    if application.stored and (release := records.in_effect(await application.history())):
+        status = release.status
+        found |= {each.name for service in status.spec.services for each in service.variables}
+        found |= {each.name for each in status.overrides.variables if not each.removed}
+    with tolerating(Reason.FORBIDDEN):
+        found |= (await read_stored(application)).values.keys()
+    return found
 
 
 async def _hosts(application: ApplicationClient) -> Iterable[str]:

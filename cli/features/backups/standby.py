@@ -15,6 +15,7 @@ from holdfast.api.features.backups import backups, standbys
 from holdfast.api.features.backups.standbys import StandbyPhase, StandbyReason
 from holdfast.cli import confirmation, session, shared_flags
 from holdfast.cli.features.backups import repositories
+from holdfast.cli.output import reports
 from holdfast.cli.progress import StatusLine
 from holdfast.cli.waits import duration_option
 
@@ -80,13 +81,19 @@ def start(target: ClusterTarget, name: str, url: str | None, wait: bool, **flags
 @command.command("status")
 @click.argument("name", required=False)
 @session.flags
-def status(target: ClusterTarget, name: str | None) -> None:
+@reports.flag
+def status(target: ClusterTarget, name: str | None, as_json: bool) -> None:
     """Show the backup that each standby holds, and its age. Exits with 1 if one has a problem."""
 
     async def run(client: Client) -> None:
         selected = await _select(client, name)
-        for standby in selected:
-            _show(standby)
+        if as_json:
+            reports.print_items(
+                [reports.of_object(standbys.RESOURCE, standby) for standby in selected]
+            )
+        else:
+            for standby in selected:
+                _show(standby)
         for standby in selected:
             _raise_problem(standby)
 

@@ -13,6 +13,7 @@ import click
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.federation.federation import RESOURCE, local_member
 from holdfast.cli import session
+from holdfast.cli.output import reports
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import duration_option
 
@@ -238,12 +239,16 @@ def label(target: ClusterTarget, name: str, words: tuple[str, ...]) -> None:
 @command.command("list")
 @session.connected
 @click.option("--wide", is_flag=True, help="Also show endpoints and address ranges.")
-async def list_(client: Client, _target: ClusterTarget, wide: bool) -> None:
+@reports.flag
+async def list_(client: Client, _target: ClusterTarget, wide: bool, as_json: bool) -> None:
     """List the members, as this cluster sees them."""
     from holdfast.api import kinds
     from holdfast.api.describe.table import KindTable, format_table
 
     members, now = await _members(client), time.time()
+    if as_json:
+        reports.print_items([reports.of_object(RESOURCE, member) for member in members])
+        return
     if not members:
         click.echo("This cluster is in no federation.", err=True)
         return

@@ -9,6 +9,7 @@ import click
 
 from holdfast.api.describe.table import Table, format_table
 from holdfast.cli import session, shared_flags
+from holdfast.cli.output import reports
 from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
@@ -27,12 +28,12 @@ _TRAFFIC = ["REQUESTS/s", "ERRORS", "IN-FLIGHT", "P50", "P99"]
 @click.option(
     "-o",
     "--output",
-    type=click.Choice(["wide"]),
+    type=click.Choice(["wide", "json"]),
     help='Output format. "wide" shows each ReplicaSet or other controller of pods separately.',
 )
 def routes(target: ClusterTarget, **opts: Any) -> None:
     """Display the requests of Ingresses and Gateway API routes over the last 10 seconds."""
-    namespace, wide = "" if opts["all_namespaces"] else target.namespace, bool(opts["output"])
+    namespace, wide = "" if opts["all_namespaces"] else target.namespace, opts["output"] == "wide"
 
     async def work(client: Client) -> None:
         from holdfast.api.rpc.v1.traffic_pb2 import RouteUsageReply, RouteUsageRequest
@@ -42,7 +43,9 @@ def routes(target: ClusterTarget, **opts: Any) -> None:
             client, _TOP_ROUTES_METHOD, request, RouteUsageReply, "top routes"
         )
         header, rows = route_table(reply.items, wide=wide, namespaces=not namespace)
-        if rows:
+        if opts["output"] == "json":
+            reports.print_items([*map(reports.of_message, reply.items)])
+        elif rows:
             click.echo("\n".join(format_table([] if opts["no_headers"] else header, rows)))
         else:
             suffix = f" in {namespace} namespace" if namespace else ""

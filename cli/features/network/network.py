@@ -10,10 +10,11 @@ import click
 
 from holdfast.api.escapes import printable
 from holdfast.api.features.network import client as networks
-from holdfast.api.features.network.cluster_network import MODES, NAME, access_summary
+from holdfast.api.features.network.cluster_network import MODES, NAME, RESOURCE, access_summary
 from holdfast.api.objects.network_access import NetworkAccess
 from holdfast.api.times import time_text
 from holdfast.cli import session
+from holdfast.cli.output import reports
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import duration_option
 
@@ -45,7 +46,8 @@ def command() -> None:
     help="An address or CIDR range that may connect although the network is closed. Repeat it, or"
     " use commas. It replaces the earlier ranges, and `none` removes them.",
 )
-def access(target: ClusterTarget, mode: str | None, allow: tuple[str, ...]) -> None:
+@reports.flag
+def access(target: ClusterTarget, mode: str | None, allow: tuple[str, ...], as_json: bool) -> None:
     """Show or set whether other machines can reach pods and Services that are not published.
 
     In a closed network, only nodes, pods and the allowed ranges reach pods, cluster IPs, the
@@ -61,8 +63,14 @@ def access(target: ClusterTarget, mode: str | None, allow: tuple[str, ...]) -> N
     async def work(client: Client) -> None:
         if mode:
             is_changed = await networks.set_access(client, NetworkAccess(mode.title()), sources)
-            click.echo(f"clusternetwork/{NAME} {'configured' if is_changed else 'unchanged'}")
-        click.echo(printable(access_summary(await networks.get_network(client))))
+            click.echo(
+                f"clusternetwork/{NAME} {'configured' if is_changed else 'unchanged'}", err=as_json
+            )
+        network = await networks.get_network(client)
+        if as_json:
+            reports.print_json(reports.of_object(RESOURCE, network))
+        else:
+            click.echo(printable(access_summary(network)))
 
     session.run(target, work)
 
@@ -77,8 +85,9 @@ def access(target: ClusterTarget, mode: str | None, allow: tuple[str, ...]) -> N
 )
 @_wait
 @_timeout
+@reports.flag
 def encryption(
-    target: ClusterTarget, mode: str | None, force: bool, wait: bool, timeout: float
+    target: ClusterTarget, mode: str | None, force: bool, wait: bool, timeout: float, as_json: bool
 ) -> None:
     """Show or set whether nodes encrypt pod traffic with WireGuard.
 
@@ -87,8 +96,13 @@ def encryption(
     """
     if force and not mode:
         raise click.UsageError("--force needs a mode: auto, wireguard or none")
+    if as_json and mode:
+        raise click.UsageError("-o json shows the encryption, so it takes no mode")
 
     async def work(client: Client) -> None:
+        if as_json:
+            reports.print_json(reports.of_object(RESOURCE, await networks.get_network(client)))
+            return
         if not mode:
             _show(await networks.get_network(client))
             return

@@ -17,6 +17,7 @@ from holdfast.api.features.rotation import rotations
 from holdfast.api.features.rotation.rotations import RotatedKey, RotationPhase
 from holdfast.cli import session
 from holdfast.cli.features.rotation.extend_certificate import update_kubeconfig
+from holdfast.cli.output import reports
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import duration_option
 
@@ -38,11 +39,15 @@ _AFTER_CA = (
 
 @click.command("certificates")
 @session.connected
-async def certificates(client: Client, _target: ClusterTarget) -> None:
+@reports.flag
+async def certificates(client: Client, _target: ClusterTarget, as_json: bool) -> None:
     """List the cluster's own certificates and keys, and what their rotations wait for."""
     from holdfast.api.times import time_text
 
     reply, rows = await _list(client), []
+    if as_json:
+        reports.print_json(reports.of_message(reply))
+        return
     for item in reply.credentials:
         expiry = time_text(item.expires_at_s) if item.expires_at_s else "never"
         expiry += " (soon)" * item.expires_soon

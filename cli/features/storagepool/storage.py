@@ -17,6 +17,7 @@ from holdfast.cli import confirmation, session
 from holdfast.cli.checks.objects import read_problems
 from holdfast.cli.features.storagepool import recovery, usage
 from holdfast.cli.features.storagepool.changes import PoolChange
+from holdfast.cli.output import reports
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import duration_option
 
@@ -85,9 +86,14 @@ def enable(
 
 @command.command()
 @session.connected
-async def status(client: Client, _target: ClusterTarget) -> None:
+@reports.flag
+async def status(client: Client, _target: ClusterTarget, as_json: bool) -> None:
     """Show the pool's space, disks and problems, and what you can do about those."""
     pool = await pool_client.get_pool(client)
+    if as_json:
+        problems = [*map(reports.of_message, await read_problems(client, pools.RESOURCE))]
+        reports.print_json({"pool": reports.of_object(pools.RESOURCE, pool), "problems": problems})
+        return
     for line in layout.render(describe.state_fields(pool, time.time())):
         click.echo(line)
     for problem in await read_problems(client, pools.RESOURCE):

@@ -22,6 +22,7 @@ from holdfast.api.rpc.v1.storage_reports_pb2 import (
     PoolVolumeUsage,
 )
 from holdfast.cli import session
+from holdfast.cli.output import reports
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import duration_option
 
@@ -36,7 +37,8 @@ _COLUMNS = ("SIZE", "SNAPSHOTS", "USED")
 @click.command("usage")
 @session.connected
 @duration_option("--timeout", default="15m", help="Stop waiting after this time. 0 means never.")
-async def command(client: Client, target: ClusterTarget, timeout: float) -> None:
+@reports.flag
+async def command(client: Client, target: ClusterTarget, timeout: float, as_json: bool) -> None:
     """Measure the space that each namespace and claim takes in the pool.
 
     With -n, it shows only that namespace. USED is one copy of the data, including snapshots. A +
@@ -49,9 +51,12 @@ async def command(client: Client, target: ClusterTarget, timeout: float) -> None
             message = f"the volumes are still being measured after {timeout:g} s: try again later"
             raise ApiError(Reason.TIMEOUT, message)
         await asyncio.sleep(POLL_S)
-    click.echo(
-        "\n".join(tables(reply.volumes)) if reply.volumes else "No replicated volumes found."
-    )
+    if as_json:
+        reports.print_items([*map(reports.of_message, reply.volumes)])
+    else:
+        click.echo(
+            "\n".join(tables(reply.volumes)) if reply.volumes else "No replicated volumes found."
+        )
     if reply.age_s > RECENT_S:
         session.warn(f"this was measured {cells.duration(reply.age_s)} ago")
     if reply.error:

@@ -15,6 +15,7 @@ from holdfast.api.features.machines import machines
 from holdfast.api.features.upgrades import plan, upgrades
 from holdfast.api.features.upgrades.upgrades import UpgradeAction, UpgradePhase
 from holdfast.api.phrases import format_count, join_first
+from holdfast.cli.output import reports
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -98,6 +99,23 @@ async def print_status(client: Client, upgrade: ClusterUpgrade | None) -> None:
     click.echo("\n".join(format_table(["MACHINE", "ROLES", "STATUS", "RELEASE", "TASK"], rows)))
     if upgrade is not None and (advice := _advice(upgrade)):
         click.echo(f"\n{advice}")
+
+
+async def print_status_json(client: Client, upgrade: ClusterUpgrade | None) -> None:
+    """Print what `print_status` does, as JSON."""
+    listed = [
+        {
+            "name": machine.metadata.name,
+            "roles": [*machine.status.roles],
+            "ready": machines.is_ready(machine),
+            "releases": sorted(plan.releases_of(machine)),
+            "task": machine.spec.request.action if machines.has_open_request(machine) else None,
+        }
+        for machine in (await client.list(machines.RESOURCE)).objects
+    ]
+    latest = upgrade and reports.of_object(upgrades.RESOURCE, upgrade)
+    data_format = (await client.status()).format
+    reports.print_json({"upgrade": latest, "dataFormat": data_format, "machines": listed})
 
 
 def _progress(upgrade: ClusterUpgrade) -> str:

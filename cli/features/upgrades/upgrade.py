@@ -13,6 +13,7 @@ import click
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.upgrades.upgrades import PARALLELISM_MAX, SHA256_PATTERN
 from holdfast.cli import session
+from holdfast.cli.output import reports
 from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
@@ -114,13 +115,18 @@ def start_(
 @command.command("status")
 @session.connected
 @click.option("-w", "--watch", is_flag=True, help="Follow the progress until the upgrade stops.")
-async def status(client: Client, _target: ClusterTarget, watch: bool) -> None:
+@reports.flag
+async def status(client: Client, _target: ClusterTarget, watch: bool, as_json: bool) -> None:
     """Show the latest upgrade, the data format, and the release of each machine."""
     from holdfast.api.features.upgrades.client import latest
     from holdfast.cli.features.upgrades import output
 
+    if watch and as_json:
+        raise click.UsageError("--watch and -o json cannot be used together")
     upgrade = await latest(client)
-    if watch and upgrade is not None:
+    if as_json:
+        await output.print_status_json(client, upgrade)
+    elif watch and upgrade is not None:
         await output.follow(client, upgrade)
     else:
         await output.print_status(client, upgrade)

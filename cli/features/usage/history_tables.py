@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any
 
 from holdfast.api.describe.table import Table, format_table
 from holdfast.api.kinds import cells
@@ -128,21 +127,6 @@ def advice_lines(items: Sequence[wire.WorkloadAdvice], *, namespaces: bool) -> l
     elif has_suggestion:
         lines += ["", "The present requests are close to the suggestions."]
     return lines
-
-
-def to_json(value: Any) -> Any:
-    """Return a message as JSON data, with numbers for all integers and null for missing points."""
-    if isinstance(value, float):
-        return float(f"{value:.10g}") if math.isfinite(value) else None
-    if isinstance(value, int | str):
-        return value
-    if not hasattr(value, "DESCRIPTOR"):
-        return [to_json(item) for item in value]
-    return {
-        field.json_name: to_json(getattr(value, field.name))
-        for field in value.DESCRIPTOR.fields
-        if not field.has_presence or value.HasField(field.name)
-    }
 
 
 def _reference(workload: wire.WorkloadAdvice) -> str:

@@ -17,6 +17,7 @@ from holdfast.cli import completers, session, shared_flags, waits
 from holdfast.cli.extensions import ExtensibleCommand
 from holdfast.cli.input import resource_args
 from holdfast.cli.input.pflag import KindGroup
+from holdfast.cli.output import reports
 from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
@@ -306,12 +307,11 @@ def _print_reply(
 ) -> None:
     """Print a reply as JSON or as a table, and its warnings on standard error."""
     from holdfast.api.describe.table import format_table
-    from holdfast.cli.features.usage import history_tables
     from holdfast.cli.output import diagnosis, printer
 
     header, rows = table
     if opts["output"] in _DATA_FORMATS:
-        tree = history_tables.to_json(reply)
+        tree = reports.of_message(reply)
         if "startTime" in tree:
             tree["startTime"] = diagnosis.format_utc(reply.start_time)
         printer.print_json_value(tree, printer.parse(opts["output"]))

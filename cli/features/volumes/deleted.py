@@ -16,6 +16,7 @@ from holdfast.api.kinds.cells import duration
 from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
 from holdfast.api.objects.storage import claims, deleted, matching
 from holdfast.api.objects.storage.deleted import DeletionState
+from holdfast.cli.output import reports
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -39,6 +40,20 @@ def row(volume: DeletedVolume, now: float) -> tuple[str, ...]:
         f"{duration(max(0, now - volume.deleted_at))} ago",
         kept_for,
     )
+
+
+def to_json(volume: DeletedVolume) -> dict[str, object]:
+    """Return a volume as an item of a report."""
+    return {
+        "name": volume.name,
+        "node": volume.node or None,
+        "namespace": volume.namespace,
+        "claim": volume.claim,
+        "size": volume.size,
+        "state": volume.state,
+        "deletedAt": reports.time_of(volume.deleted_at),
+        "expiresAt": reports.time_of(volume.expires_at),
+    }
 
 
 async def find(client: Client, name: str, node: str) -> DeletedVolume | None:

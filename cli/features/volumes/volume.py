@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Collection, Sequence
+from itertools import repeat
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -14,6 +15,7 @@ from holdfast.api.features.volumes import moves
 from holdfast.api.objects.storage import claims
 from holdfast.api.phrases import join_first
 from holdfast.cli import completers, confirmation, session, shared_flags
+from holdfast.cli.output import reports
 from holdfast.cli.progress import StatusLine
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import duration_option
@@ -23,6 +25,8 @@ if TYPE_CHECKING:
     from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMove, VolumeMoveSpec
 
 _NAMED_MAX = 10
+_KEYS = ("namespace", "claim", "node", "size", "limit"), ("name", "node", "state", "claim")
+"""The JSON keys of the columns of `_volume_tables`."""
 _SECONDS_MAX = 2**31 - 1
 _node_option = click.option(
     "--node",
@@ -43,7 +47,8 @@ def command() -> None:
 
 @command.command("list")
 @session.connected
-async def list_volumes(client: Client, target: ClusterTarget) -> None:
+@reports.flag
+async def list_volumes(client: Client, target: ClusterTarget, as_json: bool) -> None:
     """List the built-in and replicated volumes, and whether their size is enforced.
 
     Further tables have the volumes that no claim uses: the forgotten and released ones, and the
@@ -58,6 +63,15 @@ async def list_volumes(client: Client, target: ClusterTarget) -> None:
     tables: list[list[tuple[str, ...]]] = []
     with tolerating(Reason.FORBIDDEN):
         tables = await _volume_tables(client, namespace, {volume.name for volume in gone})
+    if as_json:
+        claimed, others = (
+            [*map(_row_json, table[1:], repeat(keys))]
+            for table, keys in zip(tables or ([], []), _KEYS, strict=True)
+        )
+        reports.print_json(
+            {"claimed": claimed, "unclaimed": others, "deleted": [*map(deleted.to_json, gone)]}
+        )
+        return
     kind = "built-in or replicated" if tables else "deleted"
     tables.append([deleted.TITLES, *(deleted.row(volume, time.time()) for volume in gone)])
     filled = [table for table in tables if len(table) > 1]
@@ -100,6 +114,13 @@ async def _volume_tables(
         [("NAMESPACE", "CLAIM", "NODE", "SIZE", "LIMIT"), *rows],
         [("UNCLAIMED VOLUME", "NODE", "STATE", "CLAIM"), *others],
     ]
+
+
+def _row_json(row: Sequence[str], keys: Sequence[str]) -> dict[str, str | None]:
+    """A cell such as "<none>" stands for no value. Only a replicated volume has no node."""
+    return {
+        key: None if cell.startswith("<") else cell for key, cell in zip(keys, row, strict=True)
+    }
 
 
 def _print_table(table: Sequence[Sequence[str]]) -> None:
