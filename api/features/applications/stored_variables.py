@@ -173,11 +173,9 @@ def removed(description: Description, name: str, observed: ObservedApplication) 
         for service in holders:
             overrides.set_variable(result, service, name, None)
     elif needing:
-        raise ApiError(
-            Reason.BAD_REQUEST,
-            f"{needing[0]} needs {name}. To take it from the shell or .env again, add --stage, and"
-            " then deploy",
-        )
+        hint = "Only a deploy can take it from the shell or .env again, after `unset --stage`"
+        hint = hint if was_stored else f"To empty it, set {name}="
+        raise ApiError(Reason.BAD_REQUEST, f"{needing[0]} needs {name}. {hint}")
     for own in result.values.services:
         _expand(own)
     return result

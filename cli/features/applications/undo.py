@@ -11,7 +11,7 @@ from holdfast.api.features.applications import (
 )
 from holdfast.api.features.applications.client import ApplicationClient
 from holdfast.cli import confirmation
-from holdfast.cli.features.applications import following, release_flags
+from holdfast.cli.features.applications import completers, following, release_flags
 from holdfast.cli.features.applications.following import ChangeOptions
 from holdfast.cli.features.applications.selection import (
     changing_application,
@@ -19,7 +19,9 @@ from holdfast.cli.features.applications.selection import (
 
 
 @click.command("undo")
-@click.argument("number", type=click.IntRange(1), required=False)
+@click.argument(
+    "number", type=click.IntRange(1), required=False, shell_complete=completers.undo_targets
+)
 @click.option(
     "--restore-data",
     is_flag=True,
@@ -36,7 +38,8 @@ from holdfast.cli.features.applications.selection import (
     "--variables",
     "secret_variables",
     type=click.Choice(["keep", "restore"]),
-    help="Whether the secret variables that have changed since keep their present values.",
+    help="With restore, what `set` and `unset` have changed since goes back too. With keep, even a"
+    " secret that .env has changed stays.",
 )
 @confirmation.yes_flag
 @release_flags.change
@@ -49,10 +52,11 @@ async def undo(
     restore_data: bool,
     **flags: Any,
 ) -> None:
-    """Return to the images, variables and configuration of the previous release, or of NUMBER.
+    """Return to the images and configuration of the previous release, or of NUMBER.
 
-    It runs no release command, and changes no data unless you give --restore-data. After a release
-    that has failed, that flag keeps the code that runs. If it is interrupted, run it again.
+    It keeps the variables that were set since, unless it takes back a single `set` that replaced no
+    secret. It runs no release command, and changes no data unless you give --restore-data. After a
+    release that has failed, that flag keeps the code that runs. If it is interrupted, run it again.
     """
     from holdfast.cli.features.applications import data
 

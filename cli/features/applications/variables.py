@@ -12,13 +12,14 @@ import click
 
 from holdfast.api import phrases
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.applications import client as applications
 from holdfast.api.features.applications import observation, overrides, running_variables, variables
 from holdfast.api.features.compose import env_files
 from holdfast.api.features.compose.errors import located
 from holdfast.api.features.compose.loader import STDIN
 from holdfast.api.features.compose.variables import decode
 from holdfast.cli import session
-from holdfast.cli.features.applications import following, release_flags
+from holdfast.cli.features.applications import completers, following, release_flags
 from holdfast.cli.features.applications.following import ChangeOptions
 from holdfast.cli.features.applications.selection import (
     changing_application,
@@ -39,7 +40,7 @@ _stage = click.option(
 
 
 @click.command("variables")
-@click.argument("key", required=False)
+@click.argument("key", required=False, shell_complete=completers.variables)
 @service_flag
 @click.option("--stored", is_flag=True, help="List the stored variables, with the staged ones.")
 @click.option("--show-values", is_flag=True, help="Print the values too, as an env file.")
@@ -99,7 +100,9 @@ async def _variables_of(application: ApplicationClient, service: str) -> Mapping
 
 
 @click.command("set")
-@click.argument("assignments", metavar="[KEY[=VALUE]...]", nargs=-1)
+@click.argument(
+    "assignments", metavar="[KEY[=VALUE]...]", nargs=-1, shell_complete=completers.variables
+)
 @click.option(
     "--env-file",
     type=click.Path(allow_dash=True),
@@ -154,7 +157,22 @@ async def set_variables(
     if not values:
         hint = "; --apply releases what is staged" * flags["stage"]
         raise click.UsageError(f"name a variable, such as DEBUG=0, or give --env-file{hint}")
+    if application.stored is None and not flags["stage"]:
+        await _check_not_mistyped(application)
     await _change(application, values, **flags)
+
+
+async def _check_not_mistyped(application: ApplicationClient) -> None:
+    """Refuse to take an unknown name of -a for a new application, if the namespace has others."""
+    if not click.get_current_context().params["app_name"]:
+        return
+    found = await applications.find_all(application.client, application.namespace)
+    if found and all(each.name != application.name for each in found):
+        raise ApiError(
+            Reason.NOT_FOUND,
+            f'the namespace "{application.namespace}" has no application "{application.name}", only'
+            f" {_listed([each.name for each in found])}. For a new one, add --stage",
+        )
 
 
 def _read_values(
@@ -195,7 +213,9 @@ def _ask(name: str) -> bytes:
 
 
 @click.command("unset")
-@click.argument("keys", metavar="KEY...", nargs=-1, required=True)
+@click.argument(
+    "keys", metavar="KEY...", nargs=-1, required=True, shell_complete=completers.variables
+)
 @_stage
 @services_flag
 @release_flags.change
@@ -219,13 +239,13 @@ async def _change(
     **flags: Any,
 ) -> None:
     options = ChangeOptions(**flags)
-    dry_run = bool(flags.get("dry_run"))
+    dry_run = bool(options.dry_run)
     request = await variables.change(application, values, services, stages=stage, dry_run=dry_run)
     if request is not None:
         await following.change(application, request, options)
         return
     names = sorted(values)
-    if flags.get("as_json"):
+    if options.as_json:
         reports.print_json({"staged": names, "dryRun": dry_run})
     elif dry_run:
         click.echo(f"This would stage {_listed(names)}.")

@@ -177,6 +177,14 @@ async def test_a_deploy_that_has_waited_gets_the_value_that_is_stored_by_then(sh
     assert passwords(shop) == {"new"}
 
 
+async def test_a_deploy_does_not_release_a_value_that_was_taken_back_while_it_built(shop):
+    await deploy(shop, project(), DOTENV)
+    await shop.stage({"PASSWORD": b"mistyped"})
+    description = shop.describe(project("app:2"), DOTENV)
+    await shop.stage({"PASSWORD": None})
+    assert "PASSWORD is no longer stored" in (await ended(shop, shop.deploy(description))).message
+
+
 @pytest.mark.parametrize("make", [project, with_env_file])
 @pytest.mark.parametrize("how", ["staged", "set"])
 async def test_a_failed_release_does_not_bring_an_old_password_back(shop, make, how):

@@ -158,6 +158,6 @@ def test_a_migrated_application_loses_no_request_and_is_changed_and_undone(
             expect("second green")
             holdfast("deploy", write_project(tmp_path, "third"))
             expect("third green")
-            holdfast("app", "undo", "1")
+            holdfast("app", "undo", "1", "--variables=restore")
             expect("first red")
         assert "store" in [before[name] for name in before.keys() & containers(lab).keys()]
