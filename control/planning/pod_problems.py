@@ -168,6 +168,8 @@ def _all_container_problems(
         if status is None:
             return
         sidecar = container.restartPolicy == "Always"
+        if sidecar and readiness.pod_finished(pod):
+            continue  # It was stopped after the others, so its exit code means nothing.
         if sidecar or status.state.terminated.reason != "Completed":
             role = "sidecar" if sidecar else "init container"
             yield from _container_problems(status, container, warnings, role, events, now)

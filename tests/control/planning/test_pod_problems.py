@@ -187,3 +187,13 @@ def test_a_pull_is_named_until_it_ends() -> None:
     during = pod_problems.describe(message, NODE, {}, [pulling])
     assert during == [f'n1 is pulling the image "{main.image}"']
     assert pod_problems.describe(message, NODE, {}, [pulled, pulling]) == ["n1 is starting it"]
+
+
+def test_the_stopped_sidecar_of_a_failed_pod_is_not_its_fault() -> None:
+    failed = core.Pod()
+    failed.spec.containers.add(name="main")
+    failed.spec.initContainers.add(name="side", restartPolicy="Always")
+    failed.status.phase = "Failed"
+    failed.status.containerStatuses.add(name="main").state.terminated.exitCode = 1
+    failed.status.initContainerStatuses.add(name="side").state.terminated.exitCode = 143
+    assert pod_problems.status_problem(failed).cause == "container main ended with exit code 1"

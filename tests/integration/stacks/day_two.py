@@ -202,7 +202,7 @@ def wrong_variable(site: DayTwo) -> None:
 def bad_migration(site: DayTwo) -> None:
     path = site.write_migration("DELETE FROM witness", "ALTER TABLE mistyped ADD price int")
     output = _fail(site, 'relation "mistyped" does not exist')
-    assert 'the release command failed: container "web" ended' in output
+    assert "the release command failed: container web ended with exit code 1" in output
     path.unlink()
 
 
