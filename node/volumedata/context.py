@@ -66,10 +66,8 @@ class VolumeContext:
     restic_slots: asyncio.Semaphore = field(
         default_factory=lambda: asyncio.Semaphore(RESTIC_AT_ONCE_MAX)
     )
-    key_hints: dict[str, str] = field(default_factory=dict)
-    """The IDs of this node's keys in restic repositories, by URL."""
     repository_links: dict[str, TaskRelay] = field(default_factory=dict)
-    """The way to the leader for each running task that is relayed, by the task's password."""
+    """The way to the leader for each running backup or restore, by the task's password."""
 
     @property
     def work_dir(self) -> Path:

@@ -41,7 +41,7 @@ class _TaskState:
     directories: frozenset[str]
     """The built-in volumes and the copies that it reads or fills."""
     relay_password: str = field(default="", repr=False)
-    """The password of its repository, if it reaches that through the leader."""
+    """The password of its repository, if it is a backup or a restore."""
     work: asyncio.Task[VolumeTaskUpdate | ApiError] = field(init=False)
     ended: asyncio.Event = field(default_factory=asyncio.Event)
     followers: int = 0
@@ -91,11 +91,11 @@ class VolumeTaskExecutor:
         self,
         request: VolumeTask,
         write: Callable[[wire.Frame], Awaitable[None]],
-        read: Callable[[], Awaitable[wire.Frame]] | None = None,
+        read: Callable[[], Awaitable[wire.Frame]],
     ) -> None:
         """Start or cancel a task, and `write` its updates until it ends. Raises ApiError.
 
-        `read` returns the leader's frames, which a task with a relayed repository needs.
+        `read` returns the leader's frames, which answer the requests of a backup or a restore.
         """
         last = VolumeTaskUpdate()
         if request.cancel:
@@ -106,7 +106,7 @@ class VolumeTaskExecutor:
                 await self._cancel(request.id)
             state = self._find_or_start(request)
             link = self.context.repository_links.get(state.relay_password)
-            async with link.attached(read, write) if link and read else contextlib.nullcontext():
+            async with link.attached(read, write) if link else contextlib.nullcontext():
                 last = await self._follow(request.id, state, write)
         last.done = True
         await write(wire.Frame(data=last.SerializeToString()))

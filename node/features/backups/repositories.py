@@ -1,4 +1,4 @@
-"""Opens the repository of a backup or restore task, through the leader if the task says so."""
+"""Opens the repository of a backup or restore task, which a node reaches through the leader."""
 
 from __future__ import annotations
 
@@ -12,8 +12,6 @@ from holdfast.api.imports import preload
 from holdfast.api.rpc.v1.repository_relay_pb2 import RepositoryRequest
 from holdfast.api.rpc.v1.volume_tasks_pb2 import RepositoryAccess
 from holdfast.node.volumedata.context import VolumeContext
-
-KEY_HINTS_MAX = 1000
 
 
 class NodeRepository(NamedTuple):
@@ -29,9 +27,7 @@ async def opened(
     context: VolumeContext, access: RepositoryAccess, *, read_only: bool = False
 ) -> AsyncIterator[NodeRepository]:
     """Provide a task's repository. Hold one of `restic_slots`. Raises ResticError or OSError."""
-    if not access.relayed:
-        yield NodeRepository(await _open_directly(context, access, read_only), lambda name: name)
-        return
+    assert access.relayed, "a node never gets the credentials of a repository"
     await preload("holdfast.node.features.backups.rest_server")
     from holdfast.node.features.backups import rest_server
 
@@ -43,15 +39,3 @@ async def opened(
             local.credentials[layout.REST_URL] = url.encode()
             restic = Restic(local, work_dir, read_only=read_only)
             yield NodeRepository(restic, lambda name: aliases.get(name, ""))
-
-
-async def _open_directly(
-    context: VolumeContext, access: RepositoryAccess, read_only: bool
-) -> Restic:
-    restic = Restic(access, context.work_dir, read_only=read_only)
-    restic.key_hint = context.key_hints.get(access.url, "")
-    if not restic.key_hint and not read_only:
-        await restic.learn_key_hint()
-        if len(context.key_hints) < KEY_HINTS_MAX:
-            context.key_hints[access.url] = restic.key_hint
-    return restic

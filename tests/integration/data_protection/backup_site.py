@@ -12,7 +12,6 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-from holdfast.api.errors import ApiError
 from holdfast.api.features.backups import backups
 from holdfast.api.features.backups.restic import layout
 from holdfast.api.features.backups.restic.repository import Restic
@@ -30,40 +29,11 @@ from holdfast.node.volumedata.executor import VolumeTaskExecutor
 from tests.integration.data_protection.storage_servers import Storage
 from tests.support import async_waiting
 from tests.support.backup_objects import REPOSITORY, add_claim, write
+from tests.support.volume_tasks import MemoryStreams
 from tests.support.world import ADMIN, World
 
 PASSWORD = "correct horse"
 WAIT_S = 300
-
-
-class MemoryStream:
-    """The leader's end of a ticket's stream, which breaks after `frames_max` frames."""
-
-    def __init__(self, executor: VolumeTaskExecutor, task: Any, frames_max: int) -> None:
-        self._up: asyncio.Queue[Any] = asyncio.Queue()
-        self._down: asyncio.Queue[Any] = asyncio.Queue()
-        self._frames_left = frames_max
-        self._serving = asyncio.create_task(self._serve(executor, task))
-
-    async def _serve(self, executor: VolumeTaskExecutor, task: Any) -> None:
-        try:
-            await executor.serve(task, self._up.put, self._down.get)
-        except ApiError as error:
-            await self._up.put(error)
-
-    async def read(self) -> Any:
-        if isinstance(frame := await self._up.get(), ApiError):
-            raise frame
-        self._frames_left -= bool(frame.channel)
-        return frame if self._frames_left > 0 else None
-
-    async def write(self, frame: Any) -> None:
-        self._frames_left -= 1
-        if self._frames_left > 0:
-            await self._down.put(frame)
-
-    def finish(self) -> None:
-        self._serving.cancel()
 
 
 class BackupSite:
@@ -78,19 +48,13 @@ class BackupSite:
         self.executor = VolumeTaskExecutor(self.context)
         self.volume = self.context.builtin_path("data")
         self.volume.mkdir(parents=True)
-        self.tickets: list[Any] = []
-        self.breaks: list[int] = []
-        """After how many frames the next streams break."""
+        self.streams = MemoryStreams(self.executor)
         self.ahead_s = 0.0
-        self.agents = RelayingAgents(VolumeTaskCaller(self), self.work_dir, world.rng.randbytes)
+        caller = VolumeTaskCaller(self.streams)
+        self.agents = RelayingAgents(caller, self.work_dir, world.rng.randbytes)
 
     def now(self) -> float:
         return time.time() + self.ahead_s
-
-    async def open(self, _node: str, ticket: Any) -> MemoryStream:
-        self.tickets.append(ticket)
-        frames_max = self.breaks.pop() if self.breaks else 1 << 30
-        return MemoryStream(self.executor, ticket.volume_task, frames_max)
 
     def write_file(self, name: str, size_bytes: int) -> bytes:
         data = random.Random(name).randbytes(size_bytes)
@@ -139,7 +103,7 @@ eventually = partial(async_waiting.until, most_s=WAIT_S)
 async def backup_site(directory: Path, storage: Storage) -> AsyncIterator[BackupSite]:
     world = await World().boot()
     site = BackupSite(world, directory, storage)
-    features = [moves.FEATURE, backups.RELAY_FEATURE]
+    features = [moves.FEATURE]
     await world.node()
     await world.change(
         "nodes", "n1", lambda n: n.status.declaredFeatures.extend(features), "status"

@@ -64,20 +64,22 @@ async def test_a_node_saves_and_restores_without_credentials(storage, tmp_path):
         assert second.status.volumes[0].addedBytes < 10_000 < first.status.volumes[0].addedBytes
         await site.check()
 
-        sent = b"".join(ticket.SerializeToString() for ticket in site.tickets)
+        sent = b"".join(ticket.SerializeToString() for ticket in site.streams.tickets)
         secrets = (site.access.password.encode(), storage.url.encode(), *site.secret.values())
         assert not [secret for secret in secrets if secret in sent]
-        passwords = {layout.task_access(ticket.volume_task).password for ticket in site.tickets}
+        passwords = {
+            layout.task_access(ticket.volume_task).password for ticket in site.streams.tickets
+        }
         assert len(passwords) == 4
         assert not list(site.context.work_dir.iterdir())
 
 
 async def test_transfers_survive_a_broken_stream(site):
     files = {"file": site.write_file("file", 8 << 20)}
-    site.breaks.append(80)
+    site.streams.breaks.append(80)
     backup = await site.back_up("first")
-    assert len(site.tickets) == 2
-    site.breaks.append(80)
+    assert len(site.streams.tickets) == 2
+    site.streams.breaks.append(80)
     with pytest.raises(ApiError) as broken:
         await site.restore(backup)
     assert broken.value.reason is Reason.UNAVAILABLE

@@ -46,10 +46,10 @@ class OneNodeWorld(SnapshotWorld):
         self.agent, self.error = agent, None
         self.drivers = LocalCsiDriver(self.cache, self, FakeCsiDriver(), lambda: self.now)
 
-    async def run(self, _node, task, _on_progress=None):
+    async def run(self, node, task, _on_progress=None):
         if self.error:
             raise self.error
-        await self.agent.executor.serve(task, lambda _frame: asyncio.sleep(0))
+        await self.agent.agents.run(node, task)
 
     async def cancel(self, node, task_id):
         await self.run(node, tasks.VolumeTask(id=task_id, cancel=True))

@@ -87,12 +87,15 @@ async def test_a_busy_volume_is_saved_as_of_one_moment_and_not_uploaded_in_the_p
     with node.writing_pod():
         await node.wait_for_writes()
         saving = asyncio.create_task(node.back_up(max_pause_s=120))
+        has_seen_restic = False
         while not saving.done():
             await asyncio.sleep(0.005)
-            runs_restic = any(node.context.work_dir.glob("run-*"))
+            runs_restic = any(node.context.work_dir.glob("run-*/run-*"))
+            has_seen_restic |= runs_restic
             assert not (runs_restic and pause.is_paused(cgroups, "writer"))
         await node.wait_for_writes()
     result = saving.result()
+    assert has_seen_restic
     assert (result.point_in_time, result.warning) == (True, "")
     assert result.base_snapshot not in ("", result.snapshot)
     await node.restore(result.snapshot)
@@ -218,11 +221,25 @@ async def test_a_mounted_volume_is_filled_once_and_never_overwritten(node, tmp_p
 
 
 async def test_a_task_outlives_its_stream_and_runs_once(node):
-    following = asyncio.create_task(node.back_up(task_id="nightly"))
-    await asyncio.sleep(0)
+    (node.source / "rows").write_text("saved")
+    snapshot, starts = (await node.back_up()).snapshot, []
+    node.context.expect_volumes = lambda: starts.append("restore")
+    following = asyncio.create_task(node.restore(snapshot, task_id="fill"))
+    await until(lambda: starts)
     following.cancel()
+    await asyncio.gather(following, return_exceptions=True)
+    for _ in range(2):
+        await node.restore(snapshot, task_id="fill")
+    assert (node.target / "rows").read_text() == "saved"
+    assert starts == ["restore"]
+
+
+async def test_a_backup_that_loses_its_stream_starts_again_and_saves_one_snapshot(node):
+    following = asyncio.create_task(node.back_up(task_id="nightly"))
+    await until(lambda: node.context.repository_links)
+    following.cancel()
+    await asyncio.gather(following, return_exceptions=True)
     result = await node.back_up(task_id="nightly")
-    assert (await node.back_up(task_id="nightly")).snapshot == result.snapshot
     snapshots = await Restic(access_to(node.repository), node.context.work_dir).snapshots()
     assert [snapshot.id for snapshot in snapshots] == [result.snapshot]
 
@@ -318,7 +335,7 @@ async def test_a_volume_is_not_removed_during_a_task_and_gets_none_meanwhile(nod
     waiting = asyncio.gather(
         node.back_up(task_id="read"), node.restore("0", task_id="fill"), return_exceptions=True
     )
-    await asyncio.sleep(0)
+    await until(lambda: len(node.context.repository_links) == 2)
     for directory, task_id in (("source", "read"), ("target", "fill")):
         with pytest.raises(OSError, match="still uses it"), node.executor.removing(directory):
             pass

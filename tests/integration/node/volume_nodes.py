@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import shutil
 import subprocess
 import sys
@@ -16,11 +17,14 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.features.backups.restic import layout
 from holdfast.api.features.backups.restic.repository import Restic
 from holdfast.api.rpc.v1 import volume_tasks_pb2 as tasks
+from holdfast.control.features.backups.relay.agents import RelayingAgents
+from holdfast.control.sessions.volume_tasks import VolumeTaskCaller
 from holdfast.node.cgroups import CgroupManager
 from holdfast.node.volumedata import pause
 from holdfast.node.volumedata.context import VolumeContext
 from holdfast.node.volumedata.executor import VolumeTaskExecutor
 from tests.support.async_waiting import until
+from tests.support.volume_tasks import MemoryStreams
 
 SOURCE = tasks.VolumeLocation(namespace="shop", claim="db", directory="source")
 TARGET = tasks.VolumeLocation(namespace="shop", claim="copy", directory="target")
@@ -48,7 +52,7 @@ def access_to(path):
 
 
 class Node:
-    """A node's executor, with one built-in volume and a repository."""
+    """A node's executor with one built-in volume, and a leader's relay to a repository."""
 
     def __init__(self, directory):
         self.repository = directory / "repository"
@@ -56,18 +60,15 @@ class Node:
         cgroups = CgroupManager(f"/holdfast-test-{uuid.uuid4().hex[:8]}")
         self.context = VolumeContext("node-1", directory / "node", cgroups, self.machines)
         self.executor = VolumeTaskExecutor(self.context)
+        caller = VolumeTaskCaller(MemoryStreams(self.executor))
+        self.agents = RelayingAgents(caller, directory / "leader", os.urandom)
         self.source = self.context.builtin_path("source")
         self.target = self.context.builtin_path("target")
         self.source.mkdir(parents=True)
 
     async def run(self, task_id="", **action):
-        frames = []
-
-        async def write(frame):
-            frames.append(frame)
-
-        await self.executor.serve(tasks.VolumeTask(id=task_id or uuid.uuid4().hex, **action), write)
-        return tasks.VolumeTaskUpdate.FromString(frames[-1].data)
+        task = tasks.VolumeTask(id=task_id or uuid.uuid4().hex, **action)
+        return await self.agents.run(self.context.node, task)
 
     async def back_up(self, parent="", max_pause_s=0, task_id=""):
         request = tasks.VolumeBackup(repository=access_to(self.repository), max_pause_s=max_pause_s)

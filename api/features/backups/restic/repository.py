@@ -13,7 +13,7 @@ import time
 from collections.abc import AsyncGenerator, AsyncIterable, Awaitable, Callable, Sequence
 from datetime import datetime
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.features.backups.restic import failures, process
@@ -34,7 +34,6 @@ STALE_LOCK_S = 600.0
 _INCOMPLETE = 3
 """The exit code of a backup that was saved without some unreadable files."""
 
-Result = TypeVar("Result")
 OnBytes = Callable[[int, int], None]
 """Gets the bytes that are done, and the total or 0."""
 
@@ -83,8 +82,6 @@ class Restic:
         self._access = access
         self._work_dir = work_dir
         self._read_only = read_only
-        self.key_hint = ""
-        """The ID of the password's key. restic needs half a second for each key that it tries."""
 
     async def init(self) -> None:
         """Create the repository. The cause is EXISTS if there is one."""
@@ -100,11 +97,6 @@ class Restic:
         """Let another password open the repository."""
         # restic reads a line. It could not open /dev/stdin, which is a socket with uvloop.
         await self._change("key", "add", stdin=password + "\n")
-
-    async def learn_key_hint(self) -> None:
-        """Open the repository, and set `key_hint`."""
-        keys = self._parse(await self._run("key", "list", "--json", "--no-lock", timeout_s=OPEN_S))
-        self.key_hint = next((key["id"] for key in keys if key["current"]), "")
 
     async def snapshots(self, tags: Sequence[str] = ()) -> list[ResticSnapshot]:
         """Return the snapshots that have all of `tags`, the oldest first."""
@@ -147,25 +139,16 @@ class Restic:
     ) -> SavedSnapshot:
         """Save the directory that `launcher` provides as `DATA` (see `process.start`).
 
-        Files that have not changed since the snapshot `parent` are not read. It may be gone.
+        Files that have not changed since the snapshot `parent` are not read.
         With `ignore_inodes`, only their sizes and mtimes decide that. `beside` names further
         directories that `launcher` provides.
         """
-
-        async def attempt(*options: str) -> SavedSnapshot:
-            arguments = (*_backup_options(host, tags), *options, "--", DATA, *beside)
-            async with self._start(arguments, launcher) as restic:
-                return await self._saved(restic, await _read_summary(restic, on_bytes))
-
         self._require_writable()
-        if parent:
-            ignoring = ("--ignore-inode", "--ignore-ctime") if ignore_inodes else ()
-            try:
-                return await self._unlocking(lambda: attempt("--parent", parent, *ignoring))
-            except ResticError as error:
-                if error.cause is not ResticCause.NO_SNAPSHOT:
-                    raise
-        return await self._unlocking(lambda: attempt("--force"))
+        ignoring = ("--ignore-inode", "--ignore-ctime") if ignore_inodes else ()
+        options = ("--parent", parent, *ignoring) if parent else ("--force",)
+        arguments = (*_backup_options(host, tags), *options, "--", DATA, *beside)
+        async with self._start(arguments, launcher) as restic:
+            return await self._saved(restic, await _read_summary(restic, on_bytes))
 
     async def written_paths(self, old: str, new: str) -> list[str] | None:
         """Return the entries of `DATA` that are new or have other contents in the snapshot `new`.
@@ -292,8 +275,7 @@ class Restic:
     def _start(
         self, arguments: Sequence[str], launcher: Sequence[str] = ()
     ) -> contextlib.AbstractAsyncContextManager[ResticProcess]:
-        hint = ("--key-hint", self.key_hint) if self.key_hint else ()
-        return process.start(self._access, self._work_dir, (*hint, *arguments), launcher)
+        return process.start(self._access, self._work_dir, arguments, launcher)
 
     async def _run(
         self,
@@ -324,18 +306,15 @@ class Restic:
         return bytes(output)
 
     async def _change(self, *arguments: str, stdin: str = "") -> None:
+        """Run restic, and once more if a killed restic may have left its lock."""
         self._require_writable()
-        await self._unlocking(lambda: self._run(*arguments, stdin=stdin))
-
-    async def _unlocking(self, attempt: Callable[[], Awaitable[Result]]) -> Result:
-        """Make an attempt, and another if a killed restic may have left its lock."""
         try:
-            return await attempt()
+            await self._run(*arguments, stdin=stdin)
         except ResticError as error:
             if error.cause is not ResticCause.LOCKED:
                 raise
-        await self.unlock()
-        return await attempt()
+            await self.unlock()
+            await self._run(*arguments, stdin=stdin)
 
     def _require_writable(self) -> None:
         if self._read_only:
