@@ -27,7 +27,6 @@ from holdfast.api.kinds.indexes import (
     FAILED_PROBES,
     FREE,
     INVOLVED,
-    MISSING_FEATURE,
     NETWORK_REPORT,
     NODE,
     POOL_PROBLEM,
@@ -193,12 +192,8 @@ _SERVICE_SUPPORT = FieldSupport(
 
 
 def _node_indexes() -> CacheIndexes:
-    """Return the indexes of nodes by what their agent lacks, and by what their proxy reports."""
+    """Return the index of nodes by what their proxy reports."""
     from holdfast.api.objects import node_network
-    from holdfast.api.objects.storage import tokens
-
-    def missing_feature(node: Any) -> str:
-        return "" if tokens.FEATURE in node.status.declaredFeatures else tokens.FEATURE
 
     def reported(node: Any) -> tuple[str, ...]:
         if node_network.REPORT not in node.metadata.annotations:
@@ -211,7 +206,7 @@ def _node_indexes() -> CacheIndexes:
         )
         return tuple(sorted({report.public_key, report.next_key, *faults} - {""}))
 
-    return CacheIndexes({MISSING_FEATURE: missing_feature}, {NETWORK_REPORT: reported})
+    return CacheIndexes(multi={NETWORK_REPORT: reported})
 
 
 _NODE_SUPPORT = FieldSupport(

@@ -22,11 +22,6 @@ FREE = "-"
 """The value in the `CLAIM` index of a PersistentVolume that is not reserved."""
 DATA_SOURCE = "data-source"
 """Claims by their data source. `claims.source_key` returns the values."""
-MISSING_FEATURE = "lacks"
-"""Nodes whose agent does not support service account token volumes.
-
-The indexed value is the name of that feature, which is missing from `status.declaredFeatures`.
-"""
 NETWORK_REPORT = "network-report"
 """Nodes by their WireGuard keys, and under the following values if they report such faults."""
 BROKEN_PATHS, POOL_PROBLEM, FAILED_PROBES = "broken-paths", "pool-problem", "failed-probes"

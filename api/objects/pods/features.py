@@ -7,7 +7,6 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from holdfast.api.objects.storage import tokens
 from holdfast.api.objects.storage.claims import CLAIMS_FEATURE
 
 DECLARED = (
@@ -22,8 +21,8 @@ DECLARED = (
     "PodReadinessGates",
     "RestartAllContainersOnContainerExits",
     "ServiceAccountTokens",
+    "ServiceAccountVolume",
     "TerminationMessages",
     "UserNamespaces",
     CLAIMS_FEATURE,
-    tokens.FEATURE,
 )

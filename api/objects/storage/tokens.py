@@ -10,11 +10,6 @@ from __future__ import annotations
 
 from holdfast.api.core.v1 import core_pb2 as core
 
-FEATURE = "ServiceAccountVolume"
-"""The `status.declaredFeatures` entry of nodes whose agent recognizes this volume.
-
-Such an agent treats the volume as the token files that it mounts in any case.
-"""
 NAME = "kube-api-access-token"
 """The volume's name.
 

@@ -12,7 +12,6 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.pods import mirrors
 from holdfast.api.objects.pods.defaults import SERVICE_ACCOUNT
 from holdfast.api.objects.storage import tokens
-from holdfast.control.cache.indexes import MISSING_FEATURE
 from holdfast.control.registry.drafts import RegistryView, RequestContext
 
 
@@ -49,14 +48,11 @@ def apply_account(pod: core.Pod, namespace: str, view: RegistryView) -> core.Pod
 def needs_token_volume(context: RequestContext) -> bool:
     """Return whether new pods get the token volume in their spec.
 
-    True only if every node declares the volume. Pods from built-in controllers get it only when
-    they are about to go through mutating admission. A pod without the volume still gets a token
-    unless it opts out, because its node mounts the token files anyway.
+    Pods from built-in controllers get it only when they are about to go through mutating admission.
+    A pod without the volume still gets a token unless it opts out, because its node mounts the
+    token files anyway.
     """
-    if context.caller.is_controller and not context.for_mutation:
-        return False
-    view = context.view
-    return bool(view.count("nodes")) and not view.by_index("nodes", MISSING_FEATURE, tokens.FEATURE)
+    return context.for_mutation or not context.caller.is_controller
 
 
 def with_token_volume(pod: core.Pod, *, is_due: bool) -> core.Pod:

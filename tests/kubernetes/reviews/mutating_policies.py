@@ -34,6 +34,8 @@ class Case(NamedTuple):
     def line(self) -> str:
         """The request line that creates the object."""
         tree = {**self.object, "metadata": {"name": self.name}}
+        if tree["kind"] == "Pod":  # The recorded server has no ServiceAccount admission.
+            tree["spec"] = {**tree["spec"], "automountServiceAccountToken": False}
         return f"POST {_PATHS[tree['kind']]} {json.dumps(tree)}"
 
 
@@ -86,6 +88,6 @@ def summarize(case: Case, status: int, body: bytes) -> Tree:
     spec = {
         key: value
         for key, value in tree.get("spec", {}).items()
-        if key not in (*_IGNORED, *_ALSO_IGNORED)
+        if key not in (*_IGNORED, *_ALSO_IGNORED, "automountServiceAccountToken")
     }
     return {"case": case.name, "metadata": metadata, "data": tree.get("data"), "spec": spec}
