@@ -88,4 +88,5 @@ def test_get_imports_no_slow_libraries(shared_cluster: HollowCluster) -> None:
     )
     loaded = set(json.loads(result.stderr.splitlines()[-1]))
     assert not loaded & SLOW_TO_LOAD
-    assert "holdfast.api.codec.decode" not in loaded
+    # The YAML library is loaded, but only for the kubeconfig.
+    assert not loaded & {f"holdfast.api.codec.{m}" for m in ("decode", "documents", "yaml_printer")}
