@@ -2,6 +2,13 @@
 
 from __future__ import annotations
 
+import gc
+
+if __name__ == "__main__":
+    # At the default threshold, collections take a sixth of the time of the imports, and free almost
+    # nothing. `GcScheduler` takes over when the components start.
+    gc.set_threshold(100_000)
+
 import asyncio
 import os
 import resource
