@@ -152,12 +152,14 @@ def _has_integration_tests(file: Path) -> bool:
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Generator[None, object, object]:
     # Collected objects live until the end, so exclude them from garbage collection, where they cost
-    # a third of a second per pass. Objects that tests create are collected as usual.
+    # a third of a second per pass. Objects that tests create are still collected, but less often
+    # than by default, which would take a twentieth of the tests' time.
     gc.disable()
     try:
         return (yield)
     finally:
         gc.freeze()
+        gc.set_threshold(10_000)
         gc.enable()
 
 

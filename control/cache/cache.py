@@ -58,6 +58,14 @@ def type_of_kind(resource: str) -> type[Message] | None:
         return None  # stored by a release that knows more kinds; the value is kept as bytes
 
 
+_Fingerprint = tuple[CacheEntry, bytes]
+"""An entry, and its message as it was decoded."""
+
+
+def _fingerprint(entry: CacheEntry) -> _Fingerprint:
+    return entry, entry.message.SerializeToString(deterministic=True)
+
+
 class Cache:
     """All current objects, by resource. Create it before you start the engine, which then fills it.
 
@@ -77,7 +85,7 @@ class Cache:
         self._tables: dict[str, ResourceTable] = {}
         self._callbacks: dict[str, list[UpdateCallback]] = {}
         self._commit_listeners: list[CommitListener] = []
-        self._fingerprints: dict[Key, bytes] | None = {} if verify else None
+        self._fingerprints: dict[Key, _Fingerprint] | None = {} if verify else None
         self._reset_callbacks: list[Callable[[], None]] = []
         engine.listen(self._on_commit)
         engine.on_reset(self._reset)
@@ -233,12 +241,15 @@ class Cache:
                 return None
             raise
 
-    def verify(self) -> None:
-        """Raise AssertionError if a cached message has been modified since it was decoded."""
+    def verify(self, after_revision: int = 0) -> None:
+        """Raise AssertionError if a cached message has been modified since it was decoded.
+
+        Only the objects that were written after `after_revision` are checked.
+        """
         assert self._fingerprints is not None, "make the cache with verify=True"
-        for key, before in self._fingerprints.items():
-            entry = self.get(*key)
-            assert entry is not None
+        for entry, before in self._fingerprints.values():
+            if entry.revision <= after_revision:
+                continue
             current = entry.message.SerializeToString(deterministic=True)
             assert current == before, (
                 f"{entry} was modified: copy a cached message before changing it, "
@@ -292,8 +303,7 @@ class Cache:
             if update.old is not None:
                 self._fingerprints.pop(update.old.key, None)
             if update.new is not None and update.new.message is not None:
-                message = update.new.message
-                self._fingerprints[update.new.key] = message.SerializeToString(deterministic=True)
+                self._fingerprints[update.new.key] = _fingerprint(update.new)
 
     def _update(self, change: Change) -> CacheUpdate:
         """Apply one change to its table, and return the update for subscribers."""
@@ -310,7 +320,7 @@ class Cache:
         entry = entry_type(key, revision, created, message, value)
         old = table.put(entry)
         if self._fingerprints is not None and message is not None:
-            self._fingerprints[key] = message.SerializeToString(deterministic=True)
+            self._fingerprints[key] = _fingerprint(entry)
         update: CacheUpdate = new_tuple(
             CacheUpdate, (_MODIFIED if old else _ADDED, old, entry, revision)
         )

@@ -103,6 +103,7 @@ class World:
     controller index and key. If `before_commit` is set, it is called between each decision and its
     commit, to simulate concurrent writes. `drivers` serves the controllers' CSI calls, and
     `images` their pulls. With `verifies`, each step checks that no cached message was modified.
+    The many objects that are still as `boot` has written them are checked at the end of `settle`.
     """
 
     def __init__(
@@ -123,6 +124,8 @@ class World:
         self.writer = ADMIN  # the identity of the controllers' writes
         self.field_manager = ""  # of the controllers' writes; "" means the administrator
         self.before_commit: Callable[[], Awaitable[None]] | None = None
+        self._boot_revision = 0
+        self._has_unverified_steps = False
         self._controllers: list[Controller] = []
         self._keys: list[dict[ReconcileKey, None]] = []
         for resource in (
@@ -139,6 +142,7 @@ class World:
     async def boot(self) -> World:
         """Create the objects that every cluster starts with, and return this cluster."""
         await bootstrap(self.registry)
+        self._boot_revision = self.cache.revision
         return self
 
     def start(self, *controllers: Controller) -> None:
@@ -190,7 +194,8 @@ class World:
             await background.perform(call, self.registry, self.images)
             self._keys[index][key] = None
         if self._verifies:
-            self.cache.verify()
+            self.cache.verify(self._boot_revision)
+            self._has_unverified_steps = True
         return True
 
     async def _call_driver(self, csi_call: CsiCall) -> Decision:
@@ -245,6 +250,9 @@ class World:
             if check is not None:
                 check()
             if not worked:
+                if self._has_unverified_steps:
+                    self.cache.verify()
+                    self._has_unverified_steps = False
                 return
         raise AssertionError("the controllers did not become idle")
 

@@ -5,6 +5,8 @@
 
 from __future__ import annotations
 
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 
 from tests.machines.light.examples import run_example
@@ -14,7 +16,9 @@ from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
 
-BUSY = deployment_manifest("busy", demo_pod_spec(resources={"requests": {"cpu": "20m"}}))
+BUSY_RESOURCES = {"requests": {"cpu": "20m"}, "limits": {"cpu": "200m"}}
+"""The limit is far above what four pods may use, and leaves the CPU to the other tests."""
+BUSY = deployment_manifest("busy", demo_pod_spec(resources=BUSY_RESOURCES))
 BUSY_AUTOSCALER = """
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
@@ -59,9 +63,9 @@ spec:
 BUSY_LOOP = "touch /busy; while [ -e /busy ]; do :; done >/dev/null 2>&1 &"
 
 
-def replicas(lab: Cluster, name: str, field: str = "status.readyReplicas") -> int:
-    text = lab.holdfast("get", "deployment", name, "-o", f"jsonpath={{.{field}}}")
-    return int(text or 0)
+def wait_for_replicas(lab: Cluster, name: str, count: int, field: str) -> None:
+    condition = f"--for=jsonpath={{.{field}}}={count}"
+    lab.holdfast("wait", f"deployment/{name}", condition, "--timeout=90s")
 
 
 def wait_for_single_pod(lab: Cluster, app: str) -> str:
@@ -83,25 +87,27 @@ def check_cpu_scaling(cluster: Cluster) -> None:
     until(lambda: "cpu: 0%/60%" in cluster.holdfast("get", "hpa", "busy"), "metrics of an idle pod")
     pod = wait_for_single_pod(cluster, "busy")
     cluster.holdfast("exec", pod, "--", "sh", "-c", BUSY_LOOP)
-    until(lambda: replicas(cluster, "busy") == 4, "four pods")
+    wait_for_replicas(cluster, "busy", 4, "status.readyReplicas")
     cluster.holdfast("exec", pod, "--", "rm", "/busy")
-    until(lambda: replicas(cluster, "busy", "spec.replicas") == 1, "one pod")
+    wait_for_replicas(cluster, "busy", 1, "spec.replicas")
 
 
 def check_queue_scaling(cluster: Cluster) -> None:
     """Check that a queue's length scales workers up from zero and back to zero."""
     cluster.apply(deployment_manifest("worker", demo_pod_spec()), QUEUE)
     cluster.holdfast("wait", "pod/queue", "--for=condition=Ready", "--timeout=90s")
-    until(lambda: replicas(cluster, "worker", "spec.replicas") == 0, "no workers")
-    for jobs, workers in ((35, 4), (0, 0)):
-        line = f"""echo 'jobs{{queue="mails"}} {jobs}' >/exposed/metrics"""
-        cluster.holdfast("exec", "queue", "--", "sh", "-c", line)
-        until(lambda wanted=workers: replicas(cluster, "worker") == wanted, f"{workers} workers")
+    wait_for_replicas(cluster, "worker", 0, "spec.replicas")
+    expose = """echo 'jobs{{queue="mails"}} {}' >/exposed/metrics"""
+    cluster.holdfast("exec", "queue", "--", "sh", "-c", expose.format(35))
+    wait_for_replicas(cluster, "worker", 4, "status.readyReplicas")
+    cluster.holdfast("exec", "queue", "--", "sh", "-c", expose.format(0))
+    wait_for_replicas(cluster, "worker", 0, "spec.replicas")
+    until(lambda: not cluster.get("deployment/worker")["status"].get("readyReplicas"), "no workers")
 
 
 def test_pods_scale_with_load_and_queue_length(one_node: Cluster) -> None:
-    check_cpu_scaling(one_node)
-    check_queue_scaling(one_node)
+    with ThreadPoolExecutor() as pool:  # Both spend most of their time waiting for metrics.
+        list(pool.map(lambda check: check(one_node), (check_cpu_scaling, check_queue_scaling)))
     output = run_example(one_node, "autoscaling.yaml")
     assert "shop" in output["holdfast get hpa shop"]
     until(

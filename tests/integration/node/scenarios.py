@@ -2,8 +2,8 @@
 
 A scenario is an integration test written as an async function that takes the cluster as `world`.
 Scenarios run inside the namespace as a program, because gRPC's threads cannot be moved into a
-namespace: `python -m tests.integration.node.scenarios DIR NAME…`. The named scenarios run
-concurrently.
+namespace: `python -m tests.integration.node.scenarios DIR NAME…`. The arguments run
+concurrently, and scenarios that one argument joins with commas run in turn.
 """
 
 from __future__ import annotations
@@ -312,12 +312,17 @@ async def run_on_cluster(
     world: ScenarioCluster, names: list[str], scenarios: Mapping[str, Scenario]
 ) -> None:
     """Start the cluster, run the named scenarios concurrently, and stop the cluster."""
+
+    async def run_in_turn(joined: str) -> None:
+        for name in joined.split(","):
+            await scenarios[name](world)
+
     try:
         async with asyncio.timeout(240):
             await world.start()
             async with asyncio.TaskGroup() as group:
                 for name in names:
-                    group.create_task(scenarios[name](world), name=name)
+                    group.create_task(run_in_turn(name), name=name)
     finally:
         with contextlib.suppress(AttributeError):  # There is no client if the start failed.
             await world.stop()

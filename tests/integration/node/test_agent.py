@@ -17,15 +17,15 @@ DISRUPTIVE = (
     "adoption",
     "away",
     "going",
-    "leashed",
-    "leaving",
+    "leashed,leaving",
     "lost_sandbox_files",
     "lost_state",
     "lost_state_and_agent",
-    "network_repair",
-    "statics",
+    "network_repair,statics",
 )
 """The scenarios that stop the agent or containerd, or that damage the network.
+
+Those of one entry run in turn on one node, so all but the last must leave it working.
 
 - "adoption": a restarted agent adopts its containers.
 - "away": containerd is down.
@@ -38,10 +38,9 @@ DISRUPTIVE = (
 - "network_repair": packet rules and the bridge are removed.
 - "statics": static pods start without a control node.
 """
+HARMLESS = sorted(SCENARIOS.keys() - ",".join(DISRUPTIVE).split(","))
 
 
-@pytest.mark.parametrize(
-    "names", [sorted(SCENARIOS.keys() - DISRUPTIVE), *([name] for name in DISRUPTIVE)], ids=" ".join
-)
+@pytest.mark.parametrize("names", [HARMLESS, *([entry] for entry in DISRUPTIVE)], ids=" ".join)
 def test_scenarios(names: list[str]) -> None:
     run_scenarios("tests.integration.node.scenarios", names)
