@@ -14,7 +14,8 @@ from pathlib import Path
 import pytest
 
 from tests.clients import kubectl as programs
-from tests.support.hollow_cluster import HollowCluster, Result, hollow_cluster
+from tests.support.command_line import Result
+from tests.support.hollow_cluster import HollowCluster, hollow_cluster
 from tests.support.issuer import CLIENT, Issuer, serving
 
 TIMEOUT_S = 40
@@ -50,18 +51,16 @@ class Kubectl:
             timeout=TIMEOUT_S,
             check=False,
         )
-        return Result(result.returncode, result.stdout, result.stderr)
+        return Result.of(result)
 
     def __call__(self, *arguments: str, stdin: str = "") -> str:
         """Run a command that must succeed, and return its standard output."""
-        result = self.attempt(*arguments, stdin=stdin)
-        assert result.code == 0, f"kubectl {' '.join(arguments)}: {result.err}{result.out}"
-        return result.out
+        return self.attempt(*arguments, stdin=stdin).require_success()
 
     def refused(self, *arguments: str, stdin: str = "") -> str:
         """Run a command that must fail, and return its standard error."""
         result = self.attempt(*arguments, stdin=stdin)
-        assert result.code != 0, result.out
+        result.require_failure()
         return result.err
 
     @property

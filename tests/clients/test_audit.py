@@ -9,10 +9,10 @@ from __future__ import annotations
 import http.client
 import json
 import ssl
-import time
 from typing import Any
 
 from tests.clients.conftest import Kubectl
+from tests.support.waiting import until
 
 TIMEOUT_S = 10.0
 
@@ -20,14 +20,12 @@ TIMEOUT_S = 10.0
 def _events(kubectl: Kubectl, **fields: Any) -> list[dict[str, Any]]:
     """Return the audit events with these fields, waiting because logging is asynchronous."""
     log = kubectl.cluster.kubeconfig.with_name("audit.log")
-    deadline = time.monotonic() + TIMEOUT_S
-    while True:
-        events = [json.loads(line) for line in log.read_text().splitlines()]
-        matching = [event for event in events if _matches(event, fields)]
-        if matching or time.monotonic() > deadline:
-            assert matching, fields
-            return matching
-        time.sleep(0.05)
+
+    def matching() -> list[dict[str, Any]]:
+        events = map(json.loads, log.read_text().splitlines())
+        return [event for event in events if _matches(event, fields)]
+
+    return until(matching, f"an audit event with {fields}", TIMEOUT_S)
 
 
 def _matches(event: dict[str, Any], fields: dict[str, Any]) -> bool:

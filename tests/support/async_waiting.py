@@ -14,15 +14,32 @@ _STEPS_MAX = 400
 
 
 async def until(
-    condition: Callable[[], Any], description: str = "the condition holds", most_s: float = UNTIL_S
+    condition: Callable[[], Any],
+    description: str = "the condition holds",
+    most_s: float = UNTIL_S,
+    poll_s: float | None = None,
 ) -> Any:
     """Poll a function or coroutine function until it returns a true value, and return that."""
+    return await eventually(condition, bool, description, most_s, poll_s)
+
+
+async def eventually(
+    read: Callable[[], Any],
+    is_right: Callable[[Any], object],
+    description: str,
+    most_s: float = UNTIL_S,
+    poll_s: float | None = None,
+) -> Any:
+    """Poll until a value is right, and return it. After `most_s`, fail with the last value.
+
+    The first pauses are very short. Set `poll_s` if a poll calls a server or starts a program.
+    """
     clock = asyncio.get_running_loop().time
     began_at = clock()
-    while not (value := await _result_of(condition)):
+    while not is_right(value := await _result_of(read)):
         waited_s = clock() - began_at
-        assert waited_s < most_s, f"not within {most_s:g} s: {description}"
-        await asyncio.sleep(min(max(_PAUSE_S_MIN, waited_s / 10), _PAUSE_S_MAX))
+        assert waited_s < most_s, f"not within {most_s:g} s: {description}\n{value}"
+        await asyncio.sleep(poll_s or min(max(_PAUSE_S_MIN, waited_s / 10), _PAUSE_S_MAX))
     return value
 
 

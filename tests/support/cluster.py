@@ -17,7 +17,7 @@ import psutil
 
 from tests.machines.claims import claim
 from tests.machines.namespaces import COMMAND_S, ROOT, Namespace
-from tests.support.command_line import CommandLine
+from tests.support.command_line import CommandLine, Result
 
 HOLDFAST = str(ROOT / ".venv/bin/holdfast")
 NODE_ADDRESS = "198.51.100.2"
@@ -49,12 +49,7 @@ class Cluster(CommandLine):
 
     def run(self, *argv: str, stdin: str = "", timeout_s: float = COMMAND_S) -> str:
         """Run a command that must succeed, and return its standard output."""
-        result = self.attempt(*argv, stdin=stdin, timeout_s=timeout_s)
-        if result.returncode:
-            log = self.data_dir / "logs" / "supervisor.log"
-            log_tail = log.read_text(errors="replace")[-LOG_TAIL:] if log.exists() else ""
-            raise AssertionError(f"{' '.join(argv)}\n{result.stdout}\n{result.stderr}\n{log_tail}")
-        return result.stdout
+        return self.output_of(Result.of(self.attempt(*argv, stdin=stdin, timeout_s=timeout_s)))
 
     def attempt(
         self, *argv: str, stdin: str = "", timeout_s: float = COMMAND_S
@@ -64,18 +59,12 @@ class Cluster(CommandLine):
             *argv, stdin=stdin, environment=self.environment, timeout_s=timeout_s
         )
 
-    def holdfast(self, *arguments: str, stdin: str = "") -> str:
-        """Run `holdfast`, which must succeed, and return its standard output."""
-        return self.run(HOLDFAST, *arguments, stdin=stdin)
+    def invoke(self, *arguments: str, stdin: str = "") -> Result:
+        return Result.of(self.attempt(HOLDFAST, *arguments, stdin=stdin))
 
-    def refused(self, *arguments: str, stdin: str = "") -> str:
-        """Run `holdfast`, which must fail without a traceback, and return its output."""
-        result = self.attempt(HOLDFAST, *arguments, stdin=stdin)
-        assert result.returncode != 0, f"{arguments} succeeded:\n{result.stdout}"
-        text = result.stdout + result.stderr
-        assert "Traceback" not in text, text
-        assert text.strip(), "the command failed without printing anything"
-        return text
+    def evidence(self) -> str:
+        log = self.data_dir / "logs" / "supervisor.log"
+        return log.read_text(errors="replace")[-LOG_TAIL:] if log.exists() else ""
 
     def pids(self, program: str) -> list[int]:
         """Return the PIDs of one of the cluster's programs, such as "holdfast.control".

@@ -16,32 +16,19 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import yaml
 from click.testing import CliRunner
 
 from holdfast.cli.main import cli
-from tests.support.command_line import CommandLine
+from tests.support.command_line import CommandLine, Result
 from tests.support.ports import free_port
-from tests.support.waiting import eventually, until
+from tests.support.waiting import until
 
-START_TIMEOUT_S = 40.0
 STOP_TIMEOUT_S = 10.0
 NODES = ("node-0", "node-1")
 _LOG_SHOWN_CHARS = 4000
-
-
-@dataclass(frozen=True)
-class Result:
-    """The exit code and output of a command."""
-
-    code: int
-    out: str
-    err: str
-
-    @property
-    def lines(self) -> list[str]:
-        return self.out.splitlines()
 
 
 @dataclass(frozen=True)
@@ -66,36 +53,26 @@ class HollowCluster(CommandLine):
     def environment(self) -> dict[str, str]:
         return {**os.environ, "KUBECONFIG": str(self.kubeconfig)}
 
-    def attempt(self, *arguments: str, stdin: str | bytes | None = None) -> Result:
+    def invoke(self, *arguments: str, stdin: str | bytes | None = None) -> Result:
         """Run a `holdfast` command in this process, without a terminal, and return its result."""
         environment = {"KUBECONFIG": str(self.kubeconfig)}
         result = CliRunner().invoke(cli, arguments, input=stdin, env=environment)
         if result.exception is not None and not isinstance(result.exception, SystemExit):
             raise result.exception
         assert "Traceback" not in result.output
-        return Result(result.exit_code, result.stdout, result.stderr)
+        command = f"holdfast {' '.join(arguments)}"
+        return Result(result.exit_code, result.stdout, result.stderr, command)
 
-    def run(self, *arguments: str, stdin: str | bytes | None = None) -> str:
-        """Run a command that must succeed, and return its standard output."""
-        result = self.attempt(*arguments, stdin=stdin)
-        assert result.code == 0, f"holdfast {' '.join(arguments)}: {result.err}{result.out}"
-        return result.out
+    attempt = invoke
+    run = CommandLine.holdfast
 
-    holdfast = run
-
-    def refused(self, *arguments: str, stdin: str | bytes | None = None, code: int = 1) -> str:
-        """Run a command that must fail with exit code `code`, and return its error message."""
-        result = self.attempt(*arguments, stdin=stdin)
-        assert result.code == code, f"{result.code}: {result.err}{result.out}"
+    def refused(self, *arguments: str, code: int | None = 1, **options: Any) -> str:
+        """Run a command that must fail with exit code `code`, and return only its error message."""
+        result = self.invoke(*arguments, **options)
+        result.require_failure(code)
         error = re.sub(r"\ATarget: .*\n", "", result.err)
         assert error.startswith("error: "), result.err
         return error.removeprefix("error: ").strip()
-
-    def eventually(self, part: str, *arguments: str) -> str:
-        """Repeat a command until its standard output contains `part`, and return the output."""
-        return eventually(
-            partial(self.run, *arguments), lambda out: part in out, part, START_TIMEOUT_S
-        )
 
     def process(self, *arguments: str) -> subprocess.Popen[str]:
         """Start a `holdfast` command as a child process."""

@@ -6,10 +6,11 @@ import hashlib
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import Any
 
 from tests.machines import packages
 from tests.machines.sets import Machines
-from tests.support.command_line import CommandLine
+from tests.support.command_line import CommandLine, Result
 from tests.support.waiting import until
 
 COMMAND_S = 600.0
@@ -40,20 +41,14 @@ class InstalledCluster(CommandLine):
 
     def run(self, machine: str, *argv: str, stdin: str = "") -> str:
         """Run a command that must succeed, and return its standard output."""
-        result = self.attempt(machine, *argv, stdin=stdin)
-        assert result.returncode == 0, f"{machine}: {argv}\n{result.stdout}\n{result.stderr}"
-        return result.stdout
+        return self.output_of(Result.of(self.attempt(machine, *argv, stdin=stdin)))
 
-    def holdfast(self, *arguments: str, on: str = FIRST, stdin: str = "") -> str:
-        """Run `holdfast`, which must succeed."""
-        return self.run(on, "holdfast", *arguments, stdin=stdin)
+    def invoke(self, *arguments: str, on: str = FIRST, stdin: str = "") -> Result:
+        """Run `holdfast` on a machine."""
+        return Result.of(self.attempt(on, "holdfast", *arguments, stdin=stdin))
 
-    def refused(self, *arguments: str, on: str = FIRST, stdin: str = "") -> str:
-        """Run `holdfast`, which must fail cleanly, and return all its output."""
-        result = self.attempt(on, "holdfast", *arguments, stdin=stdin)
-        output = result.stdout + result.stderr
-        assert result.returncode == 1 and "Traceback" not in output, output
-        return output
+    def refused(self, *arguments: str, code: int | None = 1, **options: Any) -> str:
+        return super().refused(*arguments, code=code, **options)
 
     def containers(self) -> set[str]:
         """Return the IDs of the pods' current containers."""

@@ -25,6 +25,7 @@ from tests.machines.light.layered_images import write_image
 from tests.support.alert_sinks import WebhookSink
 from tests.support.busybox import static_busybox
 from tests.support.cluster import HOLDFAST, Cluster
+from tests.support.command_line import CommandLine, Result
 from tests.year.load import SteadyLoad, request
 
 APPLICATIONS = Path(__file__).parent / "applications"
@@ -59,7 +60,7 @@ class RecoveryPoint(NamedTuple):
     """The class of PostgreSQL's claim, which a clone must have too."""
 
 
-class NamespaceUser:
+class NamespaceUser(CommandLine):
     """Someone who runs commands and API calls with one kubeconfig, in one namespace."""
 
     def __init__(self, lab: Cluster, config: Path, namespace: str) -> None:
@@ -71,15 +72,17 @@ class NamespaceUser:
         """Return the command line that runs a program as this user."""
         return ["env", f"KUBECONFIG={self.config}", program, "-n", self.namespace, *arguments]
 
-    def holdfast(self, *arguments: str, stdin: str = "") -> str:
-        """Run `holdfast`, which must succeed."""
-        return self.lab.run(*self.command(*arguments), stdin=stdin, timeout_s=COMMAND_S)
+    def invoke(self, *arguments: str, stdin: str = "") -> Result:
+        command = self.command(*arguments)
+        return Result.of(self.lab.attempt(*command, stdin=stdin, timeout_s=COMMAND_S))
+
+    def evidence(self) -> str:
+        return self.lab.evidence()
 
     def fails(self, message: str, *arguments: str, stdin: str = "") -> None:
         """Run `holdfast`, which must fail with this message."""
-        result = self.lab.attempt(*self.command(*arguments), stdin=stdin, timeout_s=COMMAND_S)
-        output = result.stdout + result.stderr
-        assert result.returncode == 1 and message in output, f"expected {message!r}:\n{output}"
+        output = self.refused(*arguments, code=1, stdin=stdin)
+        assert message in output, f"expected {message!r}:\n{output}"
 
     def helm(self, *arguments: str) -> str:
         """Run Helm, which must succeed."""

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from tests.support.hollow_cluster import HollowCluster, Result
+from tests.support.command_line import Result
+from tests.support.hollow_cluster import HollowCluster
 
 WORKLOAD = """apiVersion: apps/v1
 kind: {kind}

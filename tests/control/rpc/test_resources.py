@@ -25,6 +25,7 @@ from holdfast.control.registry.drafts import Draft
 from holdfast.control.rest import statuses
 from holdfast.control.rpc.server import GrpcListener, ListenError, serve
 from holdfast.control.verbs import pagination
+from tests.support.async_waiting import until
 from tests.support.registry import config_map, deployment, node, pod
 from tests.support.rpc_server import Site
 
@@ -286,11 +287,7 @@ async def test_watch_ends_when_the_client_disconnects(rpc_site: Site) -> None:
     await anext(watch)
     assert rpc_site.hub.watchers == 1
     await watch.aclose()  # type: ignore[attr-defined]
-    for _ in range(100):
-        if rpc_site.hub.watchers == 0:
-            return
-        await asyncio.sleep(0.01)
-    raise AssertionError("the watcher is still there")
+    await until(lambda: rpc_site.hub.watchers == 0, "the watcher is gone")
 
 
 async def test_node_can_access_only_its_own_pods(rpc_site: Site) -> None:

@@ -15,7 +15,7 @@ from typing import Any
 
 from tests.integration.ansible.playbooks import bundle, run_playbook
 from tests.machines import emulated, sets
-from tests.support.installed_cluster import FIRST, InstalledCluster
+from tests.support.installed_cluster import InstalledCluster
 
 IMAGE = "localhost/holdfast-demo:1"
 WAIT_S = 300
@@ -33,14 +33,10 @@ class MixedCluster(InstalledCluster):
         super().__init__(machines)
         self.node = node
 
-    def holdfast(self, *arguments: str, on: str = FIRST, stdin: str = "") -> str:
-        """Run `holdfast`. A failure also shows the pods and the emulated node's log."""
-        try:
-            return super().holdfast(*arguments, on=on, stdin=stdin)
-        except AssertionError as error:
-            error.add_note(self.attempt(FIRST, "holdfast", "describe", "pods").stdout)
-            error.add_note(self.node.attempt("journalctl -u holdfast-node -n 30 -o cat").stdout)
-            raise
+    def evidence(self) -> str:
+        """Return the pods and the emulated node's log."""
+        pods = self.invoke("describe", "pods").out
+        return pods + self.node.attempt("journalctl -u holdfast-node -n 30 -o cat").stdout
 
     def wait(self, reference: str, condition: str) -> Any:
         """Wait for a condition in the syntax of `wait --for`, and return the object."""

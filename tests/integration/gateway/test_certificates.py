@@ -221,5 +221,5 @@ def test_another_namespaces_frontend_does_not_answer_a_challenge(lab: Certificat
 
 def test_the_cluster_ca_issues_for_an_internal_name(lab: CertificateLab) -> None:
     until(lambda: lab.events("internal", "CertificateIssued"), "an Event", WAIT_S)
-    data = json.loads(lab.cluster.holdfast("get", "secret", "internal", "-o", "json"))["data"]
+    data = lab.cluster.get("secret", "internal")["data"]
     lab.wait_served(INGRESS_ADDRESS, "internal.test", base64.b64decode(data["ca.crt"]).decode())

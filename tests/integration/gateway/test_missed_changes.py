@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import signal
 
@@ -23,7 +22,7 @@ ROLLOUT_STATUS = ("rollout", "status", "deployment/web", f"--timeout={WAIT_S}s")
 
 
 def get(local: Cluster, *arguments: str):
-    return json.loads(local.holdfast("get", "-n", "kube-system", "-o", "json", *arguments))
+    return local.get("-n", "kube-system", *arguments)
 
 
 def ready_gateways(local: Cluster) -> int:

@@ -71,7 +71,7 @@ def push(user, tmp_path, tag="1", **options):
 
 
 def stored(user):
-    items = json.loads(user.run("get", "storedimages", "-o", "json"))["items"]
+    items = user.items("storedimages")
     return {item["spec"]["image"].removeprefix("holdfast.internal/"): item for item in items}
 
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import subprocess
 import sys
-import time
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any
@@ -22,7 +21,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import cluster_pb2, cluster_pb2_grpc
 from holdfast.cli.cluster.plan import EVICTION
 from holdfast.node.streams import logformat
-from tests.support import async_waiting
+from tests.support import async_waiting, waiting
 
 IMAGE = "localhost/holdfast-demo:1"
 SLEEP = "trap 'exit 0' TERM; while :; do sleep 1 & wait; done"
@@ -30,6 +29,7 @@ SLEEP = "trap 'exit 0' TERM; while :; do sleep 1 & wait; done"
 PORT = 6444
 """The control node's gRPC port. Nodes join through the next port."""
 WAIT_S = 120.0
+POLL_S = 0.05
 
 
 class ScenarioCluster:
@@ -118,14 +118,13 @@ class ScenarioCluster:
         wait_s: float = WAIT_S,
     ) -> core.Pod:
         """Wait until the pod satisfies `predicate`, and return the pod."""
-        last: core.Pod | None = None
-        deadline = time.monotonic() + wait_s
-        while time.monotonic() < deadline:
-            last = await self.pod(name)
-            if last is not None and predicate(last):
-                return last
-            await asyncio.sleep(0.05)
-        raise AssertionError(f"{name} was not {description} after {wait_s} s:\n{last}")
+        return await async_waiting.eventually(
+            lambda: self.pod(name),
+            lambda current: current is not None and predicate(current),
+            f"{name} is {description}",
+            wait_s,
+            POLL_S,
+        )
 
     async def wait_deleted(self, name: str) -> None:
         async def absent() -> bool:
@@ -208,9 +207,11 @@ class ScenarioCluster:
         if not Path(f"{self.socket}.ttrpc").exists():  # Through CRI, an exit follows the log.
             return
         tasks = ("ctr", "-a", str(self.socket), "-n", "k8s.io", "tasks", "ls", "-q")
-        deadline = time.monotonic() + WAIT_S
-        while container_id in subprocess.check_output(tasks, text=True).split():
-            assert time.monotonic() < deadline, f"{container_id} is still a task"
+        waiting.until(
+            lambda: container_id not in subprocess.check_output(tasks, text=True).split(),
+            f"the task {container_id} is gone",
+            WAIT_S,
+        )
 
 
 async def _exists(path: Path) -> bool:
@@ -220,7 +221,7 @@ async def _exists(path: Path) -> bool:
 async def until(
     check: Callable[[], Awaitable[bool]], description: str, wait_s: float = WAIT_S
 ) -> None:
-    await async_waiting.until(check, description, wait_s)
+    await async_waiting.until(check, description, wait_s, POLL_S)
 
 
 def pod(name: str, *containers: dict[str, Any], **spec: Any) -> dict[str, Any]:

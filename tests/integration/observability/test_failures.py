@@ -12,7 +12,7 @@ from tests.integration.observability import failures
 from tests.integration.observability.failures import FAILURES, NAMESPACE, EverydayFailure
 from tests.machines.light.browsers import browser_tab, chromium
 from tests.support.cluster import Cluster, started_cluster
-from tests.support.waiting import until
+from tests.support.waiting import eventually, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 
@@ -33,13 +33,13 @@ def lab() -> Iterator[Cluster]:
 
 @pytest.mark.parametrize("failure", FAILURES, ids=lambda failure: failure.title)
 def test_why_names_the_root_cause(lab: Cluster, failure: EverydayFailure) -> None:
-    deadline = time.monotonic() + failures.WAIT_S
-    while True:  # A restarting container passes through states that say less.
-        output = lab.holdfast("why", failure.subject, "-n", failure.namespace or "default")
-        if all(text in output for text in failure.cause):
-            return
-        assert time.monotonic() < deadline, output
-        time.sleep(failures.POLL_S)
+    eventually(  # A restarting container passes through states that say less.
+        lambda: lab.holdfast("why", failure.subject, "-n", failure.namespace or "default"),
+        lambda output: all(text in output for text in failure.cause),
+        f"`why` says {failure.cause}",
+        failures.WAIT_S,
+        failures.POLL_S,
+    )
 
 
 def test_a_failed_job_shows_the_log_of_its_deleted_pod(lab: Cluster) -> None:

@@ -8,12 +8,14 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 from tests.integration.versions.builds import CURRENT, Build
 from tests.machines.claims import claim
 from tests.machines.light import programs
 from tests.machines.namespaces import Namespace
+from tests.support.command_line import CommandLine, Result
 
 HOST = "127.0.0.1"
 PORT = 6444
@@ -56,7 +58,7 @@ class Program:
             self._process.kill()
 
 
-class MixedVersionCluster:
+class MixedVersionCluster(CommandLine):
     """Control nodes "c1", "c2" and so on in `members`, and agents with hollow nodes in `agents`."""
 
     def __init__(self, home: Namespace, directory: Path) -> None:
@@ -114,15 +116,12 @@ class MixedVersionCluster:
         path.write_text(text)
         return path
 
-    def holdfast(self, *words: str, build: Build = CURRENT, stdin: str = "") -> str:
-        """Run the CLI of a version, which must succeed, and return its standard output."""
+    def invoke(self, *arguments: str, build: Build = CURRENT, stdin: str = "") -> Result:
+        """Run the `holdfast` of a version."""
         environment = {**build.environment, "KUBECONFIG": str(self.kubeconfig)}
-        argv = build.argv("cli.main", *words)
+        argv = build.argv("cli.main", *arguments)
         result = self._home.attempt(*argv, stdin=stdin, environment=environment)
-        assert not result.returncode, (
-            f"{build.name}: {' '.join(words)}\n{result.stdout}{result.stderr}"
-        )
-        return result.stdout
+        return replace(Result.of(result), command=f"{build.name}: holdfast {' '.join(arguments)}")
 
     def end(self) -> None:
         """Kill every process."""

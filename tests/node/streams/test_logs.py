@@ -13,6 +13,7 @@ from holdfast.node.streams.logs import LogOptions, LogReader, list_log_files, ta
 from holdfast.runtime.hollow import INSTANT, HollowMachine, consecutive_addresses
 from holdfast.runtime.hollow_runtime import HollowRuntime
 from tests.runtime.conformance import Lab
+from tests.support.async_waiting import until
 
 STAMP = "2026-11-21T13:05:23.620535805Z"
 
@@ -119,10 +120,7 @@ async def test_follow_continues_across_rotation_until_the_container_exits(tmp_pa
             received.append(piece.text)
 
     task = asyncio.create_task(follow())
-    for _ in range(100):
-        if received:
-            break
-        await asyncio.sleep(0.01)
+    await until(lambda: received)
     with path.open("ab") as file:
         file.write(lines("2"))
         path.rename(tmp_path / "0.log.1")

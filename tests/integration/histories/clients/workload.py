@@ -9,10 +9,11 @@ as a liveness failure.
 from __future__ import annotations
 
 import asyncio
+import math
 import random
 import time
 from collections import Counter
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Mapping
 from functools import partial
 
 from holdfast.api.client.endpoint import Endpoint
@@ -28,6 +29,7 @@ from tests.integration.histories.clients.recorded import (
 from tests.integration.histories.clients.watchers import RecordedWatcher
 from tests.integration.histories.ledger import KEYS, NAMESPACES, Ledger
 from tests.sim.history import History, Kind
+from tests.support import async_waiting
 
 CLIENTS = 8
 WATCHERS = 3
@@ -204,9 +206,5 @@ class Workload:
             await caller.client.close()
 
 
-async def _until(attempt: Callable[[], Awaitable[bool]]) -> None:
-    """Retry until `attempt` succeeds. The caller must set a timeout."""
-    while True:
-        if await attempt():
-            return
-        await asyncio.sleep(RETRY_S)
+_until = partial(async_waiting.until, most_s=math.inf, poll_s=RETRY_S)
+"""Retries until an attempt succeeds. The caller must set a timeout."""
