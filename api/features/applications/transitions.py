@@ -116,11 +116,14 @@ def predecessors(previous: ApplicationSpec, spec: ApplicationSpec) -> dict[str, 
     }
     found: dict[str, str] = {}
     # The closest likeness chooses first, so that a new service does not take another's place.
-    for name in sorted(scores, key=lambda name: -max(scores[name].values(), default=0)):
-        likeness = {other: n for other, n in scores[name].items() if other not in found.values()}
+    while scores:
+        name = max(scores, key=lambda name: max(scores[name].values(), default=0))
+        likeness = scores.pop(name)
         best = [other for other in likeness if likeness[other] == max(likeness.values()) > 0]
         if len(best) == 1:
             found[name] = best[0]
+            for others in scores.values():
+                del others[best[0]]
     return found
 
 

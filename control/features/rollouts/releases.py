@@ -31,6 +31,8 @@ class OwningRelease(NamedTuple):
     is_open: bool
     has_failed: bool
     """Whether it is being rolled back, or has ended as a failure."""
+    is_rolled_back: bool
+    """Whether it has failed and returns to an earlier one, which a first release cannot."""
 
 
 def release_of(
@@ -45,7 +47,8 @@ def release_of(
     status = release.status
     is_open = status.phase in release_marks.UNFINISHED_PHASES
     has_failed = status.phase in ("RollingBack", "Failed")
-    found = OwningRelease(release.metadata.name, status.number, is_open, has_failed)
+    is_rolled_back = has_failed and status.rollbackStep > 0
+    found = OwningRelease(release.metadata.name, status.number, is_open, has_failed, is_rolled_back)
     return found if is_open or is_recorded else None
 
 

@@ -247,7 +247,7 @@ class _Review:
         if record is None or release is None or revision is self._workload.new:
             return False
         is_undecided = record.phase is not RevisionPhase.STABLE
-        return release.has_failed and bool(record.release) and is_undecided
+        return release.is_rolled_back and bool(record.release) and is_undecided
 
     def _is_sound_undo(self, revision: CacheEntry) -> bool:
         record = self._records[revision]
