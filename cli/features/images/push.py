@@ -87,7 +87,10 @@ class ImagePusher:
             namespace=self._namespace, image=image, manifest=manifest, source_namespace=source
         )
         method, decode = f"/{images.SERVICE}/Commit", StoredImage.FromString
-        return await self._client.unary(method, request, decode, timeout_s=images.TRANSFER_S)
+        stored: StoredImage = await self._client.unary(
+            method, request, decode, timeout_s=images.TRANSFER_S
+        )
+        return stored
 
     async def relay(self, origin: Client, stored: StoredImage) -> None:
         """Send the blobs that the namespace lacks of an image which another cluster has."""
