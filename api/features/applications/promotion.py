@@ -88,7 +88,7 @@ def _follows(spec: ApplicationSpec, service: ApplicationService, other: Applicat
     if service.image == other.image or service.HasField("build") or other.HasField("build"):
         return service.HasField("build") == other.HasField("build")
     is_same_program = image_repository(service.image) == image_repository(other.image)
-    return is_same_program and not transitions.may_keep_image(spec, service)
+    return is_same_program and not overrides.is_database(spec, service)
 
 
 def _take_files(result: Description, service: ApplicationService, source: Description) -> None:
