@@ -52,7 +52,7 @@ FEATURES = (
 SUBFEATURES = {"compose": "applications"}
 """The features that are part of another one. For `DEPENDENCIES`, they count as that one."""
 DEPENDENCIES = {
-    "applications": ("backups", "gateway", "images", "rollouts"),
+    "applications": ("backups", "gateway", "images", "log_search", "rollouts"),
     "backups": (
         "alerts",
         "federation",

@@ -27,10 +27,10 @@ from holdfast.api.features.applications import (
     names,
     objects,
     operations,
+    overrides,
     records,
     services,
     stops,
-    transitions,
 )
 from holdfast.api.features.applications.records import ReleasePhase, StepPurpose
 from holdfast.api.features.applications.removal import STOP_MARGIN_S
@@ -328,9 +328,7 @@ def _check_may_share(deployed: _Deployed, service: DeployedService, count: int) 
         ):
             return
         sole = descriptions.sole_writers(deployed.spec).values()
-        is_store = transitions.may_keep_image(deployed.spec, described) and not described.HasField(
-            "http"
-        )
+        is_store = overrides.is_database(deployed.spec, described) and not described.http.hosts
         is_sole = descriptions.pod_of(described) in sole or _must_not_overlap(deployed, service)
         if not (is_store or is_sole):
             return

@@ -14,21 +14,17 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.applications import names, operations, services
-from holdfast.api.features.applications.descriptions import WEB
 from holdfast.api.features.applications.kinds import APPLICATIONS
+from holdfast.api.features.applications.maintenance_marks import ALL, SERVICES, label_of, marked
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.ingress import classes
 
 if TYPE_CHECKING:
-    from holdfast.api.applications.v1.applications_pb2 import Application
     from holdfast.api.features.applications.client import ApplicationClient
     from holdfast.api.features.applications.services import DeployedService
     from holdfast.api.networking.v1.networking_pb2 import Ingress
 
-SERVICES = "holdfast.dev/maintenance-services"
-"""On an Application: the label values of the services in maintenance, with commas, or "*"."""
 ALLOWED_MAX = 50
-_ALL = "*"
 _IS_ON, _ALLOW = gateway.MAINTENANCE_ANNOTATION, gateway.MAINTENANCE_ALLOW_ANNOTATION
 
 
@@ -44,21 +40,13 @@ class ServedHost(NamedTuple):
     """The addresses and ranges that are served in spite of the maintenance."""
 
 
-def inherited(application: Application, ingress: Ingress) -> dict[str, str]:
-    """Return the annotations that a new Ingress of an application gets."""
-    annotations = application.metadata.annotations
-    if {_ALL, _label_of(ingress)}.isdisjoint(_split(annotations.get(SERVICES, ""))):
-        return {}
-    return {_IS_ON: "true"} | ({_ALLOW: allowed} if (allowed := annotations.get(_ALLOW)) else {})
-
-
 def hosts_of(ingresses: Sequence[Ingress], deployed: Sequence[DeployedService]) -> list[ServedHost]:
     """Return the hosts of an application. One with several Ingresses may appear in both states."""
     from holdfast.api.features.gateway.ingress.annotations import parse_options
 
     found: dict[tuple[str, str, bool], ServedHost] = {}
     for ingress in sorted(ingresses, key=lambda each: each.metadata.name):
-        rule, label = parse_options(ingress).rule, _label_of(ingress)
+        rule, label = parse_options(ingress).rule, label_of(ingress)
         named = (each.name for each in deployed if label == names.label_value(each.name))
         service, is_on = next(named, label), rule.HasField("maintenance")
         for host in (each.host for each in ingress.spec.rules if each.host):
@@ -85,7 +73,7 @@ async def switch(
     deployed, ingresses = await services.list_all(application), await _ingresses(application)
     chosen = services.select(application, deployed, wanted) if wanted else []
     labels = {names.label_value(each.name) for each in chosen}
-    served = {_label_of(each) for each in ingresses}
+    served = {label_of(each) for each in ingresses}
     for service in (each for each in chosen if names.label_value(each.name) not in served):
         raise ApiError(Reason.BAD_REQUEST, f"{service.name} has no hosts")
     if is_on:
@@ -93,11 +81,11 @@ async def switch(
             raise ApiError(Reason.BAD_REQUEST, f"the {application.title} has no hosts")
         await _check_served(application, ingresses)
     stored = await client.get(APPLICATIONS, application.object_name, namespace)
-    before = {*_split(stored.metadata.annotations.get(SERVICES, ""))}
+    before = marked(stored)
     if is_on:
-        after = {_ALL} if _ALL in before or not wanted else before | labels
+        after = {ALL} if ALL in before or not wanted else before | labels
     else:
-        after = (served if _ALL in before else before) - labels if wanted else set()
+        after = (served if ALL in before else before) - labels if wanted else set()
     ranges = ",".join(allowed) or None
     marks = {SERVICES: ",".join(sorted(after)) or None}
     marks |= {_ALLOW: ranges} if is_on or not after else {}
@@ -105,7 +93,7 @@ async def switch(
     # A release may have created another one before the Application said so.
     changed, body = [], _patch({_IS_ON: "true" if is_on else None, _ALLOW: ranges})
     for ingress in await _ingresses(application):
-        if not wanted or _label_of(ingress) in labels:
+        if not wanted or label_of(ingress) in labels:
             with tolerating(Reason.NOT_FOUND):
                 name = ingress.metadata.name
                 changed.append(
@@ -143,15 +131,6 @@ def _check_ranges(allowed: Sequence[str]) -> None:
         except ValueError:
             message = f'"{text}" is not an address or a range, such as 192.0.2.7 or 192.0.2.0/24'
             raise ApiError(Reason.BAD_REQUEST, message) from None
-
-
-def _label_of(ingress: Ingress) -> str:
-    """Return the service of an Ingress. In a site, only one process type has hosts."""
-    return ingress.metadata.labels.get(names.SERVICE_LABEL, WEB)
-
-
-def _split(text: str) -> list[str]:
-    return [*filter(None, text.split(","))]
 
 
 def _patch(annotations: Mapping[str, str | None]) -> bytes:

@@ -76,7 +76,7 @@ async def print_matches(
         click.echo(f"No matching lines{container} found.", err=True)
 
 
-class LogBatch(NamedTuple):
+class FoundLines(NamedTuple):
     """The next lines of a search."""
 
     lines: list[wire.LogLine]
@@ -86,7 +86,7 @@ class LogBatch(NamedTuple):
 
 async def batches(
     client: Client, request: wire.LogSearchRequest, *, must_be_complete: bool = True
-) -> AsyncGenerator[LogBatch]:
+) -> AsyncGenerator[FoundLines]:
     """Yield the lines of a search, and continue it if the leader changes or restarts.
 
     Raises ApiError, with `must_be_complete` also at the end if a node's lines may be missing.
@@ -106,7 +106,7 @@ async def batches(
                         session.warn(warning)
                     is_incomplete = reply.incomplete or is_incomplete
                     if lines := cursor.advance(reply.lines, caught_up=reply.caught_up):
-                        yield LogBatch(lines, is_history)
+                        yield FoundLines(lines, is_history)
                     is_history = is_history and not reply.caught_up
             break
         except ApiError as error:

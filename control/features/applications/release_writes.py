@@ -14,7 +14,7 @@ import structlog
 
 from holdfast.api import phrases
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.applications import kinds, maintenance, objects, observation
+from holdfast.api.features.applications import kinds, maintenance_marks, objects, observation
 from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import owners
@@ -139,7 +139,7 @@ def in_maintenance(view: ClusterView, release: ApplicationRelease, intent: Inten
     """Let a new Ingress share the maintenance of its application, and return the same intent."""
     if (intent.verb, intent.resource) == (IntentVerb.CREATE, INGRESSES):
         entry = view.get(kinds.APPLICATIONS, release.metadata.namespace, release.spec.application)
-        annotations = maintenance.inherited(entry.message, intent.message) if entry else {}
+        annotations = maintenance_marks.inherited(entry.message, intent.message) if entry else {}
         intent.message.metadata.annotations.update(annotations)
     return intent
 
