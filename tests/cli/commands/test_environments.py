@@ -11,6 +11,7 @@ STAGING, PRODUCTION = "till-staging", "till"
 
 def write(files):
     web = {"image": "web:${TAG:?}", "restart": "always", "scale": 0, "command": ["${MODE}"]}
+    web["deploy"] = {"update_config": {"monitor": "1s"}}
     environments = {
         "staging": {"namespace": STAGING},
         "production": {"namespace": PRODUCTION, "services": {"web": {"user": "7"}}},
