@@ -125,9 +125,9 @@ def _with_present_variables(
         if override.service in successors:
             overrides.clear_variable(result, override.service, override.name)
     result = stored_variables.applied(result, dict(current.values.stored))
-    for name, value in target.values.stored.items():
+    for name, earlier in target.values.stored.items():
         if name not in current.values.stored and stored_variables.is_referred(result, name):
-            result.values.references[name] = value.replace(b"$", b"$$")
+            result.values.references[name] = earlier.replace(b"$", b"$$")
     former = {other: name for name, other in successors.items()}
     # A service that was renamed has left its overrides of that time under its earlier name.
     for override in current.overrides.variables:
