@@ -29,6 +29,7 @@ def test_generated_histories_agree_with_the_model(seeds: str) -> None:
         pytest.param(3527, id="a failed first release has not written the variables"),
         pytest.param(7229, id="a revision that a failed first release has replaced returns"),
         pytest.param(7484, id="a new service resembles both of two that are renamed"),
+        pytest.param(9799, id="a rollback returns to the revision of a superseded release"),
     ],
 )
 def test_a_history_that_has_found_a_fault(seed: int) -> None:
