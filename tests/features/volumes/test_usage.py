@@ -1,0 +1,38 @@
+"""A node measures how full a volume is, for whoever may list its claim."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import pytest
+
+from holdfast.api.errors import ApiError
+from holdfast.api.identity import Identity
+from holdfast.api.rpc.v1.volume_usage_pb2 import MeasureVolumesRequest, NodeVolumeQuery
+from holdfast.control.features.volumes.usage_service import VolumeUsageService
+from holdfast.node.features.volumes.usage import VolumeMeter
+from tests.support.objects import claim
+from tests.support.world import ADMIN, World
+
+
+async def test_a_directory_is_counted_and_a_lost_one_is_unknown(tmp_path: Path) -> None:
+    (tmp_path / "pvc-1").mkdir()
+    (tmp_path / "pvc-1/rows").write_bytes(os.urandom(1 << 20))
+    meter = VolumeMeter(tmp_path, {}, tmp_path.joinpath)
+    usage = await meter.measure(NodeVolumeQuery(directory="pvc-1", shares_disk=True))
+    assert 1 << 20 <= usage.used_bytes < 2 << 20
+    assert 0 < usage.available_bytes < usage.capacity_bytes
+    lost = await meter.measure(NodeVolumeQuery(directory="pvc-2", shares_disk=True))
+    assert (lost.HasField("used_bytes"), lost.unknown[:17]) == (False, "it cannot be read")
+
+
+async def test_only_who_may_list_claims_gets_an_answer() -> None:
+    world = await World(1).boot()
+    await world.create("persistentvolumeclaims", claim())
+    service = VolumeUsageService(world.cache, None)
+    request = MeasureVolumesRequest(namespace="default", claims=["data"])
+    (usage,) = (await service.measure(request, ADMIN)).claims
+    assert (usage.claim, usage.unknown) == ("data", "it has no storage yet")
+    with pytest.raises(ApiError, match="cannot list"):
+        await service.measure(request, Identity("stranger", ()))
