@@ -256,14 +256,22 @@ interface ReleasesReply {
 interface VariableRow {
   name: string;
   services: string[];
+  isStored: boolean;
+}
+interface StoredVariableRow {
+  name: string;
+  isStaged: boolean;
+  isRemoved: boolean;
 }
 interface VariablesReply {
   services: string[];
   variables: VariableRow[];
-  total: number;
+  stored: StoredVariableRow[];
+  omitted: number;
 }
 interface ReleaseStarted {
   name: string;
+  isStaged?: boolean;
   isChanged: boolean;
   release: number;
   warnings: string[];

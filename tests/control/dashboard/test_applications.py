@@ -153,6 +153,18 @@ async def test_an_undo_asks_about_a_password_that_has_changed(editor, cluster, r
     assert await value(editor, shop, "PASSWORD", "worker") == "rotated"
 
 
+async def test_a_site_gets_another_port_and_keeps_the_rest(editor, site):
+    assert (await rejected(editor, "edit-site", **site, image="", port=0)).keys() == {
+        "image",
+        "port",
+    }
+    assert "issuer" in await rejected(editor, "edit-site", **site, issuer="nobody")
+    await act(editor, "edit-site", **site, port=81)
+    history = await first(editor, action={"verb": "releases", **site})
+    assert history["site"] == {"image": "shop:1", "port": "81", "issuer": ""}
+    assert await value(editor, site, "PASSWORD", "web") == "hunter2"
+
+
 async def test_hosts_are_added_and_removed(editor, page, site):
     main = f"{site['namespace']}.example"
     other = {"namespace": "default", "name": site["namespace"], "image": "a:1", "port": 80}
@@ -201,7 +213,7 @@ async def test_a_viewer_sees_the_application_but_nothing_from_its_secrets(browse
         for verb in (
             *("undo-release", "add-host", "remove-host", "remove-application"),
             *("variables", "variable", "set-variables", "set-variable", "unset-variable"),
-            *("run", "run-task", "edit-site"),
+            *("release-staged", "discard-staged", "run", "run-task", "edit-site"),
         ):
             assert (await page.error(action={"verb": verb, **fields}))[0] == 403, verb
         for change, code in (

@@ -60,3 +60,9 @@ def confirm(page, name):
 
 def click(scope, name):
     scope.get_by_role("button", name=name, exact=True).click()
+
+
+def submit(page, name):
+    """Click a button of the open dialog, and wait until that has closed."""
+    click(page.get_by_role("dialog"), name)
+    expect(page.get_by_role("dialog")).to_have_count(0)

@@ -8,7 +8,7 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.integration.dashboard.conftest import ROLLOUT_S
-from tests.integration.dashboard.tabs import row
+from tests.integration.dashboard.tabs import click, row, submit
 from tests.machines.light.browsers import browser_tab
 from tests.support.cluster import HOLDFAST
 from tests.support.waiting import until
@@ -46,15 +46,6 @@ def wiki(lab, request):
     lab.holdfast("delete", "namespace", namespace, "--wait=false")
 
 
-def click(scope, name):
-    scope.get_by_role("button", name=name, exact=True).click()
-
-
-def confirm(page, name):
-    click(page.get_by_role("dialog"), name)
-    expect(page.get_by_role("dialog")).to_have_count(0)
-
-
 def await_release(tab, number, status):
     tab.page.get_by_role("tab", name="Releases").click()
     release = row(tab, "Releases", re.compile(f"^Release {number}"))
@@ -78,18 +69,18 @@ def test_the_releases_variables_and_hosts_of_an_application(admin, wiki):
     page.get_by_label("Host name").fill(f"www.{wiki}.example")
     page.get_by_label("Redirect it").check()
     admin.inspect("project-add-host")
-    confirm(page, "Add")
+    submit(page, "Add")
     admin.shows(f"Redirects to https://{wiki}.example")
     admin.inspect("project")
     await_release(admin, 2, "Succeeded")
 
     page.get_by_role("tab", name="Variables").click()
     click(page, "Set variables")
-    page.get_by_role("dialog").get_by_label("Variables").fill("GREETING='<b>hello</b>'")
-    confirm(page, "Set and release")
+    page.get_by_role("dialog").get_by_label("Variables", exact=True).fill("GREETING='<b>hello</b>'")
+    submit(page, "Set and release")
     expect(page.get_by_role("region", name="Release in progress")).to_contain_text("set GREETING")
     expect(row(admin, "Variables", "GREETING")).not_to_contain_text("hello")
-    click(page, "Show GREETING")
+    click(row(admin, "Variables", "GREETING"), "Show GREETING")
     admin.shows("<b>hello</b>")
     expect(page.get_by_role("main")).not_to_contain_text("hunter2")
     admin.inspect("project-variables")
@@ -97,8 +88,8 @@ def test_the_releases_variables_and_hosts_of_an_application(admin, wiki):
 
     page.get_by_role("tab", name="Variables").click()
     click(page, "Set variables")
-    page.get_by_role("dialog").get_by_label("Variables").fill("BROKEN=1")
-    confirm(page, "Set and release")
+    page.get_by_role("dialog").get_by_label("Variables", exact=True).fill("BROKEN=1")
+    submit(page, "Set and release")
     await_release(admin, 4, "Failed")
     admin.shows("Release 4 has failed")
     admin.inspect("project-releases")
@@ -109,8 +100,9 @@ def test_the_releases_variables_and_hosts_of_an_application(admin, wiki):
     page.get_by_role("link", name="Undo a release of the whole application").click()
     expect(page.get_by_role("radio", name="Release 2")).to_be_checked()
     page.get_by_role("radio", name="Release 1").check()
+    page.get_by_label("Variables that have changed since").select_option("Restore")
     admin.inspect("project-undo")
-    confirm(page, "Return to release 1")
+    submit(page, "Return to release 1")
     await_release(admin, 5, "Succeeded")
     page.get_by_role("tab", name="Variables").click()
     admin.shows("PASSWORD")
@@ -133,17 +125,17 @@ def test_the_commands_the_viewer_and_the_removal_of_an_application(lab, browser,
 
     admin.open(address)
     click(page, "Run now: nightly")
-    confirm(page, "Run now")
+    submit(page, "Run now")
     admin.shows("sessions cleared", "Complete")
     click(page, "Run")
     page.get_by_label("Command", exact=True).fill("sh -c 'echo is-$PASSWORD; exit 3'")
     admin.inspect("project-run")
-    confirm(page, "Run")
+    submit(page, "Run")
     admin.shows("is-hunter2", "Failed")
     admin.inspect("project-output")
 
     click(page, "Run")
-    confirm(page, "Open a shell")
+    submit(page, "Open a shell")
     admin.shows("Connected")
     page.locator(".xterm-screen").click()
     page.keyboard.type("echo in-$PASSWORD $(ls -d /uploads)\n")
@@ -162,7 +154,7 @@ def test_the_commands_the_viewer_and_the_removal_of_an_application(lab, browser,
     page.get_by_role("link", name="Remove the whole application").click()
     expect(page.get_by_role("dialog").get_by_role("button", name="Remove")).to_be_disabled()
     page.get_by_label("Type wiki to confirm").fill("wiki")
-    confirm(page, "Remove")
+    submit(page, "Remove")
     admin.open(f"/applications?ns={wiki}")
     row(admin, "Applications", "only volumes").click()
     admin.shows("No services", "not mounted")
@@ -170,5 +162,5 @@ def test_the_commands_the_viewer_and_the_removal_of_an_application(lab, browser,
     page.get_by_label("Also delete the volumes").check()
     page.get_by_label("Type wiki to confirm").fill("wiki")
     admin.inspect("project-remove")
-    confirm(page, "Remove with all data")
+    submit(page, "Remove with all data")
     admin.shows("No applications yet")

@@ -9,7 +9,7 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.integration.dashboard.conftest import ROLLOUT_S
-from tests.integration.dashboard.tabs import click, row
+from tests.integration.dashboard.tabs import click, row, submit
 from tests.support.cluster import HOLDFAST
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
@@ -43,11 +43,6 @@ def jobs(lab, admin, namespace):
     lab.run(HOLDFAST, "deploy", "-n", namespace, "-f", "-", stdin=PROJECT, timeout_s=ROLLOUT_S)
     admin.open(f"/applications/projects/{namespace}/jobs")
     return admin
-
-
-def submit(page, name):
-    click(page.get_by_role("dialog"), name)
-    expect(page.get_by_role("dialog")).to_have_count(0)
 
 
 def test_a_failed_command_shows_its_exit_code_and_its_log(lab, jobs, namespace):

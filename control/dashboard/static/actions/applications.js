@@ -16,10 +16,10 @@ export const ENVIRONMENT_HINT =
   "One NAME=value on each line, as in an env file. Put a value with $ or # in single quotes.";
 
 /** The values of `ReleaseUndo.variables`. */
-const CHANGED_SECRETS = [
-  ["", "Ask if there are any"],
-  ["Keep", "Keep the present values"],
-  ["Restore", "Restore the earlier values"],
+const CHANGED_VARIABLES = [
+  ["", "Keep those that were set on purpose"],
+  ["Keep", "Keep those, and all passwords"],
+  ["Restore", "Restore all earlier values"],
 ];
 
 /** The warnings about the last release that this page made, and the application's path. */
@@ -37,8 +37,9 @@ export const warningsOf = (target) =>
  * @param {Target} target
  * @param {ReleaseStarted} reply
  */
-export function released(target, { isChanged, release, warnings }) {
+export function released(target, { isStaged, isChanged, release, warnings }) {
   lastWarnings.value = { path: pathOf(target), warnings };
+  if (isStaged) return "The change is staged.";
   if (!isChanged) return "Nothing needs to change.";
   return release
     ? `Release ${release} has started.`
@@ -78,7 +79,7 @@ export function UndoReleaseDialog({ target, summary, history, number, onClose })
   return html`
     <${Confirmation} danger title="Undo a release of ${target.name}" verb=${chosen ? `Return to release ${chosen}` : "Undo"}
       disabled=${chosen === null} run=${run} onClose=${onClose}>
-      <p>All services return to the images, variables and configuration of an earlier release. No release command runs, and no data changes.</p>
+      <p>All services return to the images and configuration of an earlier release. No release command runs, and no data changes.</p>
       <div class="choices" role="radiogroup" aria-label="Release">
         ${choices.map(
           (item) => html`
@@ -101,7 +102,7 @@ export function UndoReleaseDialog({ target, summary, history, number, onClose })
       ${chosen === null && html`<${Notice} tone="info">${choices.some(({ isCurrent }) => !isCurrent) ? "The last release was an undo. Choose the release to return to." : "There is no earlier release."}<//>`}
       ${
         chosen !== null &&
-        html`<${Field} label="Passwords that have changed since" value=${variables} onChange=${setVariables} options=${CHANGED_SECRETS}
+        html`<${Field} label="Variables that have changed since" value=${variables} onChange=${setVariables} options=${CHANGED_VARIABLES}
           hint="A database may no longer accept an earlier password. This is the choice of --variables." />`
       }
       ${

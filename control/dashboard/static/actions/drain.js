@@ -101,7 +101,7 @@ function Consequences({ lines, claims, done, command }) {
       claims &&
       html`
       <${Notice}>
-        <strong>${plural(claims.length, "volume")} would stay on this node.</strong> ${claims.length === 1 ? "Its" : "Their"} pods, such as a database's, cannot run elsewhere, and are down until you uncordon it.
+        <strong>${plural(claims.length, "volume")} would stay on this node.</strong> ${claims.length === 1 ? "Its" : "Their"} pods, such as a database's, cannot run elsewhere, and are down until you uncordon the node.
       <//>
       <pre class="code output short" tabindex="0" role="region" aria-label="Volumes that stay">${claims.join("\n")}</pre>
     `

@@ -119,7 +119,7 @@ export function ProjectPage({ target }) {
     {
       id: "variables",
       title: "Variables",
-      shown: hasServices && mayReadVariables(namespace),
+      shown: mayReadVariables(namespace),
       render: () => html`<${Variables} ...${parts} />`,
     },
   ];

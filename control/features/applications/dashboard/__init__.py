@@ -31,6 +31,8 @@ _ACTIONS = {
     "set-variables": ("variables", "set_from_text"),
     "set-variable": ("variables", "set_one"),
     "unset-variable": ("variables", "unset"),
+    "release-staged": ("variables", "release_staged"),
+    "discard-staged": ("variables", "discard_staged"),
     "run": ("runs", "run_command"),
     "run-task": ("runs", "run_task"),
 }

@@ -1,17 +1,19 @@
 """List, show, set and unset an application's variables. Each function raises ApiError.
 
-The page gets a value only when it asks for that one. Without `services`, a change is for the main
-service and all that run its code.
+The page gets a value only when it asks for that one. A change is for exactly the `services`, or
+without any for the stored variables. With `stage`, it is only stored.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any
 
-from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.applications import operations, records, running_variables
+from holdfast.api.errors import ApiError, Reason, tolerating
+from holdfast.api.features.applications import records, running_variables, variables
 from holdfast.api.features.applications.client import ApplicationClient
+from holdfast.api.features.applications.kinds import RELEASES
 from holdfast.api.features.applications.names import WORKLOADS
 from holdfast.control.dashboard.fields import JsonFields
 from holdfast.control.dashboard.forms import blaming, check_fields
@@ -19,31 +21,30 @@ from holdfast.control.dashboard.viewer import DashboardViewer, Send
 from holdfast.control.features.applications.dashboard import requests
 
 ROWS_MAX = 500
-_SOURCES = ("secrets", *map(records.resource_of, WORKLOADS))
+_SOURCES = ("secrets", RELEASES, *map(records.resource_of, WORKLOADS))
 
 
 async def follow_names(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
-    """Send a row for each variable and the services that agree on its value, until cancelled."""
+    """Send the names that the services have and those that are stored, until cancelled."""
 
     async def read(application: ApplicationClient) -> dict[str, Any]:
-        sharing: dict[tuple[str, bytes], list[str]] = {}
-        running = await running_variables.read(application)
-        for service, variables in running.items():
-            for variable in variables.items():
-                sharing.setdefault(variable, []).append(service)
-        rows = sorted((name, sorted(services)) for (name, _), services in sharing.items())
-        shown = [{"name": name, "services": services} for name, services in rows[:ROWS_MAX]]
-        return {"services": sorted(running), "variables": shown, "total": len(rows)}
+        stored, running = await variables.read_stored(application), {}
+        with tolerating(Reason.NOT_FOUND):  # Variables outlast the releases of a removed one.
+            running = await running_variables.read(application)
+        return _describe(running, stored)
 
     await _follow(viewer, fields, read, send)
 
 
 async def follow_value(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
-    """Send the value that `variable` has in `service`, until cancelled."""
-    name, service = fields.required_text("variable"), fields.required_text("service")
+    """Send the value that `variable` has in `service`, or else its stored one, until cancelled."""
+    name, service = fields.required_text("variable"), fields.text("service")
 
     async def read(application: ApplicationClient) -> dict[str, Any]:
-        value = (await running_variables.read(application)).get(service, {}).get(name)
+        if service:
+            value = (await running_variables.read(application)).get(service, {}).get(name)
+        else:
+            value = (await variables.read_stored(application)).values.get(name)
         if value is None:
             raise ApiError(Reason.NOT_FOUND, f"the variable {name} is not set")
         return {"value": value.decode(errors="replace")}
@@ -52,17 +53,23 @@ async def follow_value(viewer: DashboardViewer, fields: JsonFields, send: Send) 
 
 
 async def set_from_text(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
-    """Set the variables in `environment`, which is read as an env file is."""
+    """Set the variables in `environment`, an env file, and give those in `random` new values."""
     values, warnings, problem = await requests.read_environment(fields)
-    check_fields(environment=problem or ("" if values else "write a line such as DEBUG=0"))
+    generated = fields.text("random").replace(",", " ").split()
+    check_fields(
+        environment=problem or ("" if values or generated else "write a line such as DEBUG=0"),
+        random=next((f"{name} has a value above" for name in generated if name in values), ""),
+    )
+    values |= {name: variables.generate() for name in generated}
     with blaming("environment", Reason.BAD_REQUEST):
         reply = await _change(viewer, fields, values, warnings)
     await send(reply)
 
 
 async def set_one(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
-    """Set `variable` to `value`, exactly as it was typed."""
+    """Set `variable` to `value`, exactly as it was typed, or with `generate` to a random one."""
     value = fields.text("value", requests.ENVIRONMENT_CHARACTERS_MAX).encode()
+    value = variables.generate() if fields.flag("generate") else value
     await send(await _change(viewer, fields, {fields.required_text("variable"): value}))
 
 
@@ -71,14 +78,62 @@ async def unset(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None
     await send(await _change(viewer, fields, {fields.required_text("variable"): None}))
 
 
+async def release_staged(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
+    """Release the staged variables."""
+    application, _ = await requests.load(viewer, fields)
+    request = await variables.releasing_staged(application)
+    await send(await requests.release(viewer, application, request))
+
+
+async def discard_staged(viewer: DashboardViewer, fields: JsonFields, _send: Send) -> None:
+    """Give the stored `variable` the value that is in effect again, or none."""
+    name = fields.required_text("variable")
+    application, _ = await requests.load(viewer, fields)
+    stored = await variables.read_stored(application)
+    if name in stored.staged:
+        await variables.change(application, {name: stored.released.get(name)}, stages=True)
+
+
+def _describe(
+    running: Mapping[str, Mapping[str, bytes]], stored: variables.StoredVariables
+) -> dict[str, Any]:
+    """Return a row for each variable and the services that agree on its value, and the stored."""
+    sharing: dict[tuple[str, bytes], list[str]] = {}
+    for service in sorted(running):
+        for variable in running[service].items():
+            sharing.setdefault(variable, []).append(service)
+    counts, released, staged = Counter(name for name, _ in sharing), stored.released, stored.staged
+    rows = sorted(
+        # A change of the stored variable could also replace another service's own value.
+        (name, services, counts[name] == 1 and released.get(name) == value)
+        for (name, value), services in sharing.items()
+    )
+    names = [*dict.fromkeys((*staged, *sorted(stored.values)))]
+    return {
+        "services": sorted(running),
+        "variables": [
+            {"name": name, "services": services, "isStored": is_stored}
+            for name, services, is_stored in rows[:ROWS_MAX]
+        ],
+        "stored": [
+            {"name": name, "isStaged": index < len(staged), "isRemoved": name not in stored.values}
+            for index, name in enumerate(names[:ROWS_MAX])
+        ],
+        "omitted": len(rows[ROWS_MAX:]) + len(names[ROWS_MAX:]),
+    }
+
+
 async def _follow(
     viewer: DashboardViewer,
     fields: JsonFields,
     read: Callable[[ApplicationClient], Awaitable[dict[str, Any]]],
     send: Send,
 ) -> None:
+    async def read_again() -> dict[str, Any]:
+        return await read(await requests.application_in(viewer, fields))
+
     application, _ = await requests.load(viewer, fields)
-    await viewer.follow(_SOURCES, application.namespace, lambda: read(application), send)
+    await viewer.follow(_SOURCES, application.namespace, read_again, send)
 
 
 async def _change(
@@ -87,6 +142,9 @@ async def _change(
     values: Mapping[str, bytes | None],
     warnings: Sequence[str] = (),
 ) -> dict[str, Any]:
+    services, stages = fields.texts("services"), fields.flag("stage")
     application, _ = await requests.load(viewer, fields)
-    request = await operations.changing_variables(application, values, fields.texts("services"))
+    request = await variables.change(application, values, services, stages=stages)
+    if request is None:
+        return {"isStaged": True, "warnings": warnings[: requests.WARNINGS_MAX]}
     return await requests.release(viewer, application, request, warnings=warnings)
