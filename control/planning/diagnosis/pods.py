@@ -11,6 +11,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
+from functools import partial
 from itertools import chain, islice
 from typing import TYPE_CHECKING
 
@@ -20,12 +21,14 @@ from holdfast.api.kinds.columns import pods as pod_columns
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import (
     affinity,
+    application_helpers,
     fault_events,
     probe_failures,
     readiness,
     requests,
     terminations,
 )
+from holdfast.api.objects.application_labels import is_application_pod
 from holdfast.api.objects.probe_failures import ProbeCause
 from holdfast.api.objects.storage import claims
 from holdfast.control.planning import event_history, pod_problems
@@ -235,6 +238,13 @@ def _without_node(context: DiagnosisContext, pod: core.Pod) -> Diagnosis:
 
 def on_node(context: DiagnosisContext, entry: CacheEntry) -> Diagnosis:
     """Examine a pod that has a node or has ended."""
+    diagnosis, meta = _examine_on_node(context, entry), entry.message.metadata
+    if diagnosis.problems and is_application_pod(meta.labels, meta.annotations):
+        diagnosis.reword(partial(application_helpers.reword, entry.message))
+    return diagnosis
+
+
+def _examine_on_node(context: DiagnosisContext, entry: CacheEntry) -> Diagnosis:
     pod: core.Pod = entry.message
     node = _node(context, pod.spec.nodeName)
     events = context.events(entry)
