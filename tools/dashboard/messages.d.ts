@@ -225,8 +225,24 @@ interface ApplicationHost {
   redirect: string;
   ingress: string;
 }
+interface ApplicationService {
+  name: string;
+  names: string[];
+  role: string;
+  replicas: number;
+  isStopped: boolean;
+}
+interface ClaimUsage {
+  claim: string;
+  usedBytes?: number;
+  capacityBytes: number;
+  availableBytes: number;
+  sharesDisk: boolean;
+  unknown: string;
+}
 interface ApplicationReply {
-  services: { name: string; role: string }[];
+  services: ApplicationService[];
+  maintenance: { host: string; service: string; isOn: boolean; allowed: string[] }[];
   mainServices: string[];
   hosts: ApplicationHost[];
   directions: string[];

@@ -1,4 +1,4 @@
-"""Tells the dashboard which volumes a drain would leave behind, and which were deleted."""
+"""Tells the dashboard which volumes a drain would leave behind, are full or were deleted."""
 
 from __future__ import annotations
 
@@ -6,14 +6,15 @@ from holdfast.api.client import Client
 from holdfast.api.core.v1.core_pb2 import Pod
 from holdfast.api.errors import ApiError
 from holdfast.api.features.volumes import volume_moves
-from holdfast.api.rpc.v1 import deleted_volumes_pb2
+from holdfast.api.rpc.v1 import deleted_volumes_pb2, volume_usage_pb2
 from holdfast.control.dashboard.extensions import DashboardExtensions
 from holdfast.control.dashboard.viewer import Send
 
 
 def register(dashboard: DashboardExtensions) -> None:
-    """Add the claims to the preview of a drain, and let the page list deleted volumes."""
+    """Add the claims to the preview of a drain, and let the page ask about volumes."""
     dashboard.allow_calls(deleted_volumes_pb2.DESCRIPTOR, "List")
+    dashboard.allow_calls(volume_usage_pb2.DESCRIPTOR, "Measure")
     dashboard.drain_previews.append(_send_stranded_claims)
 
 

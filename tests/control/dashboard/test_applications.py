@@ -149,7 +149,7 @@ async def test_an_undo_asks_about_a_password_that_has_changed(editor, cluster, r
     _, message = await editor.error(action={"verb": "undo-release", **shop, "number": 1})
     assert "PASSWORD" in message and "rotated" not in message
     await act(editor, "undo-release", **shop, number=1, variables="Keep")
-    assert await variables(editor, shop) == [("PASSWORD", "worker")]
+    assert await variables(editor, shop) == [("A", "worker"), ("PASSWORD", "worker")]
     assert await value(editor, shop, "PASSWORD", "worker") == "rotated"
 
 
@@ -194,7 +194,7 @@ async def test_a_one_off_pod_has_a_deadline_and_goes_with_its_application(editor
     assert container["tty"] and container["envFrom"][0]["secretRef"]["name"] == "web-env"
     summary = await act(editor, "application", **site)
     assert [(row["job"], row["command"]) for row in summary["runs"]] == [(name, "")]
-    assert summary["services"] == [{"name": "web", "role": "Web"}]
+    assert [(row["names"], row["role"]) for row in summary["services"]] == [(["web"], "Web")]
     await act(editor, "remove-application", **site, confirmation="web")
     target = {"resource": "jobs.batch", "namespace": namespace, "name": name}
     await first(editor, lambda data: data["object"] is None, object=target)
@@ -209,11 +209,18 @@ async def test_a_viewer_sees_the_application_but_nothing_from_its_secrets(browse
         [row] = await listed(page, site["namespace"])
         assert row["object"]["resource"] == "sites"
         fields = site | {"variable": "PASSWORD", "environment": "A=1", "confirmation": "web"}
-        fields |= {"host": "a.example", "service": "web"}
+        fields |= {"host": "a.example", "service": "web", "services": ["web"], "replicas": 2}
         for verb in (
             *("undo-release", "add-host", "remove-host", "remove-application"),
             *("variables", "variable", "set-variables", "set-variable", "unset-variable"),
             *("release-staged", "discard-staged", "run", "run-task", "edit-site"),
+            *(
+                "restart-services",
+                "stop-services",
+                "start-services",
+                "scale-services",
+                "maintenance",
+            ),
         ):
             assert (await page.error(action={"verb": verb, **fields}))[0] == 403, verb
         for change, code in (

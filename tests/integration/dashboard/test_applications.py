@@ -60,7 +60,7 @@ def test_the_releases_variables_and_hosts_of_an_application(admin, wiki):
     )
     admin.inspect("project-list")
     row(admin, "Applications", "wiki").click()
-    admin.shows("Scheduled task", "Worker", f"https://{wiki}.example/", "mounted by web")
+    admin.shows("Scheduled task", "Worker", f"https://{wiki}.example/", "mounted by web", "% full")
 
     click(page, "Add a host")
     page.get_by_label("Host name").fill("shop.example")

@@ -1,4 +1,5 @@
 // The dialogs that scale, restart and roll back a workload.
+import { applicationOf, mayRelease } from "../client/applications.js";
 import { restPath } from "../client/discovery.js";
 import { useAsync, useLive } from "../client/hooks.js";
 import { rest } from "../client/rest.js";
@@ -13,6 +14,35 @@ import { PartNotice } from "./parts.js";
 
 /** @typedef {import("./confirmation.js").ActionProps} ActionProps */
 
+/**
+ * Return what selects a Deployment among its application's services, whose operations protect their
+ * volumes, or null.
+ * @param {any} object
+ */
+function asService(object) {
+  const application = object.kind === "Deployment" ? applicationOf(object) : null;
+  return application && mayRelease(application.namespace)
+    ? { ...application, workload: object.metadata.name }
+    : null;
+}
+
+/** Return the number in a field, or null. @param {string} text */
+export const parseReplicas = (text) => (/^\d{1,9}$/.test(text) ? Number(text) : null);
+
+/** @param {{text: string, onChange: (text: string) => void}} props */
+export function ReplicasField({ text, onChange }) {
+  const replicas = parseReplicas(text);
+  return html`
+    <div class="stepper">
+      <label class="field">Replicas
+        <input class="input" type="number" min="0" required autofocus value=${text} onInput=${(/** @type {any} */ event) => onChange(event.currentTarget.value)} />
+      </label>
+      <${Button} icon="minus" label="One fewer" disabled=${!replicas} onClick=${() => onChange(String(Number(replicas) - 1))} />
+      <${Button} icon="plus" label="One more" disabled=${replicas === null} onClick=${() => onChange(String(Number(replicas) + 1))} />
+    </div>
+  `;
+}
+
 /** @param {ActionProps & {scalers?: ObjectHealth[]}} props */
 export function ScaleDialog({ kind, target, object, scalers = [], onClose }) {
   const path = `${restPath(target)}/scale`;
@@ -21,23 +51,19 @@ export function ScaleDialog({ kind, target, object, scalers = [], onClose }) {
   const current = (kind.custom ? scale : object)?.spec?.replicas ?? 0;
   const [typed, setTyped] = useState(/** @type {string | null} */ (null));
   const text = typed ?? String(current);
-  const [replicas, isValid] = [Number(text), /^\d{1,9}$/.test(text)];
+  const replicas = parseReplicas(text);
+  const service = asService(object);
   async function run() {
     const contentType = "application/merge-patch+json";
-    await rest(path, { method: "PATCH", contentType, body: { spec: { replicas } } });
-    return `${kind.kind} ${target.name} was scaled to ${plural(replicas, "replica")}.`;
+    if (service) await request({ action: { verb: "scale-services", ...service, replicas } });
+    else await rest(path, { method: "PATCH", contentType, body: { spec: { replicas } } });
+    return `${kind.kind} ${target.name} was scaled to ${plural(Number(replicas), "replica")}.`;
   }
-  const stops = isValid && replicas === 0 && current > 0;
+  const stops = replicas === 0 && current > 0;
   return html`
-    <${Confirmation} title="Scale ${target.name}" verb="Scale" danger=${stops} disabled=${!isValid || replicas === current} run=${run} onClose=${onClose}>
+    <${Confirmation} title="Scale ${target.name}" verb="Scale" danger=${stops} disabled=${replicas === null || replicas === current} run=${run} onClose=${onClose}>
       <p>You are scaling <${Subject} kind=${kind} target=${target} />, which has ${plural(current, "replica")}.</p>
-      <div class="stepper">
-        <label class="field">Replicas
-          <input class="input" type="number" min="0" required autofocus value=${text} onInput=${(/** @type {any} */ event) => setTyped(event.currentTarget.value)} />
-        </label>
-        <${Button} icon="minus" label="One fewer" disabled=${!isValid || !replicas} onClick=${() => setTyped(String(replicas - 1))} />
-        <${Button} icon="plus" label="One more" disabled=${!isValid} onClick=${() => setTyped(String(replicas + 1))} />
-      </div>
+      <${ReplicasField} text=${text} onChange=${setTyped} />
       ${stops && html`<${Notice}>This stops all of its pods.<//>`}
       ${scalers.map((scaler) => html`<${Notice}>The ${scaler.kind} ${scaler.name} may change this number again.<//>`)}
     <//>
@@ -45,9 +71,12 @@ export function ScaleDialog({ kind, target, object, scalers = [], onClose }) {
 }
 
 /** @param {ActionProps} props */
-export function RestartDialog({ kind, target, onClose }) {
+export function RestartDialog({ kind, target, object, onClose }) {
+  const service = asService(object);
   async function run() {
-    await request({ action: { verb: "restart", ...target } });
+    await request({
+      action: service ? { verb: "restart-services", ...service } : { verb: "restart", ...target },
+    });
     return `${kind.kind} ${target.name} is restarting.`;
   }
   return html`

@@ -5,11 +5,11 @@ import {
   RemoveApplicationDialog,
   RemoveHostDialog,
   RunDialog,
-  RunTaskDialog,
   UndoReleaseDialog,
   flagsOf,
   warningsOf,
 } from "../actions/applications.js";
+import { BeginMaintenanceDialog, EndMaintenanceDialog } from "../actions/lifecycle.js";
 import {
   APPLICATION_KINDS,
   mayReadReleases,
@@ -23,20 +23,23 @@ import { may } from "../client/rights.js";
 import { DiagnosisCard, Snippet } from "../panels/diagnosis.js";
 import { LatestRelease, ReleaseLog, ReleaseTable } from "../panels/releases.js";
 import { RunBadge, RunPanel } from "../panels/run.js";
+import { Services } from "../panels/services.js";
 import { Variables } from "../panels/variables.js";
 import { href, objectHref, route, setQuery } from "../shell/router.js";
 import { Button } from "../ui/controls.js";
 import { useDialog } from "../ui/dialog.js";
-import { Icon } from "../ui/icons.js";
-import { Card, PageHeader } from "../ui/layout.js";
-import { EmptyState, Warnings, whenLoaded } from "../ui/states.js";
-import { PlainTable } from "../ui/table.js";
+import { bytes } from "../ui/format.js";
+import { Bar, Card, PageHeader } from "../ui/layout.js";
+import { Notice, Warnings, whenLoaded } from "../ui/states.js";
 import { Tabs } from "../ui/tabs.js";
 import { Age, HealthBadge, Status } from "../ui/text.js";
 import { html, useEffect, useRef } from "../vendor/core.js";
 
-const ROLES = ["Web", "Worker", "Scheduled task", "Database", "Service", "Job"];
 const RECENT_RELEASES = 3;
+/** A node may have to count a volume's files. */
+const USAGE_REFRESH_MS = 60_000;
+const MEASURED_MAX = 100;
+const NEARLY_FULL = 0.9;
 
 /**
  * @typedef {object} PartProps
@@ -60,9 +63,11 @@ export function ProjectPage({ target }) {
   const history = useLive(mayRead ? { action: { verb: "releases", ...target } } : null);
   const latest = history.data?.releases[0];
   const request = history.data?.request;
-  const revision = JSON.stringify([latest?.number, latest?.status, latest?.step]);
+  // The summary is read again at once when this changes.
+  const sizes = state?.services.map(({ object, desiredPods }) => [object.health, desiredPods]);
+  const revision = JSON.stringify([latest?.number, latest?.status, latest?.step, sizes]);
   /** @type {import("../client/hooks.js").Listing<ApplicationReply>} */
-  const loaded = useListing({ verb: "application", ...target, revision, isListed: Boolean(state) });
+  const loaded = useListing({ verb: "application", ...target, revision });
   const summary = loaded.data;
   // A dialog outlasts the application that it removes.
   const last = useRef({ summary, history: history.data });
@@ -159,6 +164,7 @@ export function ProjectPage({ target }) {
       ${mayRemove && html`<${Button} icon="delete" onClick=${() => open(RemoveApplicationDialog)}>Remove<//>`}
     <//>
     <${Warnings} warnings=${warningsOf(target)} />
+    ${summary && html`<${MaintenanceNotice} ...${parts} />`}
     ${content}
     ${dialog}
   `;
@@ -197,47 +203,26 @@ function Overview({ services, children, ...parts }) {
   `;
 }
 
-/** @param {PartProps & {services: ApplicationSummary[]}} props */
-function Services({ target, summary, open, services }) {
-  const roles = new Map(summary.services.map(({ name, role }) => [name, role]));
-  const rank = (/** @type {string} */ name) => ROLES.indexOf(roles.get(name) ?? "Service");
-  const mayRun = mayRelease(target.namespace) && may("create", "jobs.batch", target.namespace);
-  const hasActions = mayRun && services.some(({ object }) => object.kind === "CronJob");
-  const rows = services
-    .toSorted(
-      ({ object: a }, { object: b }) => rank(a.name) - rank(b.name) || a.name.localeCompare(b.name),
-    )
-    .map(({ object, images }) => [
-      html`
-        <a class="row named" data-item href=${objectHref(object)}>
-          <span class="tile small"><${Icon} name=${roles.get(object.name) === "Database" ? "statefulsets" : object.resource} /></span>
-          <span class="two-lines"><strong class="wrapped">${object.name}</strong><span class="muted">${roles.get(object.name) ?? object.kind}</span></span>
-        </a>
-      `,
-      html`<${HealthBadge} health=${object.health} />`,
-      object.summary,
-      html`<code class="muted wrapped">${images.join("\n")}</code>`,
-      ...(hasActions
-        ? [
-            object.kind === "CronJob" &&
-              html`<${Button} icon="jobs" aria-label="Run now: ${object.name}" onClick=${() => open(RunTaskDialog, { service: object.name })}>Run now<//>`,
-          ]
-        : []),
-    ]);
-  const titles = ["Service", "Health", "State", "Image", ...(hasActions ? ["Actions"] : [])];
-  return html`
-    <${Card} title="Services" flush>
-      ${
-        summary.services.length
-          ? html`<${PlainTable} label="Services" centered titles=${titles} rows=${rows} />`
-          : html`<${EmptyState} icon="applications" title="No services">Deploy the application again to use its volumes, or remove it with its data.<//>`
-      }
+/** @param {string} namespace */
+const mayMaintain = (namespace) => mayRelease(namespace) && may("patch", INGRESSES, namespace);
+
+/** @param {PartProps} props */
+function MaintenanceNotice({ target: { namespace }, summary, open }) {
+  const closed = summary.maintenance.filter(({ isOn }) => isOn);
+  const allowed = [...new Set(closed.flatMap(({ allowed }) => allowed))];
+  return (
+    closed.length > 0 &&
+    html`
+    <${Notice}>
+      The visitors of ${closed.map(({ host }) => host).join(", ")} get the maintenance page${allowed.length > 0 && `, except those from ${allowed.join(", ")}`}.${" "}
+      ${mayMaintain(namespace) && html`<button type="button" class="text-button" onClick=${() => open(EndMaintenanceDialog)}>End maintenance</button>`}
     <//>
-  `;
+  `
+  );
 }
 
 /** @param {PartProps} props */
-function Hosts({ target: { namespace }, summary: { hosts, directions }, open }) {
+function Hosts({ target: { namespace }, summary: { hosts, directions, maintenance }, open }) {
   const mayChange = mayRelease(namespace) && may("update", INGRESSES, namespace);
   /** @param {ApplicationHost} item */
   function row({ host, url, redirect, ingress }) {
@@ -253,8 +238,14 @@ function Hosts({ target: { namespace }, summary: { hosts, directions }, open }) 
       </li>
     `;
   }
+  const aside = html`
+    <div class="toolbar">
+      ${mayMaintain(namespace) && maintenance.some(({ isOn }) => !isOn) && html`<${Button} variant="quiet" onClick=${() => open(BeginMaintenanceDialog)}>Maintenance<//>`}
+      ${mayChange && html`<${Button} variant="quiet" icon="plus" onClick=${() => open(AddHostDialog)}>Add a host<//>`}
+    </div>
+  `;
   return html`
-    <${Card} title="Addresses" flush aside=${mayChange && html`<${Button} variant="quiet" icon="plus" onClick=${() => open(AddHostDialog)}>Add a host<//>`}>
+    <${Card} title="Addresses" flush aside=${aside}>
       <ul class="parts">${hosts.map(row)}</ul>
       ${directions.map((text) => html`<p class="card-note wrapped">${text}</p>`)}
     <//>
@@ -263,6 +254,14 @@ function Hosts({ target: { namespace }, summary: { hosts, directions }, open }) 
 
 /** @param {PartProps} props */
 function Volumes({ target: { namespace }, summary: { volumes } }) {
+  const claims = volumes
+    .filter(({ phase }) => phase === "Bound")
+    .map(({ name }) => name)
+    .slice(0, MEASURED_MAX);
+  /** @type {import("../client/hooks.js").Loaded<{claims: ClaimUsage[]}>} */
+  const measured = useCall("VolumeUsage/Measure", claims.length ? { namespace, claims } : null, {
+    refreshMs: USAGE_REFRESH_MS,
+  });
   return html`
     <${Card} title="Volumes" flush>
       <ul class="parts">
@@ -272,6 +271,7 @@ function Volumes({ target: { namespace }, summary: { volumes } }) {
             <span class="two-lines">
               <a class="wrapped" href=${objectHref({ resource: "persistentvolumeclaims", namespace, name })}>${name}</a>
               <span class="muted wrapped">${size} · ${services.length ? `mounted by ${services.join(", ")}` : "not mounted"}</span>
+              <${Usage} usage=${measured.data?.claims.find(({ claim }) => claim === name)} />
             </span>
             <span class="spacer" />
             <${Status} status=${phase} />
@@ -280,6 +280,23 @@ function Volumes({ target: { namespace }, summary: { volumes } }) {
         )}
       </ul>
     <//>
+  `;
+}
+
+/** @param {{usage?: ClaimUsage}} props */
+function Usage({ usage }) {
+  if (!usage) return null;
+  const { usedBytes, capacityBytes: total, availableBytes, sharesDisk, unknown } = usage;
+  const taken = total - availableBytes;
+  const facts = [
+    usedBytes !== undefined && `${bytes(usedBytes)} used`,
+    total > 0 &&
+      `${sharesDisk ? "its node's disk is " : ""}${Math.ceil((100 * taken) / total)}% full`,
+    unknown,
+  ];
+  return html`
+    <span class="muted wrapped">${facts.filter(Boolean).join(" · ")}</span>
+    ${total > 0 && html`<${Bar} value=${taken} total=${total} tone=${taken / total < NEARLY_FULL ? "info" : "bad"} />`}
   `;
 }
 

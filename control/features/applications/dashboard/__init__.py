@@ -33,6 +33,11 @@ _ACTIONS = {
     "unset-variable": ("variables", "unset"),
     "release-staged": ("variables", "release_staged"),
     "discard-staged": ("variables", "discard_staged"),
+    "restart-services": ("lifecycle", "restart"),
+    "stop-services": ("lifecycle", "stop"),
+    "start-services": ("lifecycle", "start"),
+    "scale-services": ("lifecycle", "scale"),
+    "maintenance": ("lifecycle", "switch_maintenance"),
     "run": ("runs", "run_command"),
     "run-task": ("runs", "run_task"),
 }

@@ -19,7 +19,6 @@ from holdfast.control.dashboard.viewer import DashboardViewer, Send
 from holdfast.control.features.applications.dashboard import requests
 from holdfast.control.features.gateway.dashboard import hosts
 
-REPLICAS_MAX = 1000
 _NAMESAKES = ("Deployment", "Service", "Ingress")
 """The kinds of the objects that have a site's own name."""
 
@@ -130,7 +129,7 @@ def _parse(fields: JsonFields, values: dict[str, bytes], environment_problem: st
         name=names.service(name) if name else "a name is required",
         namespace=names.label(namespace),
         port=_number_problem(port, 65535),
-        replicas=_number_problem(replicas, REPLICAS_MAX),
+        replicas=_number_problem(replicas, requests.REPLICAS_MAX),
         host="" if exposure.is_host(host) else "must be a DNS name, such as shop.example.com",
         issuer=issuer and names.label_value(issuer),
         environment=environment_problem,

@@ -30,6 +30,7 @@ OBJECTS_BYTES_MAX = 4 << 20
 ENVIRONMENT_CHARACTERS_MAX = 32 << 10
 VALUES_BYTES_MAX = 128 << 10
 """The limit on the values of one form, after references to other variables have been replaced."""
+REPLICAS_MAX = 1000
 WARNINGS_MAX = 20
 TURN_S = 30.0
 """How long a form waits for an earlier release, and for the nodes to pull its own images."""

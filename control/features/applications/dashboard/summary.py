@@ -13,20 +13,29 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api import names
 from holdfast.api.errors import Reason, tolerating
-from holdfast.api.features.applications import descriptions, one_off, operations, overrides, records
+from holdfast.api.features.applications import (
+    descriptions,
+    maintenance,
+    one_off,
+    operations,
+    overrides,
+    records,
+    services,
+)
 from holdfast.api.features.applications.compiler.facts import http_port, template_of
 from holdfast.api.features.applications.compiler.ingresses import REDIRECT_ANNOTATION
 from holdfast.api.features.applications.names import CLAIM, WORKLOADS
 from holdfast.api.features.applications.records import ReleasePhase, StepPurpose
 from holdfast.api.features.gateway import exposure
-from holdfast.api.objects import owners, readiness
+from holdfast.api.objects import completion, owners, readiness
 from holdfast.control.dashboard.fields import JsonFields
 from holdfast.control.dashboard.viewer import DashboardViewer, Send
 from holdfast.control.features.applications.dashboard import requests
 
 if TYPE_CHECKING:
-    from holdfast.api.applications.v1.applications_pb2 import Application, ApplicationRelease
+    from holdfast.api.applications.v1.applications_pb2 import ApplicationRelease
     from holdfast.api.batch.v1.batch_pb2 import Job
+    from holdfast.api.features.applications.client import ApplicationClient
     from holdfast.api.features.applications.names import ObjectName
     from holdfast.api.messages import UnknownObject
 
@@ -66,7 +75,7 @@ async def send_summary(viewer: DashboardViewer, fields: JsonFields, send: Send) 
     if "Job" in readable:
         limit = requests.OBJECTS_MAX
         jobs = (await client.list("jobs.batch", namespace, labels=selector, limit=limit)).objects
-    await send(await asyncio.to_thread(_summarize, application.stored, found, jobs))
+    await send(await asyncio.to_thread(_summarize, application, found, jobs))
 
 
 async def follow_releases(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
@@ -78,24 +87,35 @@ async def follow_releases(viewer: DashboardViewer, fields: JsonFields, send: Sen
 
 
 def _summarize(
-    stored: Application | None, live: Mapping[ObjectName, UnknownObject], jobs: Sequence[Job]
+    application: ApplicationClient, live: Mapping[ObjectName, UnknownObject], jobs: Sequence[Job]
 ) -> dict[str, Any]:
     workloads = {key[1]: live[key] for key in sorted(live) if key[0] in WORKLOADS}
     main: list[str] = []
-    if stored is not None:
+    if (stored := application.stored) is not None:
         with tolerating(Reason.BAD_REQUEST, Reason.NOT_FOUND):
             code = overrides.code_services(stored.spec)
             named = {descriptions.workload_of(stored.spec, each)[1] for each in code}
             main = sorted(named & workloads.keys())
     runs = [job for job in jobs if _is_run(job)]
     runs.sort(key=lambda job: -job.metadata.creationTimestamp.seconds)
+    deployed = services.services_in(application, live)
+    served = maintenance.hosts_of([live[key] for key in live if key[0] == "Ingress"], deployed)
     return {
         "services": [
-            {"name": name, "role": _role_of(workload, live, is_main=name in main)}
+            {
+                "name": name,
+                "names": [each.name for each in deployed if each.key[1] == name],
+                "role": _role_of(workload, live, is_main=name in main),
+                **_size_of(workload),
+            }
             for name, workload in workloads.items()
         ],
         "mainServices": main,
         "hosts": _describe_hosts(live),
+        "maintenance": [
+            {"host": host, "service": service, "isOn": is_on, "allowed": allowed}
+            for host, service, _, is_on, allowed in served[:HOSTS_MAX]
+        ],
         "directions": [
             exposure.directions(live[key])
             for key in sorted(live)
@@ -113,6 +133,14 @@ def _summarize(
         ],
         "runs": [*map(_describe_run, runs[:RUNS_MAX])],
     }
+
+
+def _size_of(workload: UnknownObject) -> dict[str, int | bool]:
+    kind, spec = workload.DESCRIPTOR.name, workload.spec
+    if kind != "Deployment":
+        return {"replicas": 0, "isStopped": kind == "CronJob" and spec.suspend}
+    is_stopped = not (spec.replicas or completion.has_completed(workload))
+    return {"replicas": spec.replicas, "isStopped": is_stopped}
 
 
 def _claims_of(workload: UnknownObject) -> set[str]:
