@@ -117,10 +117,8 @@ def test_a_wrong_image_and_a_wrong_port_are_corrected_in_a_form(admin, namespace
     click(page, "Deploy")
     expect(page.get_by_role("alert")).to_contain_text("dmeo", timeout=ROLLOUT_S * 1000)
 
-    admin.open(f"/applications/sites/{namespace}/blog")
-    click(page, "Correct the image or port")
-    dialog.get_by_label("Image").fill(IMAGE)
-    submit(page, "Release")
+    page.get_by_label("Image", exact=True).fill(IMAGE)
+    click(page, "Deploy")
     admin.shows("Release 1")
 
     click(page, "Edit")

@@ -9,6 +9,7 @@ import { Field, useForm } from "../ui/form.js";
 import { Icon } from "../ui/icons.js";
 import { PageHeader } from "../ui/layout.js";
 import { NoAccess } from "../ui/states.js";
+import { toast } from "../ui/toasts.js";
 import { html } from "../vendor/core.js";
 
 const mayDeploy = () => mayRelease(namespace.value);
@@ -44,12 +45,13 @@ function DeployForm() {
     environment: "",
   });
   const namespaces = new Set([...(hello.value?.namespaces ?? []), values.namespace]);
-  const { submit, busy, notice } = useSubmission(async () => {
+  const { submit, busy, notice, isShown } = useSubmission(async () => {
     const numbers = { port: Number(values.port), replicas: Number(values.replicas) };
     const reply = await send("deploy", numbers);
     const site = { resource: "sites", namespace: values.namespace, name: reply.name };
-    released(site, reply);
-    navigate(objectHref(site, { ns: values.namespace }));
+    const result = released(site, reply);
+    if (isShown()) navigate(objectHref(site, { ns: values.namespace }));
+    else toast(`${site.name}: ${result}`);
   });
   return html`
     <form class="card card-body stack form" novalidate onSubmit=${submit}>
@@ -67,7 +69,7 @@ function DeployForm() {
       <${Field} label="Environment" ...${field("environment")} rows=${3} placeholder="NAME=value"
         hint="${ENVIRONMENT_HINT} They are kept in a Secret." />
       ${notice}
-      <div class="toolbar"><${Button} type="submit" variant="primary" busy=${busy}>Deploy<//></div>
+      <div class="toolbar"><${Button} type="submit" variant="primary" busy=${busy}>Deploy<//><span class="muted" role="status">${busy && "Pulling the image…"}</span></div>
     </form>
   `;
 }

@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 
 from holdfast.api import names
-from holdfast.api.applications.v1.applications_pb2 import ApplicationOverrides, ReleaseOptions
+from holdfast.api.applications.v1.applications_pb2 import ReleaseOptions
 from holdfast.api.bulk import lookups
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.applications import descriptions, operations, records
 from holdfast.api.features.applications.client import ApplicationClient
-from holdfast.api.features.applications.descriptions import NO_ISSUER, Description
+from holdfast.api.features.applications.descriptions import NO_ISSUER
 from holdfast.api.features.compose.description import SiteFlags, describe_site
 from holdfast.api.features.gateway import exposure
 from holdfast.control.dashboard.fields import JsonFields
@@ -19,6 +19,8 @@ from holdfast.control.dashboard.viewer import DashboardViewer, Send
 from holdfast.control.features.applications.dashboard import requests
 from holdfast.control.features.gateway.dashboard import hosts
 
+PULL_S = 900.0
+"""How long the form waits for its image. A refusal leaves no site, so only the form can mend it."""
 _NAMESAKES = ("Deployment", "Service", "Ingress")
 """The kinds of the objects that have a site's own name."""
 
@@ -50,6 +52,7 @@ async def deploy(viewer: DashboardViewer, fields: JsonFields, send: Send) -> Non
                 operations.describing(description, options),
                 warnings=[*warnings, *remarks],
                 find_problems=find_problems,
+                turn_s=PULL_S,
             )
     except ApiError as error:
         if error.reason is not Reason.ALREADY_EXISTS:
@@ -67,9 +70,8 @@ async def edit(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
     application, _ = await requests.load(viewer, fields)
     if not application.is_site:
         raise ApiError(Reason.BAD_REQUEST, "a project's images and ports are in its Compose file")
-    previous = await operations.latest_description(application)
-    is_first = previous is None
-    previous = previous or await _refused_description(application)
+    if (previous := await operations.latest_description(application)) is None:
+        raise ApiError(Reason.NOT_FOUND, f"the {application.title} has no release: deploy it")
     given, web = fields.tree, descriptions.service_of(previous.spec, application.name)
     image = fields.text("image").strip() if "image" in given else web.image
     issuer = fields.text("issuer").strip()
@@ -92,22 +94,13 @@ async def edit(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
         problems = (hosts.issuer_problem(viewer.cache, issuer, host) for host in served)
         return {"issuer": next(filter(None, problems), "")}
 
-    options = ReleaseOptions(keptSettings=() if is_first else site.omitted)
+    options = ReleaseOptions(keptSettings=site.omitted)
     request = operations.describing(description, options)
     await send(
         await requests.release(
             viewer, application, request, warnings=warnings, find_problems=find_problems
         )
     )
-
-
-async def _refused_description(application: ApplicationClient) -> Description:
-    """Return what was last requested for a site that has never been released. Raises ApiError."""
-    if (release := requests.last_described(await application.releases())) is None:
-        raise ApiError(Reason.NOT_FOUND, f"the {application.title} has no release: deploy it")
-    found = await application.secrets(release.spec.valueSecrets)
-    values = await asyncio.to_thread(records.read_values, release.spec, found)
-    return Description(release.spec.description, values, ApplicationOverrides())
 
 
 async def _check_unused(application: ApplicationClient) -> None:

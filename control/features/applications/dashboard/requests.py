@@ -79,12 +79,6 @@ async def load(
     return application, found
 
 
-def last_described(releases: Sequence[ApplicationRelease]) -> ApplicationRelease | None:
-    """Return the newest release that has a description of its own, whatever has come of it."""
-    described = (each for each in releases if each.spec.HasField("description"))
-    return max(described, key=lambda each: each.metadata.creationTimestamp.seconds, default=None)
-
-
 async def read_environment(fields: JsonFields) -> tuple[dict[str, bytes], list[str], str]:
     """Read the field `environment` as an env file. Return its variables, warnings and problem.
 
@@ -110,6 +104,7 @@ async def release(
     *,
     warnings: Sequence[str] = (),
     find_problems: Callable[[], dict[str, str]] | None = None,
+    turn_s: float = TURN_S,
 ) -> dict[str, Any]:
     """Request a release, which the leader carries out, and return the reply. Raises ApiError.
 
@@ -123,7 +118,7 @@ async def release(
     await application.preview(request, basis, await application.observe())
     if find_problems is not None and viewer.may("create", INGRESSES, application.namespace):
         check_fields(**find_problems())
-    submitted = await _await_writes(application, await application.submit(request))
+    submitted = await _await_writes(application, await application.submit(request), turn_s)
     status = submitted.status
     if status.phase == ReleasePhase.REFUSED:
         raise ApiError(Reason.BAD_REQUEST, status.message)
@@ -136,7 +131,7 @@ async def release(
 
 
 async def _await_writes(
-    application: ApplicationClient, submitted: ApplicationRelease
+    application: ApplicationClient, submitted: ApplicationRelease, turn_s: float
 ) -> ApplicationRelease:
     """Return a release once it has written objects or ended, or as it is when the wait is over.
 
@@ -144,7 +139,7 @@ async def _await_writes(
     """
     name, listings = submitted.metadata.name, application.follow()
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(TURN_S) as deadline, contextlib.aclosing(listings):
+        async with asyncio.timeout(turn_s) as deadline, contextlib.aclosing(listings):
             async for releases in listings:
                 current = next((each for each in releases if each.metadata.name == name), None)
                 if current is None:

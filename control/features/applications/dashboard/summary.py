@@ -33,7 +33,7 @@ from holdfast.control.dashboard.viewer import DashboardViewer, Send
 from holdfast.control.features.applications.dashboard import requests
 
 if TYPE_CHECKING:
-    from holdfast.api.applications.v1.applications_pb2 import ApplicationRelease
+    from holdfast.api.applications.v1.applications_pb2 import ApplicationRelease, ApplicationSpec
     from holdfast.api.batch.v1.batch_pb2 import Job
     from holdfast.api.features.applications.client import ApplicationClient
     from holdfast.api.features.applications.names import ObjectName
@@ -208,22 +208,14 @@ def _describe_releases(releases: Sequence[ApplicationRelease]) -> dict[str, Any]
             _row_of(each, current) | {"undoneBy": undone_by.get(each.status.number, 0)}
             for each in reversed(history[-RELEASES_MAX:])
         ],
-        "site": _settings_of(current, releases),
+        "site": None if current is None else _settings_of(current.status.spec),
         "previous": previous,
         "request": None if newest is None or newest.status.number else _row_of(newest, current),
     }
 
 
-def _settings_of(
-    current: ApplicationRelease | None, releases: Sequence[ApplicationRelease]
-) -> dict[str, str] | None:
-    """Return the settings of a site that are in effect, or else those that were last requested."""
-    if current is not None:
-        spec = current.status.spec
-    elif (requested := requests.last_described(releases)) is not None:
-        spec = requested.spec.description
-    else:
-        return None
+def _settings_of(spec: ApplicationSpec) -> dict[str, str] | None:
+    """Return what the form that edits a site shows, or None for a project."""
     web = next((each for each in spec.services if each.name == spec.name), None)
     if spec.layout != descriptions.SITE or web is None:
         return None
