@@ -126,7 +126,9 @@ def differing(environments: Environments, first: str, second: str, key: str) -> 
         found: dict[str, list[object]] = {}
         for part in environments[name]:
             services = part.override.tree.get("services")
-            for service, settings in services.items() if isinstance(services, dict) else ():
+            if not isinstance(services, dict):
+                continue
+            for service, settings in services.items():
                 if isinstance(settings, dict) and key in settings:
                     found.setdefault(service, []).append(settings[key])
         return found
