@@ -158,8 +158,8 @@ async def _report(
     print_json(urls, error)
     if error:
         raise click.exceptions.Exit(1)
-    for url in urls if options.is_text else ():
-        click.echo(url)
+    if urls and options.is_text:
+        click.echo("\n".join(urls))
 
 
 async def _see_through(

@@ -1,8 +1,6 @@
 """The words in which a command shows a release: its plan, its services, and its JSON.
 
 They speak of services, and not of the objects that a service consists of.
-
-Pure module: no I/O, clock or randomness.
 """
 
 from __future__ import annotations
@@ -112,7 +110,8 @@ def state_of(service: ApplicationService, result: WaitResult, waited_s: float) -
         if result.reason_code == "WaitingForDependency" and service.dependsOn:
             needed = [each.name for each in service.dependsOn]
             return f"waiting for {phrases.join_first(needed, _NAMED_MAX)}"
-    return reason_of(result)
+    reason = reason_of(result).removeprefix(f"container {service.name} ")
+    return reason.replace("readiness probe", "health check")
 
 
 def reason_of(result: WaitResult) -> str:
@@ -123,11 +122,11 @@ def reason_of(result: WaitResult) -> str:
 def describe_failure(release: ApplicationRelease) -> str:
     """Return `records.describe_failure` with the service's name in place of its objects' names."""
     text, service = records.describe_failure(release), release.status.failedService
-    kind, name = operations.failed_workload(release) or ("", "")
-    for subject in (f"{kind.lower()}/{name}", f"ingress/{name}") if name else ():
-        pattern = rf": {re.escape(subject)} failed: (pod {re.escape(name)}-\S+: )?"
-        text = re.sub(pattern, lambda _: f": {service} failed: ", text, count=1)
-    return text
+    if (workload := operations.failed_workload(release)) is None:
+        return text
+    kind, name = workload[0].lower(), re.escape(workload[1])
+    pattern = rf": ({kind}|ingress)/{name} failed: (pod {name}-\S+: )?"
+    return re.sub(pattern, lambda _: f": {service} failed: ", text, count=1)
 
 
 def to_json(

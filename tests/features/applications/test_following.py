@@ -66,3 +66,10 @@ def test_a_line_has_details_only_if_something_may_be_wrong(code, waited_s, state
     service = ApplicationService(name="web", dependsOn=[{"name": "db"}])
     result = WaitResult(reason="pod web-1: the reason", reason_code=code, pod="web-1")
     assert state_of(service, result, waited_s) == state
+
+
+def test_a_line_has_the_words_of_the_compose_file():
+    reason = "pod db-1: container db runs, and has not passed its readiness probe yet"
+    result = WaitResult(reason=reason, reason_code="Starting", pod="db-1")
+    state = state_of(ApplicationService(name="db"), result, 99)
+    assert state == "runs, and has not passed its health check yet"
