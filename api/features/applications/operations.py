@@ -11,7 +11,7 @@ import math
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from holdfast.api import identity, phrases, users
+from holdfast.api import identity, users
 from holdfast.api.applications.v1.applications_pb2 import (
     ApplicationOverrides,
     ApplicationRelease,
@@ -25,8 +25,6 @@ from holdfast.api.features.applications import (
     edited_hosts,
     names,
     objects,
-    observation,
-    one_off,
     overrides,
     records,
 )
@@ -46,7 +44,6 @@ if TYPE_CHECKING:
 DEPLOY_SUMMARY, UP_SUMMARY = "deploy", "compose up"
 """The summaries of the releases that the two commands request."""
 _REDIRECT = NGINX_PREFIX + "permanent-redirect"
-_NAMED_MAX = 5
 
 
 def describing(
@@ -84,19 +81,6 @@ async def latest_description(application: ApplicationClient) -> Description | No
         values = await asyncio.to_thread(records.read_values, request, found)
         return Description(request.description, values, ApplicationOverrides())
     return current
-
-
-async def changing_variables(
-    application: ApplicationClient,
-    variables: Mapping[str, bytes | None],
-    services: Sequence[str] = (),
-) -> ReleaseRequest:
-    """Return the request that sets variables, and removes those whose value is None."""
-    running = await application.running()
-    changed, values = overrides.changing_variables(running.status.spec, variables, services)
-    verb = "unset" if all(value is None for value in variables.values()) else "set"
-    summary = f"{verb} {phrases.join_first(sorted(variables), _NAMED_MAX)}"
-    return ReleaseRequest(_overriding(running, summary, changed), values)
 
 
 async def adding_host(
@@ -219,21 +203,6 @@ def find_workload(
     if (workload := live.get(descriptions.workload_of(spec, found))) is None:
         raise ApiError(Reason.NOT_FOUND, f"{found.name} is not deployed: deploy it again")
     return workload, descriptions.container_name(spec, found.name)
-
-
-def variables_in(
-    spec: ApplicationSpec, live: Mapping[ObjectName, UnknownObject], service: str = ""
-) -> dict[str, bytes]:
-    """Return the variables that a service has in its Secret or its template, with any edits."""
-    found = overrides.find_service(spec, service)
-    secret = live.get(observation.variables_key(spec, found.name))
-    variables: dict[str, bytes] = {} if secret is None else dict(secret.data)
-    if (workload := live.get(descriptions.workload_of(spec, found))) is not None:
-        name = descriptions.container_name(spec, found.name)
-        for entry in one_off.main_container(workload, name).env:
-            if not entry.HasField("valueFrom"):
-                variables[entry.name] = entry.value.encode()
-    return variables
 
 
 async def run_task(application: ApplicationClient, service: str) -> Job:

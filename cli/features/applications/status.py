@@ -83,7 +83,7 @@ def _short_image(image: str) -> str:
 
 def _volume_row(volume: VolumeReport) -> list[str]:
     usage, percent = volume.usage, volume.percent_full
-    limit = "node's disk" if usage.shares_disk else size_text(usage.capacity_bytes)
+    limit = "the disk" if usage.shares_disk else size_text(usage.capacity_bytes)
     return [
         volume.name,
         size_text(usage.used_bytes) if usage.HasField("used_bytes") else "-",
