@@ -264,9 +264,9 @@ def _with_stored(
         {(each.service, each.name) for each in side.overrides.variables}
         for side in (previous, description)
     )
-    for name in {name for _, name in before - after} if forced else ():
+    for name in {name for _, name in before - after}:
         is_settled = stored.get(name) == released.get(name)
-        if is_settled and not stored_variables.is_referred(description, name):
+        if forced and is_settled and not stored_variables.is_referred(description, name):
             stored.pop(name, None)
     return stored_variables.applied(description, stored)
 

@@ -119,7 +119,9 @@ def _request(
 def check_settled(releases: Sequence[ApplicationRelease], names: Collection[str]) -> None:
     """Refuse to stage what a release, its rollback or its repetition would overwrite."""
     pending = [each for each in releases if not records.is_finished(each)]
-    for release in reversed(records.history(releases) if pending else ()):
+    if not pending:
+        return
+    for release in reversed(records.history(releases)):
         if release.status.phase == ReleasePhase.SUPERSEDED:
             pending.append(release)
         elif records.is_finished(release):
