@@ -167,7 +167,7 @@ class ReleaseFollower:
                         break
                     with tolerating(*TRANSIENT):
                         await self._show_wait(waited_s, goal)
-                    is_late = waited_s >= patience_s(self.release, self._timeout_s)
+                    is_late = self._waited_s() >= patience_s(self.release, self._timeout_s)
                     if is_late and await self._gives_up():
                         break
             finally:

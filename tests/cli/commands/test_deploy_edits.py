@@ -15,7 +15,7 @@ from holdfast.api.features.gateway.gateway import (
 from holdfast.api.objects.first_request import FIRST_REQUEST
 from holdfast.api.objects.labels import LAST_APPLIED
 from holdfast.api.objects.rollouts import PROGRESS_DEADLINE
-from tests.cli.commands.release_plans import changes_nothing, planned
+from tests.cli.commands.release_plans import planned
 
 # A repeated deploy follows the earlier release, if that has got as far as its watch.
 pytestmark = pytest.mark.timeout(180)
@@ -107,7 +107,7 @@ def add_everything(site):
 def test_a_release_changes_only_the_image(site, add):
     add(site)
     expected = specs(site)
-    assert changes_nothing(deploy(site).out)
+    assert planned(deploy(site).out) == {"web": ""}
     same = f"--host={site.namespace}.test", "--port=8000", "--issuer=cluster-ca"
     for image, flags in (("web:2", ()), ("web:3", same)):
         deploy(site, f"--image={image}", *flags)

@@ -215,7 +215,7 @@ def test_a_repeated_deploy_changes_nothing(team, tmp_path):
     deploy = "deploy", "--image=holdfast.internal/web:1", "--timeout=1s"
     first = user.attempt(*deploy, "--host=web.test", "--port=80", "--issuer=none")
     assert "web  new service" in first.out and "serves web.test" in first.out, first.err
-    assert user.attempt(*deploy).out.startswith("Plan:\n  Unchanged: web\n")
+    assert user.attempt(*deploy).out.splitlines()[1:] == ["  Unchanged: web"]
     assert user.run("get", "deployment/web", "-o=jsonpath={.metadata.generation}") == "1"
 
 
