@@ -32,6 +32,7 @@ nav:
   - Deploy:
       - guides/apply.md
       - guides/deploy.md
+      - guides/environments.md
       - guides/moving.md
       - guides/users.md
       - guides/compose.md
@@ -97,6 +98,7 @@ nav:
       - reference/readiness.md
       - reference/gateway.md
       - reference/applications.md
+      - reference/environments.md
       - reference/compose.md
       - reference/volumes.md
       - reference/backups.md

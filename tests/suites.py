@@ -142,10 +142,10 @@ SUITES = (
     ),
     LongSuite(
         "guides",
-        10,
+        16,
         "the transcripts of the main guides, whose output must be what the pages show",
         tests=("tests/integration/guides",),
-        packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS),
+        packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS, "buildah:buildah"),
     ),
     LongSuite(
         "chaos",

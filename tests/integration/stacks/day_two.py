@@ -33,6 +33,17 @@ class Migration(migrations.Migration):
 _SETTINGS = 'INSTALLED_APPS += ["witness"]\nROOT_URLCONF = "witness.urls"\n'
 
 
+def add_witness(folder: Path) -> None:
+    """Add the application `witness` to a copy of Wagtail. It still needs its `release.py`."""
+    shutil.copytree(Path(__file__).with_name("witness"), folder / "witness")
+    (migrations := folder / "witness/migrations").mkdir()
+    (migrations / "__init__.py").touch()
+    table = "CREATE TABLE witness (kind text, value text, id serial)"
+    (migrations / "m0000.py").write_text(_MIGRATION.format(dependencies=[], statements=[table]))
+    with (folder / "settings.py").open("a") as settings:
+        settings.write(_SETTINGS)
+
+
 class DayTwo:
     """A deployed Wagtail, and what its team expects of it."""
 
@@ -58,12 +69,7 @@ class DayTwo:
         """The numbers of the code that no visitor may see."""
         self._env = (team.folder / ".env").read_text()
         self._row_numbers = itertools.count()
-        shutil.copytree(Path(__file__).with_name("witness"), team.folder / "witness")
-        (team.folder / "witness/migrations").mkdir()
-        (team.folder / "witness/migrations/__init__.py").touch()
-        with (team.folder / "settings.py").open("a") as settings:
-            settings.write(_SETTINGS)
-        self.write_migration("CREATE TABLE witness (kind text, value text, id serial)")
+        add_witness(team.folder)
         self.code = self.write_code()
         team.holdfast(*DEPLOY)
         self.browser = team.browser()
