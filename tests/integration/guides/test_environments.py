@@ -42,7 +42,8 @@ pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 PAGE = "guides/environments.md"
 KUBERNETES_WORD = re.compile(
     r"(?i:\b(kubernetes|kubectl|pods?|deployments?|replicasets?|ingress(es)?|configmaps?|claims?"
-    r"|networkpolic\w+|init containers?|manifests?|probes?|nodes?(?!-))\b|\b(job|secret|service)(\.batch)?/)"
+    r"|networkpolic\w+|init containers?|manifests?|probes?|nodes?(?!-))\b"
+    r"|\b(job|secret|service)(\.batch)?/)"
     r"|\b(Secret|Job|Service)s?\b"
 )
 # A test has no Let's Encrypt, and no time for the default watch.
