@@ -20,6 +20,7 @@ from holdfast.api.features.applications import (
     objects,
     one_off,
     overrides,
+    stored_variables,
 )
 from holdfast.api.features.applications.names import CLAIM, ObjectName
 from holdfast.api.features.applications.records import (
@@ -58,6 +59,8 @@ def in_order(
         if change.after is not None
         if (change.key in record.objects and record.objects[change.key].service in backing)
         or change.kind == CLAIM
+        # A first release that fails stays in effect, so its variables must be stored by then.
+        or change.key == stored_variables.key_of(spec)
         or (change.kind in ("NetworkPolicy", "Service") and change.before is None)
     }
     early |= {source for key in early for source in objects.sources_of(trees[key])}
