@@ -170,6 +170,8 @@ sections:
       described-digest: An application's object | The digest of the description that wrote it. If that is not the recorded one, the next release replaces its edits.
       application-generation: ApplicationRelease | The UID and generation of the Application whose spec it releases.
       repeats-release: ApplicationRelease | The release whose variables or hosts it repeats after a rollback.
+      stopped: Deployment, CronJob | `app stop` has stopped it, and `app start` gives it this many pods. Releases leave it stopped.
+      maintenance-services: Application | The services in maintenance, separated by commas, or `*`. Their new Ingresses are in maintenance too.
       stable-addresses: Pod template | It was restarted once, to drop the addresses of pods from before 0.5.0.
       allocated-addresses: Service | The addresses that `stable-address` has allocated.
       described release-failure release-info release-state release-author: An object or release Secret of 0.4.0 | Its description and progress, which the migration to Applications reads.
