@@ -148,12 +148,17 @@ def _table(flags: Iterable[_Flag]) -> str:
 
 def _flags(context: click.Context) -> list[_Flag]:
     return [
-        _Flag(
-            code(min(option.opts, key=len)), _option_syntax(option, context), _description(option)
-        )
+        _Flag(_option_name(option), _option_syntax(option, context), _description(option))
         for option in context.command.params
         if isinstance(option, click.Option) and not option.hidden and "--help" not in option.opts
     ]
+
+
+def _option_name(option: click.Option) -> str:
+    """Return the shortest name of a flag, with its value if it has only one."""
+    choices = option.type.choices if isinstance(option.type, click.Choice) else ()
+    name = min(option.opts, key=len)
+    return code(f"{name} {choices[0]}" if len(choices) == 1 else name)
 
 
 def _option_syntax(option: click.Option, context: click.Context) -> str:

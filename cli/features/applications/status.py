@@ -11,7 +11,7 @@ import click
 from holdfast.api import escapes
 from holdfast.api.features.applications import operations, records, status
 from holdfast.api.kinds import cells
-from holdfast.api.names import STORED_IMAGES
+from holdfast.api.names import HUB, STORED_IMAGES
 from holdfast.api.phrases import size_text
 from holdfast.cli.features.applications import completers, maintenance, releases
 from holdfast.cli.features.applications.selection import with_application
@@ -77,7 +77,7 @@ def _short_image(image: str) -> str:
     name, _, digest = image.partition("@")
     if name.startswith(STORED_IMAGES):
         return name.rpartition("/")[2]
-    name = name.removeprefix("docker.io/").removeprefix("library/")
+    name = name.removeprefix(f"{HUB}/").removeprefix("library/")
     return name if ":" in name.rpartition("/")[2] or not digest else f"{name}@{digest[:19]}"
 
 
