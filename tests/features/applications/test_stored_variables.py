@@ -169,6 +169,14 @@ def _break(deployment):
     deployment.spec.template.spec.containers[0].image = "broken"
 
 
+async def test_a_value_that_does_not_rescue_a_first_release_stays_stored(shop):
+    described = project()
+    described["web"]["x-holdfast"], described["db"]["image"] = {"release": "migrate"}, "broken"
+    assert (await deploy(shop, described, DOTENV)).phase == FAILED
+    assert (await ended(shop, shop.set({"PASSWORD": b"new"}))).phase == FAILED
+    assert shop.stored == {"PASSWORD": b"new"}
+
+
 async def test_a_deploy_that_has_waited_gets_the_value_that_is_stored_by_then(shop):
     await deploy(shop, project(), DOTENV)
     description = shop.describe(project("app:2"), DOTENV)
