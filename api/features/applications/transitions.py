@@ -290,8 +290,9 @@ def _keep_settings(site: Description, previous: Description, kept: Container[str
             FieldMask(paths=fields).MergeMessage(source, target, replace_repeated_field=True)
             for field in {*fields} - {each.name for each, _ in source.ListFields()}:
                 target.ClearField(field)
-    if "variables" in kept:
-        own, earlier = overrides.own_values(site, name), descriptions.values_of(previous, name)
+    earlier = descriptions.values_of(previous, name)
+    if "variables" in kept and earlier != descriptions.values_of(site, name):
+        own = overrides.own_values(site, name)
         own.variables.clear()
         own.variables.update(earlier.variables)
         own.references.update({**earlier.references, **own.references})

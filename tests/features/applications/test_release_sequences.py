@@ -83,3 +83,17 @@ async def test_no_pod_is_replaced_whose_volume_is_being_deleted() -> None:
     assert (refused.phase, "shop-data is being deleted" in refused.message) == ("Refused", True)
     await shop.deploy(services("app:2"))
     assert (await shop.finish()).phase == "Succeeded"
+
+
+async def test_the_second_deploy_of_a_site_without_variables_changes_nothing() -> None:
+    shop = await Shop.create()
+    await shop.deploy_site("app:1", host="shop.test", issuer="none")
+    await shop.finish()
+    await shop.deploy_site("app:1")
+    assert (await shop.finish()).phase == "Unchanged"
+
+
+async def test_a_served_service_may_share_its_network() -> None:
+    shop = await Shop.create()
+    await shop.deploy({"web": site("app:1"), "side": service("x:1", network_mode="service:web")})
+    assert (await shop.finish()).phase == "Succeeded"

@@ -29,7 +29,7 @@ from holdfast.api.features.applications.descriptions import (
     DependencyCondition,
     ServiceMode,
 )
-from holdfast.api.objects import completion, configuration, rollouts, templates
+from holdfast.api.objects import completion, configuration, first_request, rollouts, templates
 from holdfast.api.objects.dependencies import DEPENDS_ON
 
 if TYPE_CHECKING:
@@ -115,6 +115,10 @@ def _admit_guests(owner: PodDraft, guests: Sequence[PodDraft]) -> None:
         probe = sidecar.startupProbe
         probe.CopyFrom(sidecar.readinessProbe)
         probe.periodSeconds, probe.failureThreshold = 2, HEALTHY_WITHIN_S // 2
+    # A sidecar has no first request, but a guest shares its port, and keeps the pod unready too.
+    if request := owner.annotations.get(first_request.FIRST_REQUEST):
+        url = request.partition("=")[2]
+        owner.annotations[first_request.FIRST_REQUEST] = f"{guests[0].container.name}={url}"
     for guest in guests:
         _rename_own_parts(guest)
         _merge_fields(owner.spec, guest.spec, guest)
