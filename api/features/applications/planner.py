@@ -171,9 +171,15 @@ class _Planner:
             allows_detach=self._options.allowDetach,
         )
         self._description = description._replace(spec=self._volumes.spec)
+        unused: list[str] = []
+        if not (self._options.adopts or self._request.HasField("undo")):
+            released = previous.description.values.stored if previous else {}
+            self._description, unused = stored_variables.with_unused_placed(
+                self._description, released
+            )
         self._spec = self._volumes.spec
         self._has_workloads = any(kind in WORKLOADS for kind, _ in self._live)
-        self._warnings = [*self._volumes.warnings]
+        self._warnings = [*self._volumes.warnings, *unused]
         self._flags = f"-a {self._spec.name} -n {observed.namespace}"
         self._replaced_variables = stored_variables.by_service(self._request, description)
 

@@ -224,6 +224,26 @@ def database_passwords(description: Description) -> set[str]:
     }
 
 
+def with_unused_placed(description: Description, released: Stored) -> tuple[Description, list[str]]:
+    """Give the code the changed variables that no service has, and warn of those that remain.
+
+    Call this once the images' volumes are known, because only they may show which is the database.
+    """
+    stored = description.values.stored
+
+    def unused(candidate: Description) -> list[str]:
+        changed = [name for name in differing(released, stored) if name in stored]
+        uses = _Uses(candidate) if changed else None
+        return [name for name in changed if uses and not uses.is_used(name)]
+
+    if named := unused(description):
+        description = applied(description, stored, named)
+        named = unused(description)
+    return description, [
+        f"no service uses the stored variable {name}: refer to it as ${{{name}}}" for name in named
+    ]
+
+
 def warnings_about(
     previous: Description, description: Description, *, is_deploy: bool
 ) -> Iterator[str]:
@@ -239,8 +259,6 @@ def warnings_about(
                 f"the Compose file uses {name} outside of variables and commands, where it takes"
                 " effect with the next deploy"
             )
-        elif not uses.is_used(name):
-            yield f"no service uses the stored variable {name}: refer to it as ${{{name}}}"
         old = earlier.stored.get(name, earlier.references.get(name, b""))
         if len(old) >= _DISTINCT_BYTES_MIN and is_secret(name, old) and old != values.stored[name]:
             for service, variables in uses.variables.items():

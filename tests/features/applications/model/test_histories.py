@@ -23,6 +23,8 @@ def test_generated_histories_agree_with_the_model(seeds: str) -> None:
     "seed",
     [
         pytest.param(235, id="a pod of `compose up` crashes during a later release"),
+        pytest.param(293, id="a staged variable beside a database with its image's volume"),
+        pytest.param(939, id="the same in a first release"),
         pytest.param(320, id="a revision with a volume returns while its successor stops"),
         pytest.param(1140, id="a database becomes ready just as the next release begins"),
         pytest.param(2867, id="an undo returns to what a failed first release has stopped"),
