@@ -56,7 +56,7 @@ def join(record: RevisionRecord | None, release: OwningRelease) -> RevisionRecor
     """Return the record of the revision that a workload asks for during a release."""
     if record is not None and record.release == release.name and not record.superseded:
         return record
-    if record == taken_back(release):
+    if record is not None and record._replace(release="") == taken_back(release):
         record = None  # It only seemed so before the rollback had written this template.
     phase = record and record.phase
     if record is not None and phase is RevisionPhase.FAILED:
