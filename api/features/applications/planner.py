@@ -171,15 +171,14 @@ class _Planner:
             allows_detach=self._options.allowDetach,
         )
         self._description = description._replace(spec=self._volumes.spec)
-        unused: list[str] = []
-        if not (self._options.adopts or self._request.HasField("undo")):
-            released = previous.description.values.stored if previous else {}
-            self._description, unused = stored_variables.with_unused_placed(
-                self._description, released
-            )
+        released = previous.description.values.stored if previous else {}
+        if self._is_description and not self._options.adopts:
+            self._description = stored_variables.given_to_code(self._description, released)
         self._spec = self._volumes.spec
         self._has_workloads = any(kind in WORKLOADS for kind, _ in self._live)
-        self._warnings = [*self._volumes.warnings, *unused]
+        self._warnings = [*self._volumes.warnings]
+        if not (self._options.adopts or self._request.HasField("undo")):
+            self._warnings += stored_variables.unused_warnings(self._description, released)
         self._flags = f"-a {self._spec.name} -n {observed.namespace}"
         self._replaced_variables = stored_variables.by_service(self._request, description)
 

@@ -224,24 +224,30 @@ def database_passwords(description: Description) -> set[str]:
     }
 
 
-def with_unused_placed(description: Description, released: Stored) -> tuple[Description, list[str]]:
-    """Give the code the changed variables that no service has, and warn of those that remain.
+def given_to_code(description: Description, released: Stored) -> Description:
+    """Return a new description whose code has the changed variables that nothing refers to.
 
     Call this once the images' volumes are known, because only they may show which is the database.
     """
-    stored = description.values.stored
+    named = [name for name in _changed(released, description) if not is_referred(description, name)]
+    return applied(description, description.values.stored, named) if named else description
 
-    def unused(candidate: Description) -> list[str]:
-        changed = [name for name in differing(released, stored) if name in stored]
-        uses = _Uses(candidate) if changed else None
-        return [name for name in changed if uses and not uses.is_used(name)]
 
-    if named := unused(description):
-        description = applied(description, stored, named)
-        named = unused(description)
-    return description, [
-        f"no service uses the stored variable {name}: refer to it as ${{{name}}}" for name in named
+def unused_warnings(description: Description, released: Stored) -> list[str]:
+    """Name the changed variables that no service has."""
+    if not (changed := _changed(released, description)):
+        return []
+    uses = _Uses(description)
+    return [
+        f"no service uses the stored variable {name}: refer to it as ${{{name}}}"
+        for name in changed
+        if not uses.is_used(name)
     ]
+
+
+def _changed(released: Stored, description: Description) -> list[str]:
+    stored = description.values.stored
+    return [name for name in differing(released, stored) if name in stored]
 
 
 def warnings_about(
@@ -249,8 +255,7 @@ def warnings_about(
 ) -> Iterator[str]:
     """Name the places that a changed stored variable has not reached."""
     earlier, values = previous.values, description.values
-    changed = [name for name in differing(earlier.stored, values.stored) if name in values.stored]
-    if not changed:
+    if not (changed := _changed(earlier.stored, description)):
         return
     uses = _Uses(description)
     for name in changed:
