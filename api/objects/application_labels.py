@@ -16,6 +16,8 @@ STORED_SUFFIX = f".project{VARIABLES_SUFFIX}"
 MANAGED_BY, SITE_MANAGER = "app.kubernetes.io/managed-by", "holdfast-deploy"
 PROCESS_ANNOTATION = "compose.holdfast.dev/process"
 """On a pod template of a site, the name of its process type, such as "web"."""
+DIGEST_ANNOTATION = "compose.holdfast.dev/digest"
+"""On a Job, the digest of its spec. On a pod template, that of the services it restarts with."""
 SITES, PROJECTS = "sites", "projects"
 """What stands for the resource of an application, which is not an object."""
 

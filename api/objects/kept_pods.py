@@ -25,6 +25,10 @@ STOP = "holdfast.dev/stop"
 """On a pod, with the value "true": its node stops the containers, and the pod succeeds."""
 FILES_FROM = "holdfast.dev/files-from"
 """On a pod: the UID of the finished pod, in the same namespace, whose files its containers get."""
+CHANGED_CONTAINERS = "holdfast.dev/changed-containers"
+"""On such a pod: the containers that begin with their image's files nonetheless, with commas."""
+CONFIG_HASH = "holdfast.dev/config-hash"
+"""On the pod template of a service's Job: a hash that also covers the values of its variables."""
 STOPPED = "Stopped"
 """The status reason of a pod that has finished because of `STOP`."""
 
@@ -57,6 +61,12 @@ def is_kept(pod: Pod) -> bool:
         and readiness.pod_finished(pod)
         and not pod.metadata.HasField("deletionTimestamp")
     )
+
+
+def is_of_earlier_run(pod: Pod) -> bool:
+    """Return whether a finished pod has outlived its Job, so that the next run gets its files."""
+    is_orphan = CONFIG_HASH in pod.metadata.annotations and not pod.metadata.ownerReferences
+    return is_orphan and readiness.pod_finished(pod)
 
 
 def has_run(pod: Pod) -> bool:

@@ -88,5 +88,7 @@ def validate_selector(selector: meta.LabelSelector, path: str, errors: FieldErro
                 errors.invalid(f"{expr_path}.values[{value_index}]", value, violated_rule)
 
 
+RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"
+"""The annotation of a pod template by which `rollout restart` replaces the pods."""
 LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 """The annotation in which client-side apply stores the last applied manifest, as JSON."""

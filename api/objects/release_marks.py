@@ -21,6 +21,8 @@ On a Service: that of the release that created it before a release command.
 """
 DESCRIBED = "holdfast.dev/described-digest"
 """On an object that a release has written: the digest of its manifest in the release's record."""
+RECREATED_BY = "holdfast.dev/recreated-by"
+"""On a pod template: the last release that was asked to replace its pods."""
 UNFINISHED_PHASES = ("", "Queued", "Resolving", "Releasing", "Watching", "RollingBack")
 NOTICE_S = 3
 """How long after its end a release is taken for the cause of what a controller notices."""

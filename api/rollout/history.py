@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 from holdfast.api import codec
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import conditions, configuration, rollouts
+from holdfast.api.objects.labels import RESTARTED_AT
 from holdfast.api.objects.rollouts import RevisionPhase, RolloutAction
 from holdfast.api.rollout import status
 
@@ -22,7 +23,6 @@ REVISION_RESOURCES = {
     "statefulsets.apps": "controllerrevisions.apps",
 }
 """For each resource that has rollouts, the resource that stores its revisions."""
-RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"
 HASH_LABEL = "pod-template-hash"
 
 

@@ -16,6 +16,7 @@ from holdfast.api.objects.release_marks import is_being_released
 from holdfast.api.objects.replica_settings import RUN_ONCE, STABLE_HOSTNAMES
 from holdfast.api.rollout.status import revision_of
 from holdfast.control.cache.indexes import OWNER
+from holdfast.control.controllers import file_handovers
 from holdfast.control.controllers.pod_tally import ReplicaState
 from holdfast.control.controllers.reconcile import (
     NOTHING,
@@ -131,9 +132,11 @@ def _remove_replicas(entry: CacheEntry, pod: Pod, count: int) -> list[WriteActio
 
 
 def stop_pods(view: ClusterView, replica_set: ReplicaSet) -> list[WriteAction] | None:
-    """Return the writes that stop the active pods, or None unless the Deployment keeps its pods."""
-    deployment = deployment_of(view, replica_set)
-    if replica_set.spec.replicas or not (deployment and kept_pods.keeps_pods(deployment.message)):
+    """Return the writes that stop the active pods, or None unless their files are needed again."""
+    if replica_set.spec.replicas or (entry := deployment_of(view, replica_set)) is None:
+        return None
+    deployment = entry.message
+    if not (kept_pods.keeps_pods(deployment) or file_handovers.hands_over(replica_set, deployment)):
         return None
     actions: list[WriteAction] = []
     for pod in view.by_index("pods", OWNER, replica_set.metadata.uid):
@@ -169,7 +172,8 @@ class EndedReplicaController:
         pods = [*_pods_of(view, entry)]
         active = [pod for pod in pods if readiness.pod_active(pod.message)]
         # The ReplicaSet must first have given the kept pods to new ones.
-        has_pods = len(active) >= entry.message.spec.replicas
+        staying = sum(not kept_pods.is_stopped(pod.message) for pod in active)
+        has_pods = staying >= entry.message.spec.replicas
         has_restarted = has_pods and was_started_again(entry.message)
 
         def set_limit(pod: Pod) -> None:
@@ -177,7 +181,8 @@ class EndedReplicaController:
             if limit is not None:
                 pod.metadata.annotations[completion.MAX_RESTARTS] = limit
 
-        useless = _useless(pods, has_restarted=has_restarted)
+        is_running = has_pods and entry.message.spec.replicas > 0
+        useless = _useless(pods, has_restarted=has_restarted, is_running=is_running)
         actions = [WriteAction(Intent.deletion_of(pod)) for pod in useless]
         actions += (action for pod in active for action in update_object(pod, set_limit).actions)
         if actions:
@@ -185,15 +190,18 @@ class EndedReplicaController:
         return update_object(entry, _clear_marks) if has_restarted else NOTHING
 
 
-def _useless(pods: Sequence[CacheEntry[Pod]], *, has_restarted: bool) -> Iterator[CacheEntry[Pod]]:
+def _useless(
+    pods: Sequence[CacheEntry[Pod]], *, has_restarted: bool, is_running: bool
+) -> Iterator[CacheEntry[Pod]]:
     """Yield the kept pods whose files have moved on, or which no new pod has asked for."""
     messages = [pod.message for pod in pods]
     emptied = kept_pods.superseded(filter(kept_pods.has_run, messages))
     wanted = kept_pods.superseded(messages)
     for pod in pods:
         uid = pod.message.metadata.uid
-        is_empty = kept_pods.is_stopped(pod.message) and not kept_pods.has_run(pod.message)
-        is_unwanted = has_restarted and uid not in wanted
+        is_stopped = kept_pods.is_stopped(pod.message)
+        is_empty = is_stopped and not kept_pods.has_run(pod.message)
+        is_unwanted = (has_restarted or (is_stopped and is_running)) and uid not in wanted
         if kept_pods.is_kept(pod.message) and (uid in emptied or is_empty or is_unwanted):
             yield pod
 

@@ -13,9 +13,9 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from holdfast.api.messages import copy_of, remove_where
-from holdfast.api.objects import affinity, completion, kept_pods, readiness, taints
+from holdfast.api.objects import completion, kept_pods, readiness
 from holdfast.api.objects.replica_settings import RUN_ONCE, STABLE_HOSTNAMES
-from holdfast.control.cache.indexes import OWNER
+from holdfast.control.controllers import file_handovers
 from holdfast.control.controllers.ended_replicas import deployment_of, was_started_again
 from holdfast.control.controllers.pod_tally import ReplicaState
 
@@ -51,7 +51,9 @@ def tailored(
     once, limit = template.metadata.annotations.get(RUN_ONCE), settings.get(completion.MAX_RESTARTS)
     has_name = template.spec.hostname or template.spec.hostnameOverride or template.spec.hostNetwork
     is_numbered = settings.get(STABLE_HOSTNAMES) == "true" and not has_name
-    kept = _kept_pods(view, replica_set) if STABLE_HOSTNAMES in settings else []
+    kept = []
+    if entry and STABLE_HOSTNAMES in settings:
+        kept = file_handovers.predecessors(view, entry.message, replica_set.spec.template)
     if not (once or limit or is_numbered or kept):
         return None
     template = copy_of(template)
@@ -64,36 +66,14 @@ def tailored(
     templates = [copy_of(template) for _ in range(count)]
     if entry and is_numbered:
         taken = {pod.spec.hostname for pod in _pods(view, replica_set, groups)}
-        free = (name for name in _hostnames(entry.message, replica_set) if name not in taken)
+        kept_names = filter(None, (pod.spec.hostname for pod, _ in kept))
+        names = itertools.chain(kept_names, _hostnames(entry.message, replica_set))
         for each in templates:
-            each.spec.hostname = next(free)
-    for each, pod in zip(templates, kept, strict=False):
-        each.metadata.annotations[kept_pods.FILES_FROM] = pod.metadata.uid
-        if _accepts_successor(view, pod):
-            affinity.require_node(each.spec, pod.spec.nodeName)
+            each.spec.hostname = next(name for name in names if name not in taken)
+            taken.add(each.spec.hostname)
+    for each, (pod, unchanged) in zip(templates, kept, strict=False):
+        file_handovers.take_over(view, each, pod, unchanged)
     return templates
-
-
-def _kept_pods(view: ClusterView, replica_set: ReplicaSet) -> list[Pod]:
-    """Return the pods whose files a new pod can take over, in the order of their host names."""
-    pods = [each.message for each in view.by_index("pods", OWNER, replica_set.metadata.uid)]
-    taken = kept_pods.superseded(pods)
-    kept = (
-        pod
-        for pod in pods
-        if kept_pods.is_kept(pod) and kept_pods.has_run(pod) and pod.metadata.uid not in taken
-    )
-    return sorted(kept, key=lambda pod: (len(pod.spec.hostname), pod.spec.hostname))
-
-
-def _accepts_successor(view: ClusterView, pod: Pod) -> bool:
-    """A service must not wait for a node that has failed, shuts down or is being drained."""
-    entry = view.get("nodes", "", pod.spec.nodeName)
-    if entry is None or kept_pods.was_shut_down(pod):
-        return False
-    node = entry.message
-    is_open = readiness.node_ready(node) and not node.spec.unschedulable
-    return is_open and not taints.find_untolerated(node.spec.taints, pod.spec.tolerations)
 
 
 def _hostnames(deployment: Deployment, replica_set: ReplicaSet) -> Iterator[str]:

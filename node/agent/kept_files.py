@@ -6,6 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from holdfast.api.objects import kept_pods
+from holdfast.api.objects.requests import is_sidecar
 from holdfast.runtime.interface import (
     LABEL_NAMESPACE,
     LABEL_UID,
@@ -40,7 +41,9 @@ async def _in_kept_pod(
     """
     uid = pod.metadata.annotations.get(kept_pods.FILES_FROM)
     has_own_users = pod.spec.HasField("hostUsers") and not pod.spec.hostUsers
-    if not uid or start.init or has_own_users:
+    changed = pod.metadata.annotations.get(kept_pods.CHANGED_CONTAINERS, "").split(",")
+    is_service = not start.init or is_sidecar(start.container)
+    if not uid or not is_service or start.container.name in changed or has_own_users:
         return ""
     found = [
         (each.attempt, each.id)

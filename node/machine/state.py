@@ -339,11 +339,9 @@ class PodState:
 
         They never list a static pod as terminating, because its mirror pod is deleted only later.
         """
-        return (
-            self.lifecycle is PodLifecycle.ENDING
-            and not self.removed
-            and not mirrors.is_static(self.pod)
-        )
+        is_stopped = self.lifecycle is PodLifecycle.LIVE and kept_pods.is_stopped(self.pod)
+        is_ending = is_stopped or self.lifecycle is PodLifecycle.ENDING
+        return is_ending and not self.removed and not mirrors.is_static(self.pod)
 
     @property
     def serves(self) -> bool:

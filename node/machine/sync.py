@@ -44,8 +44,7 @@ def advance(state: PodState, now: float, out: Out) -> None:
         if state.pending_resize is not None:
             pod_resize.request_evaluation(state.pending_resize, now, out)
         if state.failure is not None:
-            grace_s = state.failure.grace_s
-            _stop_all(state, now, out, state.spec_grace_s() if grace_s is None else grace_s)
+            _stop_for_good(state, state.failure, now, out)
         elif state.suspend_grace_s is not None:
             _stop_running(state, now, out, state.suspend_grace_s)
         elif state.restarting_all and _reset_containers(state, now, out):
@@ -62,7 +61,7 @@ def advance(state: PodState, now: float, out: Out) -> None:
         _stop_sandbox(state, now, out)
     elif state.lifecycle is PodLifecycle.ENDING:
         assert state.grace_s is not None
-        if _is_drained(state, out):
+        if _is_drained(state, state.grace_s, out):
             _stop_all(state, now, out, state.grace_s)
             _maybe_clean(state, now, out)
     elif state.lifecycle is PodLifecycle.GONE and not state.removed and not state.deleting:
@@ -79,14 +78,21 @@ def _expire(state: PodState, now: float, out: Out) -> None:
         out.append(instructions.RecordPodEvent("Normal", "DeadlineExceeded", message))
 
 
-def _is_drained(state: PodState, out: Out) -> bool:
+def _stop_for_good(state: PodState, failure: PodFailure, now: float, out: Out) -> None:
+    """Stop the containers of a pod that stays. One that was told to stop is drained first."""
+    grace_s = state.spec_grace_s() if failure.grace_s is None else failure.grace_s
+    if failure.reason != kept_pods.STOPPED or _is_drained(state, grace_s, out):
+        _stop_all(state, now, out, grace_s)
+
+
+def _is_drained(state: PodState, grace_s: int, out: Out) -> bool:
     """Return whether a terminating pod is drained, and request draining on the first call.
 
     Drained means that no proxy sends it a new connection that a ready endpoint could take. Draining
     is skipped if the pod is not ready (it receives no traffic), has no grace period, or no longer
     has an API object.
     """
-    if not state.serves or not state.grace_s or state.removed:
+    if not state.serves or not grace_s or state.removed:
         state.drain = DrainState.OVER
     elif state.drain is DrainState.NONE:
         state.drain = DrainState.WAITING

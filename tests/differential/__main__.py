@@ -24,7 +24,7 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 from tests.clients import go_builds
-from tests.differential import comparison, images, intended, scenarios, steps
+from tests.differential import comparison, images, scenarios, steps
 from tests.differential.comparison import ScenarioResult
 from tests.differential.engines import ComposeEngine, DockerEngine, HoldfastEngine
 from tests.differential.probes import Facts
@@ -94,8 +94,6 @@ def _check(
         print(f"seed {seed} breaks off: {traceback.format_exc(-3)}", flush=True)
         return None
     outcome = "differs" if result.unintended else "agrees" if holdfast else "is recorded"
-    if intended.SHORTFALL.difference in result.intended:
-        outcome += ", with the known loss of files"
     lines = (f"seed {seed} {outcome}", *map(str, result.unintended), result.output)
     print("\n  ".join(lines).strip() + "\n", end="", flush=True)
     return result

@@ -30,11 +30,6 @@ class ListedDifference(NamedTuple):
     applies: Callable[[Mismatch], object] = bool
 
 
-def _is_lost_with_a_pod(m: Mismatch) -> bool:
-    is_job = m.service.exit_code is not None
-    return m.mount is None and (is_job or any(map(m.replaces_only_in_cluster, m.steps_of_loss())))
-
-
 def _follows_a_replacement(m: Mismatch) -> bool:
     if re.fullmatch(_FILE + ".*", m.fact):
         return m.is_in_tmpfs and any(map(m.replaces_only_in_cluster, m.history))
@@ -132,15 +127,7 @@ def _has_outlived_scaling(m: Mismatch) -> bool:
     return had_exited and any(step.words == scaling for step in m.history) and m.has_only_more
 
 
-SHORTFALL = ListedDifference(
-    "A service loses the files outside its volumes in the replacements of the next row, and a Job"
-    " in each run.",
-    "**This is a limit, and not intended.** Put data into a volume.",
-    f"{_FILE}/(tmp|srv)/.*",
-    _is_lost_with_a_pod,
-)
 DIFFERENCES = (
-    SHORTFALL,
     ListedDifference(
         "`up` also replaces a service if the text of one of its secrets or configs has changed, if"
         " a service changes with which it shares a network or has `links` or `restart: true`, and"

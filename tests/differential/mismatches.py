@@ -92,14 +92,6 @@ class Mismatch(NamedTuple):
         }
         return users <= {None, "0", "root"}
 
-    def steps_of_loss(self) -> Sequence[ScenarioStep]:
-        """Return the steps between the last mark that Holdfast lacks and the first that it has."""
-        if not self.fact.startswith("text "):
-            return self.history[1:]
-        kept = [int(mark) for mark in _marks(self.holdfast) if mark.isdigit()]
-        lost = [int(mark) for mark in _marks(self.docker) - _marks(self.holdfast) if mark.isdigit()]
-        return self.history[max(lost) : min(kept, default=len(self.history)) + 1] if lost else ()
-
     def has_stopped(self, step: ScenarioStep) -> bool:
         """Return whether a step leaves the service without a running container."""
         name, policy = self.service.name, self.keys.get("restart", "no")

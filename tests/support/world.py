@@ -22,6 +22,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.identity import ADMINS, Identity
+from holdfast.api.objects import kept_pods, readiness
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem
 from holdfast.api.rpc.v1.image_pulls_pb2 import ImagePullRequest, PulledImage
 from holdfast.control.cache import Cache, CacheEntry, CacheEventType, CacheUpdate
@@ -283,6 +284,8 @@ class World:
             elif not pod.spec.nodeName:
                 bound = core.Pod(spec=core.PodSpec(nodeName=node))
                 intents.append(Intent(IntentVerb.UPDATE, *entry.key, bound, "binding"))
+            elif kept_pods.is_stopped(pod) and not readiness.pod_finished(pod):
+                intents.append(self.finished(entry))
             elif pod.status.phase == "Pending" and pod.spec.containers[0].image != "broken":
                 intents.append(self.running(entry))
         if intents:
@@ -305,6 +308,15 @@ class World:
         del message.status.conditions[:]
         condition = message.status.conditions.add(type="Ready", status=ready)
         condition.lastTransitionTime.seconds = int(self.now)
+        return Intent(IntentVerb.UPDATE, *entry.key, message, "status")
+
+    def finished(self, entry: CacheEntry) -> Intent:
+        """Return, without committing it, the status write that reports the pod as succeeded."""
+        pod, message = entry.message, core.Pod()
+        message.status.phase = "Succeeded"
+        for container in pod.spec.containers if pod.status.phase == "Running" else ():
+            status = message.status.containerStatuses.add(name=container.name)
+            status.containerID, status.state.terminated.reason = "fake://1", "Completed"
         return Intent(IntentVerb.UPDATE, *entry.key, message, "status")
 
     async def do(self, *intents: Intent) -> None:

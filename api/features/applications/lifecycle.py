@@ -34,7 +34,7 @@ from holdfast.api.features.applications import (
     stops,
 )
 from holdfast.api.features.applications.records import ReleasePhase, StepPurpose
-from holdfast.api.features.applications.removal import STOP_MARGIN_S
+from holdfast.api.features.applications.removal import STOP_MARGIN_S, wait_until_gone
 from holdfast.api.objects import completion, grace_periods, kept_pods, readiness
 from holdfast.api.rollout import history
 
@@ -572,7 +572,12 @@ async def _run_again(deployed: _Deployed, service: DeployedService) -> None:
         await _write(application, service.key, stops.stopped(deployed.trees[service.key], 1))
     if unstopped := await _wait_for_no_pods(deployed, [service]):
         raise _still_stopping(application, unstopped)
-    await client.delete("jobs.batch", metadata.name, namespace, uid=metadata.uid)
+    keeps_files = kept_pods.CONFIG_HASH in job.spec.template.metadata.annotations
+    propagation = "Orphan" if keeps_files else "Background"
+    await client.delete(
+        "jobs.batch", metadata.name, namespace, uid=metadata.uid, propagation=propagation
+    )
+    await wait_until_gone(application, "jobs.batch", metadata.name)
     await client.create("jobs.batch", job, namespace)
 
 

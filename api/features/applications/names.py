@@ -16,8 +16,7 @@ PROJECT_LABEL = COMPOSE_PROJECT
 SERVICE_LABEL = application_labels.SERVICE_LABEL
 NETWORK_LABEL_PREFIX = "network.compose.holdfast.dev/"
 ALIAS_LABEL_PREFIX = "alias.compose.holdfast.dev/"
-DIGEST_ANNOTATION = "compose.holdfast.dev/digest"
-"""On a Job, the digest of its spec. On a pod template, that of the services it restarts with."""
+DIGEST_ANNOTATION = application_labels.DIGEST_ANNOTATION
 PORTS_ANNOTATION = "compose.holdfast.dev/ports"
 """On a Deployment, the TCP ports of `expose` and `ports`, for `holdfast expose`."""
 ONE_OFF_ANNOTATION = "compose.holdfast.dev/one-off"

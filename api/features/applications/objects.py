@@ -18,8 +18,9 @@ from holdfast.api.features.applications.records import ObjectChange
 from holdfast.api.kinds.table import declarations
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import configuration
+from holdfast.api.objects.kept_pods import CONFIG_HASH
 from holdfast.api.objects.labels import LAST_APPLIED
-from holdfast.api.objects.release_marks import DESCRIBED, RELEASE
+from holdfast.api.objects.release_marks import DESCRIBED, RECREATED_BY, RELEASE
 
 if TYPE_CHECKING:
     from holdfast.api.messages import ApiObject, UnknownObject
@@ -84,6 +85,13 @@ def must_replace(live: Tree, wanted: Tree) -> bool:
     if live["kind"] == "Service":
         return len({tree["spec"].get("clusterIP") == "None" for tree in (live, wanted)}) > 1
     return bool(live["kind"] == "Job")
+
+
+def hands_over_files(live: Tree, wanted: Tree) -> bool:
+    """Return whether the pods of a Job that is over must outlive it, for the next run's sake."""
+    old, new = (annotations_of(template_of(tree)) for tree in (live, wanted))
+    is_recreated = new.get(RECREATED_BY) not in (None, old.get(RECREATED_BY))
+    return CONFIG_HASH in old and old[CONFIG_HASH] == new.get(CONFIG_HASH) and not is_recreated
 
 
 def has_pods(tree: Tree | None) -> bool:

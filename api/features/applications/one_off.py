@@ -21,6 +21,7 @@ from holdfast.api.messages import copy_of, remove_where
 from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
 from holdfast.api.objects import application_helpers, completion
 from holdfast.api.objects.first_request import FIRST_REQUEST
+from holdfast.api.objects.kept_pods import CONFIG_HASH
 from holdfast.api.objects.pods import runtime_options
 from holdfast.api.objects.replica_settings import RUN_ONCE
 
@@ -101,5 +102,5 @@ def _copy_metadata(source: ObjectMeta, target: ObjectMeta) -> None:
         elif not key.startswith(names.ALIAS_LABEL_PREFIX):
             target.labels[key] = value
     for key, value in source.annotations.items():
-        if key not in (FIRST_REQUEST, completion.MAY_COMPLETE, RUN_ONCE):
+        if key not in (FIRST_REQUEST, completion.MAY_COMPLETE, RUN_ONCE, CONFIG_HASH):
             target.annotations[key] = value

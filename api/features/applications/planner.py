@@ -339,7 +339,7 @@ class _Planner:
             if live is not None or self._creates(key, described[key], wanted):
                 after = self._with_overrides(described[key], self._update(key, described[key]))
                 after = _stopped(after) if self._options.restoresData else after
-                if key[0] == "Deployment" and key in self._recreated and live is not None:
+                if key[0] != "CronJob" and key in self._recreated and live is not None:
                     after = restarts.recreated(after, self._name)
                 wanted[key] = ObjectChange(*key, live, after, live)
         if not self._options.restoresData:

@@ -23,6 +23,7 @@ from holdfast.api.features.applications.client import ApplicationClient, follow_
 from holdfast.api.features.applications.inventory import ApplicationObject
 from holdfast.api.features.applications.kinds import APPLICATIONS, RELEASES
 from holdfast.api.features.applications.names import CLAIM, ObjectName
+from holdfast.api.features.applications.stops import STOPPED
 from holdfast.api.features.gateway.gateway import ISSUER_ANNOTATION
 from holdfast.api.features.images import images
 from holdfast.api.objects import readiness
@@ -36,7 +37,13 @@ STOP_MARGIN_S = 60.0
 """How long to wait for pods to stop, in addition to their grace period."""
 DELETIONS_MAX = 32
 """The most objects without pods that are deleted at once."""
-_STOP = orjson.dumps({"metadata": {"annotations": {KEEP_PODS: "true"}}, "spec": {"replicas": 0}})
+_STOPS = {
+    kind: orjson.dumps({"metadata": {"annotations": annotations}, "spec": spec})
+    for kind, annotations, spec in (
+        ("Deployment", {KEEP_PODS: "true"}, {"replicas": 0}),
+        ("Job", {STOPPED: "1"}, {"suspend": True}),
+    )
+}
 
 
 class RemovalProgress(Protocol):
@@ -134,7 +141,7 @@ async def stop(
     *,
     in_order: bool = True,
 ) -> list[str]:
-    """Stop the Deployments of some services, and delete their CronJobs and running Jobs.
+    """Stop the Deployments and the running Jobs of some services, and delete their CronJobs.
 
     With `in_order`, each stops before those that it depends on, and the result has the workloads
     whose pods have not stopped in time.
@@ -144,12 +151,12 @@ async def stop(
     live = inventory.listed(await application.objects(names.WORKLOADS))
     for group in inventory.stop_order([item for item in live if item.service in services]):
         for item in group:
-            if item.kind == "Deployment":
-                with tolerating(Reason.NOT_FOUND):
-                    resource = records.resource_of(item.kind)
-                    await client.patch(resource, item.name, application.namespace, "merge", _STOP)
-            elif item.kind == "CronJob" or not operations.has_ended(item.message):
+            if item.kind == "CronJob":
                 await remover.delete(item)
+            elif item.kind == "Deployment" or not operations.has_ended(item.message):
+                resource, patch = records.resource_of(item.kind), _STOPS[item.kind]
+                with tolerating(Reason.NOT_FOUND):
+                    await client.patch(resource, item.name, application.namespace, "merge", patch)
         if in_order:
             await remover.wait_for_stop(group, "stopped")
     return remover.unstopped
@@ -178,7 +185,18 @@ async def discard_volumes(
         raise ApiError(Reason.CONFLICT, describe_unstopped(remover.unstopped))
     await remover.delete_and_report(claims)
     for item in claims:
-        await remover.wait_until_gone(records.resource_of(CLAIM), item.name)
+        await wait_until_gone(application, records.resource_of(CLAIM), item.name)
+
+
+async def wait_until_gone(application: ApplicationClient, resource: str, name: str) -> None:
+    """Wait for a limited time until the finalizers of a deleted object have let it go."""
+    fields = f"metadata.name={name}"
+    found = follow_list(application.client, resource, application.namespace, fields=fields)
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(STOP_MARGIN_S), contextlib.aclosing(found):
+            async for remaining in found:
+                if not remaining:
+                    break
 
 
 def describe_unstopped(unstopped: Sequence[str]) -> str:
@@ -269,16 +287,6 @@ class _Remover:
             for name in found:
                 self._report("Pod", name)
 
-    async def wait_until_gone(self, resource: str, name: str) -> None:
-        """Wait for a limited time until the finalizers of a deleted object have let it go."""
-        fields = f"metadata.name={name}"
-        found = follow_list(self._client, resource, self._namespace, fields=fields)
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(STOP_MARGIN_S), contextlib.aclosing(found):
-                async for remaining in found:
-                    if not remaining:
-                        break
-
     async def forget(self, *, with_policy: bool) -> None:
         """Delete what stays as long as the data does: the Application, and a copy's policy."""
         application = self._application
@@ -288,7 +296,7 @@ class _Remover:
         with tolerating(Reason.NOT_FOUND):
             await self._client.delete(APPLICATIONS, application.object_name, self._namespace)
         # Its finalizer would remove what a deploy creates before it is gone.
-        await self.wait_until_gone(APPLICATIONS, application.object_name)
+        await wait_until_gone(application, APPLICATIONS, application.object_name)
         if with_policy:
             with tolerating(Reason.NOT_FOUND):
                 policy, resource = names.egress_policy(application.name), "NetworkPolicy"

@@ -14,6 +14,7 @@ from collections.abc import Collection
 from typing import TYPE_CHECKING
 
 from holdfast.api.features.applications import descriptions, objects, overrides
+from holdfast.api.objects.release_marks import RECREATED_BY
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationService
@@ -22,8 +23,6 @@ if TYPE_CHECKING:
 
 RESTARTED = "holdfast.dev/stable-addresses"
 """On a pod template that was restarted for this reason."""
-RECREATED_BY = "holdfast.dev/recreated-by"
-"""On a pod template: the last release that was asked to replace its pods."""
 
 
 def holders(
@@ -49,16 +48,16 @@ def restarted(deployment: Tree) -> Tree:
     return _marked(deployment, RESTARTED, "true")
 
 
-def recreated(deployment: Tree, release: str) -> Tree:
-    """Return a Deployment whose pods a release replaces, because its author has asked for that."""
-    return _marked(deployment, RECREATED_BY, release)
+def recreated(workload: Tree, release: str) -> Tree:
+    """Return a workload whose containers begin anew, because a release's author has asked so."""
+    return _marked(workload, RECREATED_BY, release)
 
 
-def _marked(deployment: Tree, key: str, value: str) -> Tree:
-    deployment = copy.deepcopy(deployment)
-    metadata = objects.template_of(deployment).setdefault("metadata", {})
+def _marked(workload: Tree, key: str, value: str) -> Tree:
+    workload = copy.deepcopy(workload)
+    metadata = objects.template_of(workload).setdefault("metadata", {})
     metadata.setdefault("annotations", {})[key] = value
-    return deployment
+    return workload
 
 
 def _may_hold(running: Description, service: ApplicationService, held: ApplicationService) -> bool:

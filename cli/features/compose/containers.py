@@ -131,7 +131,8 @@ def _replicas(
 
 
 def _is_one_off(pod: Pod) -> bool:
-    return not pod.metadata.ownerReferences or names.ONE_OFF_ANNOTATION in pod.metadata.annotations
+    is_bare = not (pod.metadata.ownerReferences or kept_pods.is_of_earlier_run(pod))
+    return is_bare or names.ONE_OFF_ANNOTATION in pod.metadata.annotations
 
 
 def _one_off(project: str, deployed: Sequence[DeployedService], pod: Pod) -> ProjectContainer:

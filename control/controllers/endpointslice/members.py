@@ -13,7 +13,7 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import ip_families, multimaps
-from holdfast.api.objects import readiness, unreachable
+from holdfast.api.objects import kept_pods, readiness, unreachable
 from holdfast.api.objects.references import selects
 from holdfast.api.objects.requests import is_sidecar
 from holdfast.api.objects.rules.endpoints import endpoint_ip
@@ -134,7 +134,7 @@ def from_pod(pod: core.Pod) -> ServiceMember | None:
         _addresses(pod),
         pod.spec.nodeName,
         serving,
-        pod.metadata.HasField("deletionTimestamp"),
+        pod.metadata.HasField("deletionTimestamp") or kept_pods.is_stopped(pod),
         pod.spec.hostname,
         pod.spec.subdomain,
         ports,

@@ -10,7 +10,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
@@ -21,7 +21,7 @@ from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import dependencies, events, owners, readiness
 from holdfast.api.objects.conditions import set_count
-from holdfast.control.controllers.job import completion, parallelism, pods, tracking
+from holdfast.control.controllers.job import completion, earlier_runs, parallelism, pods, tracking
 from holdfast.control.controllers.job.tracking import JobSnapshot
 from holdfast.control.controllers.ownership import PodOwner, pod_event_handler
 from holdfast.control.controllers.pod_tally import PodTally
@@ -37,6 +37,7 @@ from holdfast.control.controllers.reconcile import (
     own_key,
 )
 from holdfast.control.controllers.registration import ControllerRegistration
+from holdfast.control.controllers.updates import update_object
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
@@ -105,6 +106,9 @@ class JobController:
         if job.spec.managedBy not in ("", MANAGER):
             return NOTHING
         final_condition = _final_condition(job.status)
+        if useless := earlier_runs.useless(view, job, has_ended=final_condition is not None):
+            deletions = [WriteAction(Intent.deletion_of(pod)) for pod in useless[:WRITES_MAX]]
+            return Decision(deletions, now)
         if final_condition is not None or job.metadata.HasField("deletionTimestamp"):
             self._failures.pop(key, None)
             owned = view.by_index(PODS, "owner", job.metadata.uid)
@@ -203,10 +207,15 @@ class JobController:
         limit = owner.creations_max(CREATIONS_MAX if snapshot.indexed else WRITES_MAX - 1)
         steps = parallelism.next_steps(snapshot, not_before, limit if can_create else 0)
         actions = [
-            _delete_without_counting(view, owner, pod) for pod in steps.delete[: WRITES_MAX - 1]
+            action
+            for pod in steps.delete[: WRITES_MAX - 1]
+            for action in _end_without_counting(view, owner, pod)
         ]
         if steps.number:  # how many pods without a completion index to create
-            actions += owner.create_pods(pods.template(job), steps.number)
+            template = pods.template(job)
+            successors = earlier_runs.successors(view, job, template)[: steps.number]
+            actions += (owner.create_pods(each, 1)[0] for each in successors)
+            actions += owner.create_pods(template, steps.number - len(successors))
         for index in steps.create:  # the completion indexes that get a new pod
             template = pods.template(job, index)
             if snapshot.by_index:  # the Job has a backoffLimitPerIndex
@@ -232,17 +241,21 @@ class JobController:
         self._failures[key] = JobBackoff(failure_count, last_failure_at, uids)
 
 
-def _delete_without_counting(view: ClusterView, owner: PodOwner, pod: core.Pod) -> WriteAction:
-    """Delete a pod that the Job no longer wants, without counting it as a failure.
+def _end_without_counting(
+    view: ClusterView, owner: PodOwner, pod: core.Pod
+) -> Sequence[WriteAction]:
+    """Delete or stop a pod that the Job no longer wants, without counting it as a failure.
 
     The write also removes the tracking finalizer. It is rejected if the pod has changed, so a pod
     that finishes at the same moment is still counted.
     """
     entry = view.get(PODS, pod.metadata.namespace, pod.metadata.name)
     assert entry is not None, "the pod came from this view"
+    if earlier_runs.must_stay(owner.message, pod):
+        return update_object(entry, earlier_runs.mark_stopped).actions
     action = owner.delete_pod(view, pod.metadata.name)
     intent = action.intent._replace(drop_finalizer=pods.TRACKED, expect_revision=entry.revision)
-    return replace(action, intent=intent)
+    return [replace(action, intent=intent)]
 
 
 def _job_of_restarted_pod(update: CacheUpdate) -> ReconcileKey | None:

@@ -14,14 +14,20 @@ import structlog
 
 from holdfast.api import phrases
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.applications import kinds, maintenance_marks, objects, observation
+from holdfast.api.features.applications import (
+    kinds,
+    maintenance_marks,
+    objects,
+    observation,
+    operations,
+)
 from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import owners
 from holdfast.control.controllers.reconcile import Decision, WriteAction
 from holdfast.control.features.applications.authorship import CONTROLLER, Access
 from holdfast.control.registry.addresses import services as service_addresses
-from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.control.registry.intents import Intent, IntentVerb, Propagation
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import (
@@ -126,11 +132,14 @@ def intent_of(
             return None
         taken = f'{change.resource} "{change.name}" exists, but does not belong to the application'
         raise ApiError(Reason.ALREADY_EXISTS, taken)
-    if (
-        change.after is None
-        or is_left_over
-        or objects.must_replace(objects.tree_of(entry.message), change.after)
-    ):
+    if change.after is None or is_left_over:
+        return Intent.deletion_of(entry)
+    if objects.must_replace(live := objects.tree_of(entry.message), change.after):
+        is_idle = change.kind == "Job" and (
+            entry.message.spec.suspend or operations.has_ended(entry.message)
+        )
+        if is_idle and objects.hands_over_files(live, change.after):
+            return Intent.deletion_of(entry)._replace(propagation=Propagation.ORPHAN)
         return Intent.deletion_of(entry)
     updated = objects.updated(change, entry.message)
     return None if updated is None else Intent.update_of(entry, updated)

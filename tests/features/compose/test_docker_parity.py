@@ -154,12 +154,14 @@ def test_only_a_compose_service_keeps_its_files_after_a_crash(labels, source):
     assert start.files_from == source
 
 
-def test_a_pod_that_is_told_to_stop_succeeds_whatever_its_exit_code():
+def test_a_pod_that_is_told_to_stop_is_drained_and_succeeds_whatever_its_exit_code():
     driver = PodDriver(pod())
     driver.run()
     told = pod()
     told.metadata.annotations[kept_pods.STOP] = "true"
     issued = driver.machine.handle(events.PodChanged(told), driver.now)
+    assert [type(each) for each in issued] == [instructions.LeaveServices]
+    issued = driver.machine.handle(events.ServicesLeft(), driver.now)
     assert any(isinstance(each, instructions.StopContainer) for each in issued)
     driver.exited(attempt=0, code=143)
     assert (driver.status().phase, driver.status().reason) == ("Succeeded", "Stopped")

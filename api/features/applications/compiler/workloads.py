@@ -29,7 +29,15 @@ from holdfast.api.features.applications.descriptions import (
     DependencyCondition,
     ServiceMode,
 )
-from holdfast.api.objects import completion, configuration, first_request, rollouts, templates
+from holdfast.api.objects import (
+    completion,
+    config_hashes,
+    configuration,
+    first_request,
+    kept_pods,
+    rollouts,
+    templates,
+)
 from holdfast.api.objects.dependencies import DEPENDS_ON
 from holdfast.api.objects.replica_settings import STABLE_HOSTNAMES
 
@@ -55,12 +63,7 @@ def compile_workload(pod: PodDraft, guests: Sequence[PodDraft]) -> None:
     if service.schedule:
         workload = _cron_job(pod, template)
     elif service.mode == ServiceMode.JOB:
-        workload = Job(spec=_job_spec(pod, template))
-        parts: list[Message] = [workload.spec, *(core.Secret(data=s.data) for s in pod.secrets)]
-        digest = _digest(
-            compilation, [part.SerializeToString(deterministic=True) for part in parts]
-        )
-        workload.metadata.annotations[names.DIGEST_ANNOTATION] = digest
+        workload = _job(pod, template)
     else:
         workload = _deployment(members, template)
     annotations = workload.metadata.annotations
@@ -270,6 +273,17 @@ def _cron_job(pod: PodDraft, template: core.PodTemplateSpec) -> CronJob:
         spec.suspend = True
     spec.jobTemplate.spec.CopyFrom(_job_spec(pod, template))
     return cron_job
+
+
+def _job(pod: PodDraft, template: core.PodTemplateSpec) -> Job:
+    compilation, job = pod.compilation, Job(spec=_job_spec(pod, template))
+    parts: list[Message] = [job.spec, *(core.Secret(data=each.data) for each in pod.secrets)]
+    spec, *variables = (part.SerializeToString(deterministic=True) for part in parts)
+    job.metadata.annotations[names.DIGEST_ANNOTATION] = _digest(compilation, [spec, *variables])
+    if not compilation.facts.is_portable:
+        digest = _digest(compilation, [*config_hashes.by_container(template).values(), *variables])
+        job.spec.template.metadata.annotations[kept_pods.CONFIG_HASH] = digest
+    return job
 
 
 def _job_spec(pod: PodDraft, template: core.PodTemplateSpec) -> JobSpec:

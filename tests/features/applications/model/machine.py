@@ -17,6 +17,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.applications import names, records
 from holdfast.api.features.images import images
 from holdfast.api.images.v1.images_pb2 import StoredImage
+from holdfast.api.objects import kept_pods, readiness
 from holdfast.api.objects.application_labels import application_in
 from holdfast.api.rpc.v1.image_pulls_pb2 import ImagePullRequest, PulledImage
 from holdfast.control.cache import CacheEntry, CacheUpdate
@@ -289,12 +290,15 @@ class Machine(World):
     def _advance(self, entry: CacheEntry[core.Pod]) -> Intent | None:
         pod, uid = entry.message, entry.message.metadata.uid
         process = self._processes.get(uid)
-        if entry.is_deleting:
+        is_stopping = kept_pods.is_stopped(pod) and not readiness.pod_finished(pod)
+        if entry.is_deleting or is_stopping:
             if process is not None:
                 process.stops_at = process.stops_at or self.now + self.rng.choice((0, 0, 1, 4))
                 if self.now < process.stops_at:
                     return None
                 del self._processes[uid]
+            if not entry.is_deleting:
+                return self.finished(entry)
             is_deleted = pod.metadata.deletionGracePeriodSeconds == 0
             return None if is_deleted else Intent(IntentVerb.DELETE, *entry.key, grace_period_s=0)
         if pod.spec.schedulingGates or pod.status.phase in ("Succeeded", "Failed"):
@@ -379,6 +383,7 @@ class Machine(World):
         container = status.containerStatuses.add(
             name=spec.name, image=spec.image, ready=is_ready, restartCount=process.restarts
         )
+        container.containerID = f"fake://{pod.metadata.uid}"
         container.lastState.MergeFrom(last_state)
         if has_ended or process.state == "crashed":
             ended = (container.state if has_ended else container.lastState).terminated

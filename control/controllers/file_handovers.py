@@ -1,0 +1,116 @@
+"""Decides when the pods of a Compose service's old revision hand their files to the new one.
+
+They do if a container is unchanged (`api.objects.config_hashes`). Its files can move only after it
+has exited, so the Deployment controller stops the old pods first, the ReplicaSet controller keeps
+them, and each new pod names the one whose files it takes over (`api.objects.kept_pods`).
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from holdfast.api.messages import copy_of
+from holdfast.api.objects import (
+    affinity,
+    config_hashes,
+    intorstring,
+    kept_pods,
+    readiness,
+    rollouts,
+    taints,
+)
+from holdfast.api.objects.replica_settings import STABLE_HOSTNAMES
+from holdfast.control.cache.indexes import OWNER
+from holdfast.control.controllers.supervision import effective_workload
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable
+
+    from holdfast.api.apps.v1.apps_pb2 import Deployment, ReplicaSet
+    from holdfast.api.core.v1.core_pb2 import Pod, PodTemplateSpec
+    from holdfast.control.cache import CacheEntry
+    from holdfast.control.controllers.reconcile import ClusterView
+
+
+def in_handover_order(
+    view: ClusterView, deployment: Deployment, old_sets: Iterable[CacheEntry[ReplicaSet]]
+) -> Deployment:
+    """Return an effective Deployment, with the strategy Recreate while old pods have its files."""
+    if deployment.spec.strategy.type == "Recreate" or not _may_stop_first(deployment):
+        return deployment
+    for old in old_sets:
+        pods = view.by_index("pods", OWNER, old.message.metadata.uid)
+        is_running = not all(readiness.pod_finished(pod.message) for pod in pods)
+        if is_running and _has_unchanged(old.message, deployment):
+            deployment = copy_of(deployment)
+            deployment.spec.strategy.type = "Recreate"
+            break
+    return deployment
+
+
+def hands_over(replica_set: ReplicaSet, stored: Deployment) -> bool:
+    """Return whether the pods of a ReplicaSet that is scaled to 0 must stay for their files."""
+    if not _may_stop_first(stored):
+        return False
+    deployment = effective_workload(stored)  # It is unknown for a moment after a further change.
+    return deployment is None or _has_unchanged(replica_set, deployment)
+
+
+def _has_unchanged(replica_set: ReplicaSet, deployment: Deployment) -> bool:
+    return bool(config_hashes.unchanged(replica_set.spec.template, deployment.spec.template))
+
+
+def _may_stop_first(deployment: Deployment) -> bool:
+    """A service starts first if it must stay available, or serve on when its new pods fail."""
+    spec, annotations = deployment.spec, deployment.metadata.annotations
+    if STABLE_HOSTNAMES not in annotations or not spec.replicas:
+        return False
+    if spec.strategy.type == "Recreate":
+        return True
+    unavailable = intorstring.resolve(spec.strategy.rollingUpdate.maxUnavailable, 1, round_up=True)
+    return unavailable > 0 and rollouts.AUTO_ROLLBACK not in annotations
+
+
+def predecessors(
+    view: ClusterView, deployment: Deployment, template: PodTemplateSpec
+) -> list[tuple[Pod, set[str]]]:
+    """Return the kept pods whose files a template's pods can take over, by their host names.
+
+    Each comes with the names of its unchanged containers.
+    """
+    pods: list[Pod] = []
+    found: list[tuple[Pod, set[str]]] = []
+    for entry in view.by_index("replicasets.apps", OWNER, deployment.metadata.uid):
+        own = [each.message for each in view.by_index("pods", OWNER, entry.message.metadata.uid)]
+        kept = [pod for pod in own if kept_pods.is_kept(pod) and kept_pods.has_run(pod)]
+        pods += own
+        if kept and (names := config_hashes.unchanged(entry.message.spec.template, template)):
+            found += ((pod, names) for pod in kept)
+    taken = kept_pods.superseded(pods)
+    free = (each for each in found if each[0].metadata.uid not in taken)
+    return sorted(free, key=lambda each: (len(each[0].spec.hostname), each[0].spec.hostname))
+
+
+def take_over(
+    view: ClusterView, template: PodTemplateSpec, pod: Pod, unchanged: Collection[str]
+) -> None:
+    """Make a new pod take over the files of some containers of a kept one, on that pod's node."""
+    annotations = template.metadata.annotations
+    annotations[kept_pods.FILES_FROM] = pod.metadata.uid
+    services = (each.name for each in config_hashes.services_in(template.spec))
+    if changed := [name for name in services if name not in unchanged]:
+        annotations[kept_pods.CHANGED_CONTAINERS] = ",".join(changed)
+    if _accepts_successor(view, pod):
+        affinity.require_node(template.spec, pod.spec.nodeName)
+
+
+def _accepts_successor(view: ClusterView, pod: Pod) -> bool:
+    """A service must not wait for a node that has failed, shuts down or is being drained."""
+    entry = view.get("nodes", "", pod.spec.nodeName)
+    if entry is None or kept_pods.was_shut_down(pod):
+        return False
+    node = entry.message
+    is_open = readiness.node_ready(node) and not node.spec.unschedulable
+    return is_open and not taints.find_untolerated(node.spec.taints, pod.spec.tolerations)
