@@ -5,10 +5,19 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable
 from typing import Any, TypeVar
 
 Key = TypeVar("Key")
 Member = TypeVar("Member")
+
+
+def grouped(members: Iterable[Member], key_of: Callable[[Member], Key]) -> dict[Key, list[Member]]:
+    """Return the members by their keys, in their order."""
+    index: dict[Key, list[Member]] = {}
+    for member in members:
+        index.setdefault(key_of(member), []).append(member)
+    return index
 
 
 def discard(

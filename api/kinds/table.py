@@ -131,7 +131,9 @@ def is_custom(resource: str) -> bool:
 
     Names that start with "~" are the control plane's internal rows, and are never custom.
     """
-    return "." in resource and resource not in _by_resource() and not resource.startswith("~")
+    if "." not in resource or resource.startswith("~") or resource in _core_by_resource():
+        return False
+    return resource not in _by_resource()
 
 
 def message_of(resource: str) -> type[Message]:

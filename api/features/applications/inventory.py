@@ -11,8 +11,8 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.features.applications import names
-from holdfast.api.features.applications.compiler.facts import template_of
 from holdfast.api.features.applications.names import CLAIM, ObjectName
+from holdfast.api.features.applications.service_workloads import template_of
 from holdfast.api.objects.application_labels import application_in, holds_variables
 from holdfast.api.objects.dependencies import DEPENDS_ON
 

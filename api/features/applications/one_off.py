@@ -16,7 +16,7 @@ from holdfast.api.core.v1.core_pb2 import Container, PodTemplateSpec, Secret
 from holdfast.api.features.applications import descriptions, names
 from holdfast.api.features.applications.compiler.containers import SecretWords
 from holdfast.api.features.applications.compiler.context import escape
-from holdfast.api.features.applications.compiler.facts import ServiceWorkload, template_of
+from holdfast.api.features.applications.service_workloads import ServiceWorkload, template_of
 from holdfast.api.messages import copy_of, remove_where
 from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
 from holdfast.api.objects import application_helpers, completion

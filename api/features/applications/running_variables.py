@@ -16,7 +16,7 @@ from holdfast.api.objects.pods.sources import SECRETS
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Container, Secret
     from holdfast.api.features.applications.client import ApplicationClient
-    from holdfast.api.features.applications.compiler.facts import ServiceWorkload
+    from holdfast.api.features.applications.service_workloads import ServiceWorkload
 
 
 async def read(application: ApplicationClient) -> dict[str, dict[str, bytes]]:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from holdfast.api import codec, kinds
 from holdfast.api.features.applications import names, placement, templates
 from holdfast.api.features.applications.compiler import CompileFacts, compile_application
-from holdfast.api.features.applications.compiler.facts import ServiceWorkload, template_of
+from holdfast.api.features.applications.service_workloads import ServiceWorkload, template_of
 from holdfast.api.features.compose.description import DescribeOptions, describe_project
 from holdfast.api.features.compose.errors import invalid_keys
 from holdfast.api.objects import dns_service

@@ -24,7 +24,7 @@ from holdfast.cli.features.applications import process_flags
 
 if TYPE_CHECKING:
     from holdfast.api.features.applications.client import ApplicationClient
-    from holdfast.api.features.applications.compiler.facts import ServiceWorkload
+    from holdfast.api.features.applications.service_workloads import ServiceWorkload
 
 _JOB_POD_S = 60.0
 """How long a Job may take to create its pod."""

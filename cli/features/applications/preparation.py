@@ -17,7 +17,7 @@ from holdfast.api.applications.v1.applications_pb2 import ReleaseOptions
 from holdfast.api.core.v1.core_pb2 import Pod
 from holdfast.api.errors import ApiError
 from holdfast.api.features.applications import guards, objects, operations, privileges, records
-from holdfast.api.features.applications.compiler.facts import template_of
+from holdfast.api.features.applications.service_workloads import template_of
 from holdfast.cli.features.applications import commits
 
 if TYPE_CHECKING:

@@ -12,6 +12,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from enum import StrEnum
 from typing import TYPE_CHECKING, NamedTuple
 
+from holdfast.api import multimaps
 from holdfast.api.features.applications import names, shared_pods, stops
 from holdfast.api.objects import completion, kept_pods, readiness
 
@@ -79,7 +80,14 @@ def containers_in(
 ) -> list[ProjectContainer]:
     """Return the containers of the `deployed` services and of `run`, by service and number."""
     parts = [part for pod in without_superseded(pods) for part in shared_pods.split(pod)]
-    found = [each for service in deployed for each in _replicas(project, service, parts)]
+    by_service = multimaps.grouped(parts, lambda pod: pod.metadata.labels.get(names.SERVICE_LABEL))
+    found = [
+        container
+        for service in deployed
+        for container in _replicas(
+            project, service, by_service.get(names.label_value(service.name), ())
+        )
+    ]
     found += (_one_off(project, deployed, pod) for pod in parts if _is_one_off(pod))
     return sorted(found, key=lambda each: (each.service, not each.number, each.number, each.name))
 
@@ -111,12 +119,7 @@ def without_leftovers(
 def _replicas(
     project: str, service: DeployedService, parts: Sequence[Pod]
 ) -> Iterator[ProjectContainer]:
-    label = names.label_value(service.name)
-    own = [
-        pod
-        for pod in parts
-        if pod.metadata.labels.get(names.SERVICE_LABEL) == label and not _is_one_off(pod)
-    ]
+    own = [pod for pod in parts if not _is_one_off(pod)]
     newest_s = max((pod.metadata.creationTimestamp.seconds for pod in own), default=0)
     present = sorted((pod for pod in own if not _is_replaced(pod, newest_s)), key=_seniority)
     for number, pod in enumerate(present, 1):

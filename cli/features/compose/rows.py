@@ -6,18 +6,22 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, NamedTuple, TypedDict
 
+from holdfast.api import multimaps
 from holdfast.api.features.applications import names
 from holdfast.api.features.compose.short_forms import ALL_ADDRESSES
 from holdfast.cli.features.compose import status
 from holdfast.cli.features.compose.containers import DockerState, ProjectContainer
 
 if TYPE_CHECKING:
-    from holdfast.api.core.v1.core_pb2 import Service
+    from holdfast.api.core.v1.core_pb2 import Service, ServicePort
     from holdfast.api.features.applications.services import DeployedService
+
+    NodePorts = Mapping[str, Sequence[ServicePort]]
+    """The ports that have a node port, by the label value of their Compose service."""
 
 COLUMNS = ("Name", "Image", "Command", "Service", "RunningFor", "Status", "Ports")
 _COMMAND_SHOWN_MAX = 20
@@ -56,14 +60,22 @@ class ContainerRow(NamedTuple):
     Node: str
 
 
+def node_ports(objects: Iterable[Service]) -> NodePorts:
+    """Return the ports with a node port among a project's Services."""
+    return {
+        label: [port for each in own for port in each.spec.ports if port.nodePort]
+        for label, own in multimaps.grouped(objects, status.service_of).items()
+    }
+
+
 def row_of(
     project: str,
     container: ProjectContainer,
     service: DeployedService | None,
-    published: Sequence[Service],
+    published: NodePorts,
     now: float,
 ) -> ContainerRow:
-    """Return a container's entry. `published` are the project's Services."""
+    """Return a container's entry."""
     pod, spec = container.pod, container.spec
     holder = pod or (service.workload.message if service else None)
     created_s = holder.metadata.creationTimestamp.seconds if holder else 0
@@ -125,9 +137,9 @@ def _status(container: ProjectContainer, health: str, now: float) -> str:
 
 
 def publishers(
-    container: ProjectContainer, service: DeployedService | None, published: Sequence[Service]
+    container: ProjectContainer, service: DeployedService | None, published: NodePorts
 ) -> Iterator[PortPublisher]:
-    """Yield the ports of a running container. `published` are the project's Services."""
+    """Yield the ports of a running container."""
     if container.state is not DockerState.RUNNING:
         return
     ports = [
@@ -138,10 +150,7 @@ def publishers(
     if service is not None and container.number:
         ports += [
             (port.port, port.protocol, ALL_ADDRESSES, port.nodePort)
-            for each in published
-            if status.service_of(each) == names.label_value(service.name)
-            for port in each.spec.ports
-            if port.nodePort
+            for port in published.get(names.label_value(service.name), ())
         ]
         exposed = service.workload.message.metadata.annotations.get(names.PORTS_ANNOTATION, "")
         numbers = {int(text) for text in exposed.split(",") if text.isdecimal()}

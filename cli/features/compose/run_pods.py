@@ -13,8 +13,8 @@ from holdfast.api import accounts
 from holdfast.api.core.v1.core_pb2 import Container, PersistentVolumeClaim, Pod, PodSpec, Volume
 from holdfast.api.errors import Reason, tolerating
 from holdfast.api.features.applications import names, one_off
-from holdfast.api.features.applications.compiler.facts import template_of
 from holdfast.api.features.applications.compiler.volumes import CLAIM_SIZE
+from holdfast.api.features.applications.service_workloads import template_of
 from holdfast.api.features.compose import short_forms
 from holdfast.api.features.compose.errors import located
 from holdfast.api.messages import remove_where
@@ -25,7 +25,7 @@ from holdfast.cli.features.compose import progress, startup
 
 if TYPE_CHECKING:
     from holdfast.api.features.applications.client import ApplicationClient
-    from holdfast.api.features.applications.compiler.facts import ServiceWorkload
+    from holdfast.api.features.applications.service_workloads import ServiceWorkload
 
 _NOBODY = 65534
 _ACCOUNTS_BYTES_MAX = 8 << 20

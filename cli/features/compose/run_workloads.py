@@ -35,7 +35,7 @@ from holdfast.cli.session import WarningPrinter
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Secret
     from holdfast.api.features.applications.client import ApplicationClient
-    from holdfast.api.features.applications.compiler.facts import ServiceWorkload
+    from holdfast.api.features.applications.service_workloads import ServiceWorkload
     from holdfast.api.features.applications.services import DeployedService
     from holdfast.api.features.compose.projects import ComposeProject
     from holdfast.cli.features.compose.service_selection import ServiceSelection

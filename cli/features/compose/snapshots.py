@@ -10,10 +10,12 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
+from holdfast.api import multimaps
 from holdfast.api.concurrency import in_background, wait_for_event
 from holdfast.api.features.applications import names, observation, records, services
 from holdfast.api.features.applications.client import follow_list
-from holdfast.cli.features.compose import containers
+from holdfast.api.objects import owners
+from holdfast.cli.features.compose import containers, status
 
 if TYPE_CHECKING:
     from holdfast.api.apps.v1.apps_pb2 import ReplicaSet
@@ -45,6 +47,26 @@ class ProjectSnapshot:
     def containers(self) -> list[ProjectContainer]:
         """The containers, by service and number."""
         return containers.containers_in(self.name, self.services, self.pods)
+
+    def pods_of(self, service: DeployedService) -> list[Pod]:
+        """Return the pods of a service's workload."""
+        return service.pods_among(self._pods_by_service.get(service.workload.service, ()))
+
+    def replica_sets_of(self, service: DeployedService) -> Sequence[ReplicaSet]:
+        """Return the ReplicaSets of a service's Deployment."""
+        return self._replica_sets_by_owner.get(service.workload.message.metadata.uid, ())
+
+    @cached_property
+    def _pods_by_service(self) -> dict[str, list[Pod]]:
+        return multimaps.grouped(self.pods, status.service_of)
+
+    @cached_property
+    def _replica_sets_by_owner(self) -> dict[str, list[ReplicaSet]]:
+        def owner_of(replica_set: ReplicaSet) -> str:
+            owner = owners.controller_of(replica_set.metadata)
+            return owner.uid if owner else ""
+
+        return multimaps.grouped(self.replica_sets, owner_of)
 
 
 async def read(application: ApplicationClient) -> ProjectSnapshot:

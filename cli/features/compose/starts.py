@@ -9,8 +9,10 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from operator import attrgetter
 from typing import TYPE_CHECKING, NamedTuple
 
+from holdfast.api import multimaps
 from holdfast.api.features.applications import inventory, names, shared_pods
 from holdfast.api.objects import (
     application_helpers,
@@ -60,6 +62,7 @@ class StartTracker:
         self, before: ProjectSnapshot, services: Collection[str], *, awaits_health: bool
     ) -> None:
         self._before = {each.name: each for each in before.containers if each.number}
+        self._before_by_service = multimaps.grouped(self._before.values(), attrgetter("service"))
         self._earlier_uids = {each.pod.metadata.uid for each in self._before.values() if each.pod}
         self._labels = set(map(names.label_value, services))
         self._awaits_health = awaits_health
@@ -73,6 +76,7 @@ class StartTracker:
         services = _in_start_order(snapshot, self._labels)
         current = {each.name: current_containers(snapshot, each) for each in services}
         unstarted = [s for s in services if not _has_started(snapshot, s, current[s.name], now)]
+        waiting = {each.name for each in unstarted}
         needed = {reference for each in services for reference in each.awaits}
         blocking = {reference for each in unstarted for reference in each.awaits}
         events: list[tuple[str, str]] = []
@@ -82,7 +86,7 @@ class StartTracker:
             own, reference = current[service.name], service.workload.reference
             is_awaited = self._awaits_health or reference in needed
             happened = [*self._events(snapshot, service, own, is_awaited=is_awaited)]
-            if service in unstarted:  # It is not yet certain which of its containers stay.
+            if service.name in waiting:  # It is not yet certain which of its containers stay.
                 events += (each for each in happened if each[1] != "Running")
             else:
                 events += (*happened, *self._removals(service, own))
@@ -92,7 +96,7 @@ class StartTracker:
             is_needed = reference in blocking
             errors += _health_errors(service, own, unhealthy, is_needed=is_needed)
             doubtful += (each for each in own if self._is_doubtful(each, service, now))
-            if self._awaits_health and service not in unstarted and not _is_well(service, own):
+            if self._awaits_health and service.name not in waiting and not _is_well(service, own):
                 pending.append(service)
         runs = (each for own in current.values() for each in own if self._awaits_health)
         steady_at = max((self._steady_at(each, now) for each in runs), default=0.0)
@@ -131,9 +135,8 @@ class StartTracker:
         self, service: DeployedService, own: Sequence[ProjectContainer]
     ) -> Iterator[tuple[str, str]]:
         wanted = max(len(own), service.described_replicas)
-        for each in self._before.values():
-            is_surplus = each.service == service.name and each.number > wanted
-            if is_surplus and each.state is DockerState.RUNNING:
+        for each in self._before_by_service.get(service.name, ()):
+            if each.number > wanted and each.state is DockerState.RUNNING:
                 yield each.name, "Removed"
 
     def _is_doubtful(
@@ -219,8 +222,7 @@ def _current_pods(snapshot: ProjectSnapshot, service: DeployedService) -> list[P
         revision = message.metadata.annotations.get(_REVISION) if _is_observed(service) else None
         uids = {
             each.metadata.uid
-            for each in snapshot.replica_sets
-            if (owner := owners.controller_of(each.metadata)) and owner.uid in uids
+            for each in snapshot.replica_sets_of(service)
             if each.metadata.annotations.get(_REVISION, "") == revision
         }
     return [
@@ -235,7 +237,7 @@ def _current_pods(snapshot: ProjectSnapshot, service: DeployedService) -> list[P
 def _pods_of(snapshot: ProjectSnapshot, service: DeployedService) -> Iterator[Pod]:
     """Yield the service's part of each of its pods."""
     label = names.label_value(service.name)
-    own = containers.without_superseded(service.pods_among(snapshot.pods))
+    own = containers.without_superseded(snapshot.pods_of(service))
     parts = (part for pod in own for part in shared_pods.split(pod))
     return (part for part in parts if status.service_of(part) == label)
 

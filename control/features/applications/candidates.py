@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.core.v1.core_pb2 import Pod
 from holdfast.api.features.applications import changes, descriptions, names, objects, records
-from holdfast.api.features.applications.compiler.facts import template_of
 from holdfast.api.features.applications.records import ObjectChange, StepPurpose
+from holdfast.api.features.applications.service_workloads import template_of
 from holdfast.api.objects import readiness
 from holdfast.control.cache.indexes import OWNER
 

@@ -26,7 +26,6 @@ from holdfast.api.features.applications import (
     validation,
 )
 from holdfast.api.features.applications.compiler.containers import ARCHITECTURE_LABEL
-from holdfast.api.features.applications.compiler.facts import ServiceWorkload, template_of
 from holdfast.api.features.applications.compiler.workloads import RELOAD_ANNOTATION
 from holdfast.api.features.applications.descriptions import (
     DependencyCondition,
@@ -34,6 +33,7 @@ from holdfast.api.features.applications.descriptions import (
     ServiceMode,
 )
 from holdfast.api.features.applications.records import RecordedObject, ReleaseRecord
+from holdfast.api.features.applications.service_workloads import ServiceWorkload, template_of
 from holdfast.api.features.compose.description import SECRET_LABEL
 from holdfast.api.objects import completion
 from holdfast.api.objects.application_labels import holds_variables

@@ -190,7 +190,7 @@ class DockerStandIn:
                 service = services.get(container.service)
                 owner = container.pod or services[container.service].workload.message
                 identity = owner.metadata.uid + ("" if container.pod else container.name)
-                row = rows.row_of(project, container, service, (), time.time())
+                row = rows.row_of(project, container, service, {}, time.time())
                 row = row._replace(ID=hashlib.sha256(identity.encode()).hexdigest())
                 self._projects[row.ID] = project
                 found.append(ListedContainer(namespace, container, row))

@@ -10,17 +10,19 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.apps.v1.apps_pb2 import Deployment
-from holdfast.api.batch.v1.batch_pb2 import CronJob, Job
-from holdfast.api.core.v1.core_pb2 import PersistentVolumeClaim, PodTemplateSpec
+from holdfast.api.core.v1.core_pb2 import PersistentVolumeClaim
 from holdfast.api.features.applications import descriptions, names
+from holdfast.api.features.applications.service_workloads import (
+    ServiceWorkload,
+    http_port,
+    template_of,
+)
 from holdfast.api.features.gateway.gateway import COMPRESSION_ANNOTATION
 from holdfast.api.networking.v1.networking_pb2 import Ingress
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
     from holdfast.api.messages import ApiObject
-
-ServiceWorkload = Deployment | Job | CronJob
 
 
 class ExistingClaim(NamedTuple):
@@ -95,20 +97,6 @@ class CompileFacts(NamedTuple):
             compression=compression,
             unmarked_digests=digests,
         )
-
-
-def template_of(workload: ServiceWorkload) -> PodTemplateSpec:
-    """Return the pod template of a workload itself, not a copy."""
-    if isinstance(workload, CronJob):
-        return workload.spec.jobTemplate.spec.template
-    return workload.spec.template
-
-
-def http_port(workload: ServiceWorkload) -> int:
-    """Return the port that the gateway serves, or 0."""
-    spec = template_of(workload).spec
-    ports = (port for each in (*spec.initContainers, *spec.containers) for port in each.ports)
-    return next((port.containerPort for port in ports if port.name == names.HTTP_PORT_NAME), 0)
 
 
 def _existing_claim(claim: PersistentVolumeClaim) -> ExistingClaim:

@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     from google.protobuf.message import Message
 
     from holdfast.api.applications.v1.applications_pb2 import ApplicationService
-    from holdfast.api.features.applications.compiler.facts import ServiceWorkload
+    from holdfast.api.features.applications.service_workloads import ServiceWorkload
 
 RELOAD_ANNOTATION = "reloader.stakater.com/auto"
 """Rolls a workload when its configuration changes: built into Holdfast, an add-on to Kubernetes."""

@@ -30,7 +30,8 @@ async def command(
     """Print the address at which a container's port is published on its node."""
     selection = await service_selection.select(cluster, [name])
     container = selection.find_running(name, index)[0]
-    ports = rows.publishers(container, selection.chosen[0], await cluster.labelled("services"))
+    node_ports = rows.node_ports(await cluster.labelled("services"))
+    ports = rows.publishers(container, selection.chosen[0], node_ports)
     published = [each for each in ports if each["PublishedPort"]]
     for port in published:
         if (port["TargetPort"], port["Protocol"]) == (number, protocol):

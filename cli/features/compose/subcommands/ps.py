@@ -134,9 +134,10 @@ def command(
         project = None if orphans or services else await invocation.load_deployed(cluster)
         labels = set(map(names.label_value, project.select() if project else services))
         by_name, now = {each.name: each for each in deployed}, time.time()
+        node_ports = rows.node_ports(published)
         present = containers.containers_in(cluster.name, deployed, pods)
         found = [
-            rows.row_of(cluster.name, each, by_name.get(each.service), published, now)
+            rows.row_of(cluster.name, each, by_name.get(each.service), node_ports, now)
             for each in containers.without_leftovers(deployed, present)
             if is_shown(each) and (not labels or names.label_value(each.service) in labels)
         ]

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 
 from holdfast.api.batch.v1.batch_pb2 import Job, JobSpec
 from holdfast.api.features.applications import descriptions, names, one_off, operations
-from holdfast.api.features.applications.compiler.facts import ServiceWorkload
+from holdfast.api.features.applications.service_workloads import ServiceWorkload
 from holdfast.api.features.compose import short_forms
 from holdfast.control.dashboard.fields import JsonFields
 from holdfast.control.dashboard.forms import form_error

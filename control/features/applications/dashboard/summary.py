@@ -22,10 +22,10 @@ from holdfast.api.features.applications import (
     records,
     services,
 )
-from holdfast.api.features.applications.compiler.facts import http_port, template_of
 from holdfast.api.features.applications.compiler.ingresses import REDIRECT_ANNOTATION
 from holdfast.api.features.applications.names import CLAIM, WORKLOADS
 from holdfast.api.features.applications.records import ReleasePhase, StepPurpose
+from holdfast.api.features.applications.service_workloads import http_port, template_of
 from holdfast.api.features.gateway import exposure
 from holdfast.api.objects import completion, owners, readiness
 from holdfast.control.dashboard.fields import JsonFields
