@@ -122,7 +122,8 @@ def _ports(
             advice = f"To have it serve this service, use {serve}. Otherwise remove that from ports"
             yield f"ports: {listed} would take a port of {user}. {advice}"
         elif user:
-            advice = f"Publish it under another number with a grant (`{any_port}`), {_ELSE}"
+            udp = ", and PORT/udp for UDP" if any(each.protocol == "UDP" for each in group) else ""
+            advice = f"Publish it under another number with a grant (`{any_port}`{udp}), {_ELSE}"
             yield f"ports: {listed} would take a port of {user}. {advice}"
         else:
             ways = [f"An administrator can grant that: `{command}`"]

@@ -19,7 +19,8 @@ from holdfast.api.outside_programs import PLAIN_OCI_RUNTIMES
 
 DOCKER_SOCKET = (
     "cannot be mounted, because it gives root access to the machine and Docker does not know this"
-    " cluster's containers; remove the mount, or leave the service out by giving it a profile"
+    " cluster's containers; remove the mount, or leave the service out by giving it a profile and"
+    " taking it out of every depends_on"
 )
 
 

@@ -208,7 +208,14 @@ def _choose_service(reading: ProjectReading) -> str:
     public = [port for port in ports if port.is_public]
     public = [port for port in public if port.published in _GATEWAY_PORTS] or public
     names = {port.service for port in public}
-    names -= {other for name in names for other in reading.project.select([name]) if other != name}
+    usual = {p.service for p in public if p.number in USUAL_PORTS or p.published in _GATEWAY_PORTS}
+    # What depends on a web server is a proxy in front of it only if it has a usual port itself.
+    names -= {
+        other
+        for name in names
+        for other in reading.project.select([name])
+        if other != name and (name in usual or other not in usual)
+    }
     if len(names) != 1:
         silent = (n for n in reading.services if services[n].keys().isdisjoint(("ports", "expose")))
         names = _main_services(reading, names or {port.service for port in ports} or {*silent})
@@ -216,6 +223,7 @@ def _choose_service(reading: ProjectReading) -> str:
         return names.pop()
     if not (choices := public or ports):
         raise _ChoiceError("no service shows a web port: add --service NAME and --port NUMBER")
+    choices = sorted(choices, key=lambda port: port.number not in USUAL_PORTS)
     listed = [*dict.fromkeys(f"--service {port.service} --port {port.number}" for port in choices)]
     problem = "the file does not show which service is the site"
     raise _ChoiceError(f"{problem}: add {', or '.join(listed[:_NAMED_MAX])}", choices)
@@ -223,7 +231,8 @@ def _choose_service(reading: ProjectReading) -> str:
 
 def _main_services(reading: ProjectReading, names: Collection[str]) -> set[str]:
     """Return those of some services that need all others, or else those with a usual name."""
-    everything, usual = {*reading.services}, {*_MAIN_NAMES, reading.project.name}
+    everything, project = {*reading.services}, reading.project.name
+    usual = {project, *_MAIN_NAMES, *(f"{project}-{name}" for name in _MAIN_NAMES)}
     complete = {name for name in names if everything <= {*reading.project.select([name])}}
     if complete or usual & everything:
         return complete or usual & {*names}

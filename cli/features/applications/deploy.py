@@ -278,9 +278,11 @@ def _report_choice(spec: ApplicationSpec) -> None:
         http = service.http
         port = f"port {http.port}" if http.port else "the image's port"
         text = f"{', '.join(http.hosts)} goes to {port} of the service {service.name}"
+        advice = "To choose another, add --service and --port"
         if http.passthrough:
             text += ", which gets HTTPS unopened and needs its own certificate"
-        click.echo(f"{text}. To choose another, add --service and --port.", err=True)
+            advice = "If it serves only plain HTTP, add --port with that port, such as --port 80"
+        click.echo(f"{text}. {advice}.", err=True)
 
 
 def _is_project(

@@ -63,6 +63,11 @@ CHOICES = [
         {},
         "h>a:3 9:9",
     ),
+    (
+        {"shop-web": ["3:3000"], "api": {"ports": ["4:4"], "depends_on": ["shop-web"]}, "jobs": {}},
+        {},
+        "h>shop-web:3000 4:4",
+    ),
     ({"proxy": ["80:8080"], "web": ["3:3"]}, {}, "h>proxy:8080 3:3"),
     ({"proxy": ["80:80", "443:443", "443:443/udp"]}, {}, "h>proxy:443s"),
     ({"proxy": ["80:80", "443:443"]}, {"port": 80}, "h>proxy:80"),
@@ -83,6 +88,7 @@ def test_the_choice_lasts(services, flags, expected):
     ("services", "flags", "message"),
     [
         ({"a": ["1:1"], "b": ["2:2"]}, {}, "add --service a --port 1, or --service b --port 2$"),
+        ({"a": ["1:1"], "b": ["2:8000"]}, {}, "add --service b --port 8000, or --service a "),
         ({"a": {}, "tool": [f"{LOCAL}8080:8080"]}, {}, "add --service tool --port 8080"),
         ({"a": {"image": "t"}, "t": [f"{LOCAL}5555:5555"]}, {}, "add --service t --port 5555"),
         ({"web": {"image": "t"}, "t": [f"{LOCAL}80:80"]}, {}, "add --service t --port 80"),
