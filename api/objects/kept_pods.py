@@ -75,6 +75,14 @@ def has_run(pod: Pod) -> bool:
     return any(started) and (all(started) or readiness.pod_finished(pod))
 
 
+def seniority(pod: Pod) -> tuple[bool, int, int, str]:
+    """Return the key that orders a service's replicas. A smaller scale keeps the first ones."""
+    metadata, number = pod.metadata, pod.spec.hostname.rpartition("-")[2]
+    is_new = FILES_FROM not in metadata.annotations
+    created_s = metadata.creationTimestamp.seconds
+    return is_new, int(number) if number.isdecimal() else 0, created_s, metadata.name
+
+
 def superseded(pods: Iterable[Pod]) -> set[str]:
     """Return the UIDs of the pods whose files one of these pods has taken over, or is about to."""
     return {

@@ -76,7 +76,7 @@ def _may_stop_first(deployment: Deployment) -> bool:
 def predecessors(
     view: ClusterView, deployment: Deployment, template: PodTemplateSpec
 ) -> list[tuple[Pod, set[str]]]:
-    """Return the kept pods whose files a template's pods can take over, by their host names.
+    """Return the kept pods whose files a template's pods can take over, in their order.
 
     Each comes with the names of its unchanged containers.
     """
@@ -90,7 +90,7 @@ def predecessors(
             found += ((pod, names) for pod in kept)
     taken = kept_pods.superseded(pods)
     free = (each for each in found if each[0].metadata.uid not in taken)
-    return sorted(free, key=lambda each: (len(each[0].spec.hostname), each[0].spec.hostname))
+    return sorted(free, key=lambda each: kept_pods.seniority(each[0]))
 
 
 def take_over(

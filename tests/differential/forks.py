@@ -6,10 +6,12 @@ A scenario has ten commands, and most of a command's CPU time would go to its im
 from __future__ import annotations
 
 import multiprocessing
+import multiprocessing.connection
 import os
 import pkgutil
 import sys
 import tempfile
+import threading
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
@@ -25,6 +27,7 @@ class ForkedCommands:
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster, self._context = cluster, multiprocessing.get_context("forkserver")
+        self._lock = threading.Lock()  # `start` polls all children, and can lose an exit code.
         modules = pkgutil.walk_packages(compose.__path__, f"{compose.__name__}.")
         self._context.set_forkserver_preload([__name__, *(each.name for each in modules)])
 
@@ -36,10 +39,12 @@ class ForkedCommands:
                 target=_run,
                 args=(self._cluster.home, self._cluster.environment, arguments, outputs),
             )
-            process.start()
-            process.join(timeout_s)
-            process.kill()
-            process.join()
+            with self._lock:
+                process.start()
+            if not multiprocessing.connection.wait([process.sentinel], timeout_s):
+                process.kill()
+            with self._lock:
+                process.join()
             assert process.exitcode is not None
             out, err = (path.read_text(errors="replace") for path in outputs)
         return Result(process.exitcode, out, err, " ".join(("holdfast", *arguments)))

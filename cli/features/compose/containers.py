@@ -154,9 +154,8 @@ def _is_replaced(pod: Pod, newest_s: int) -> bool:
     return is_older and readiness.pod_finished(pod) and max(ends, default=0) <= newest_s
 
 
-def _seniority(pod: Pod) -> tuple[bool, int, str]:
-    metadata = pod.metadata
-    return metadata.HasField("deletionTimestamp"), metadata.creationTimestamp.seconds, metadata.name
+def _seniority(pod: Pod) -> tuple[bool | int | str, ...]:
+    return pod.metadata.HasField("deletionTimestamp"), *kept_pods.seniority(pod)
 
 
 def _state_of(pod: Pod) -> DockerState:

@@ -102,6 +102,13 @@ async def test_the_files_outlast_a_new_pod_that_never_runs(stopped):
     assert {pod.metadata.annotations[FILES_FROM] for pod in active} == {*before}
 
 
+async def test_a_smaller_scale_keeps_the_first_replica(running):
+    first = min(pod.spec.hostname for pod in running.all("pods"))
+    await running.change(DEPLOYMENTS, "web", lambda copy: setattr(copy.spec, "replicas", 1))
+    await running.settle()
+    assert [pod.spec.hostname for pod in running.all("pods")] == [first]
+
+
 async def test_a_changed_service_begins_anew(stopped):
     new = await start(stopped, 1, "web:2")
     assert [FILES_FROM in pod.metadata.annotations for pod in new] == [False]
