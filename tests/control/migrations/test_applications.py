@@ -27,6 +27,7 @@ from holdfast.api.features.applications.restarts import RESTARTED
 from holdfast.api.features.images import images, oci
 from holdfast.api.names import STORED_IMAGES
 from holdfast.api.objects import applysets, old_releases, stable_addresses
+from holdfast.api.objects.kept_pods import CONFIG_HASH
 from holdfast.control.migrations.applications import leftovers, stored_plans
 from holdfast.control.migrations.applications.manifests import DESCRIBED, data_of, is_described
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
@@ -71,6 +72,8 @@ def process(trees: Any, key: names.ObjectName) -> Any:
     spec = template["spec"]
     # A program that may hold a pod's address is restarted once, when that pod is replaced.
     template["metadata"].setdefault("annotations", {}).pop(RESTARTED, None)
+    # A Job gets it with its next run, and is not run again for its sake.
+    template["metadata"]["annotations"].pop(CONFIG_HASH, None)
     for volume in [*spec.get("volumes", ())]:
         source = volume.get("configMap") or volume.get("secret") or {}
         kind = "Secret" if "secret" in volume else "ConfigMap"
