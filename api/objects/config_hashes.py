@@ -21,9 +21,7 @@ from holdfast.api.objects.release_marks import RECREATED_BY
 from holdfast.api.objects.requests import is_sidecar
 
 if TYPE_CHECKING:
-    from holdfast.api.core.v1.core_pb2 import Container, PodSpec, PodTemplateSpec
-
-_COPIED_FILES = ("secret", "configMap", "image")
+    from holdfast.api.core.v1.core_pb2 import Container, PodSpec, PodTemplateSpec, VolumeSource
 
 
 def unchanged(old: PodTemplateSpec, new: PodTemplateSpec) -> set[str]:
@@ -53,13 +51,17 @@ def _without_further_causes(template: PodTemplateSpec) -> PodTemplateSpec:
     template.metadata.labels.pop(templates.HASH_LABEL, None)
     template.metadata.annotations.pop(application_labels.DIGEST_ANNOTATION, None)
     remove_where(spec.initContainers, lambda each: application_helpers.is_container(each.name))
-    copied = {v.name for v in spec.volumes if any(map(v.volumeSource.HasField, _COPIED_FILES))}
+    copied = {v.name for v in spec.volumes if _has_copied_files(v.volumeSource)}
     remove_where(spec.volumes, lambda volume: volume.name in copied)
     for container in (*spec.initContainers, *spec.containers):
         for mount in container.volumeMounts:
             if mount.name in copied:  # A folder's volume is named after its list of files.
                 mount.ClearField("name")
     return template
+
+
+def _has_copied_files(source: VolumeSource) -> bool:
+    return source.HasField("secret") or source.HasField("configMap") or source.HasField("image")
 
 
 def _own_part(shared: PodTemplateSpec, container: Container) -> PodTemplateSpec:
