@@ -149,6 +149,8 @@ sections:
       keep-pods: Deployment | `compose stop` has taken its replicas away, so its pods [stay with their files](compose.md#files-outside-volumes).
       stop: Pod | Its node stops its containers, and it succeeds.
       files-from: Pod | The UID of the stopped pod whose files it takes over.
+      changed-containers: Pod | Its containers that begin with their image's files nonetheless.
+      config-hash: Pod of a Job | A service's next run takes over its files if it has the same value.
       failed: Deployment | The last failure for which it has lost a replica under `max-restarts`.
       completed-before-restore: Job | It was complete in the backup.
       configuration-record: Workload | The copies of its configuration.

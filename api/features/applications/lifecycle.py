@@ -35,6 +35,7 @@ from holdfast.api.features.applications import (
 )
 from holdfast.api.features.applications.records import ReleasePhase, StepPurpose
 from holdfast.api.features.applications.removal import STOP_MARGIN_S, wait_until_gone
+from holdfast.api.features.applications.service_workloads import has_ended
 from holdfast.api.objects import completion, grace_periods, kept_pods, readiness
 from holdfast.api.rollout import history
 
@@ -584,7 +585,7 @@ async def _run_again(deployed: _Deployed, service: DeployedService) -> None:
 async def _end_runs(application: ApplicationClient, task: DeployedService) -> None:
     client, namespace = application.client, application.namespace
     for job in await operations.runs_of(application, task.workload.message):
-        if not operations.has_ended(job):
+        if not has_ended(job):
             with tolerating(Reason.NOT_FOUND):
                 await client.delete(
                     "jobs.batch", job.metadata.name, namespace, uid=job.metadata.uid

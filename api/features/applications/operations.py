@@ -31,8 +31,9 @@ from holdfast.api.features.applications import (
 from holdfast.api.features.applications.client import ApplicationClient
 from holdfast.api.features.applications.descriptions import Description
 from holdfast.api.features.applications.requests import ReleaseRequest
+from holdfast.api.features.applications.service_workloads import has_ended
 from holdfast.api.features.gateway.ingress.annotations import NGINX_PREFIX
-from holdfast.api.objects import conditions, cron_jobs
+from holdfast.api.objects import cron_jobs
 
 if TYPE_CHECKING:
     from holdfast.api.batch.v1.batch_pb2 import Job
@@ -235,11 +236,6 @@ async def runs_of(application: ApplicationClient, task: UnknownObject) -> list[J
     jobs = (await application.client.list("jobs.batch", application.namespace)).objects
     uid = task.metadata.uid
     return [job for job in jobs if any(each.uid == uid for each in job.metadata.ownerReferences)]
-
-
-def has_ended(job: Job) -> bool:
-    """Return whether a Job has completed or failed."""
-    return any(conditions.is_true(job.status.conditions, end) for end in ("Complete", "Failed"))
 
 
 def _overriding(

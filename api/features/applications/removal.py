@@ -18,11 +18,12 @@ import orjson
 from holdfast.api import names as name_rules
 from holdfast.api.bulk import claim_users
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.api.features.applications import inventory, names, operations, records
+from holdfast.api.features.applications import inventory, names, records
 from holdfast.api.features.applications.client import ApplicationClient, follow_list
 from holdfast.api.features.applications.inventory import ApplicationObject
 from holdfast.api.features.applications.kinds import APPLICATIONS, RELEASES
 from holdfast.api.features.applications.names import CLAIM, ObjectName
+from holdfast.api.features.applications.service_workloads import has_ended
 from holdfast.api.features.applications.stops import STOPPED
 from holdfast.api.features.gateway.gateway import ISSUER_ANNOTATION
 from holdfast.api.features.images import images
@@ -153,7 +154,7 @@ async def stop(
         for item in group:
             if item.kind == "CronJob":
                 await remover.delete(item)
-            elif item.kind == "Deployment" or not operations.has_ended(item.message):
+            elif item.kind == "Deployment" or not has_ended(item.message):
                 resource, patch = records.resource_of(item.kind), _STOPS[item.kind]
                 with tolerating(Reason.NOT_FOUND):
                     await client.patch(resource, item.name, application.namespace, "merge", patch)

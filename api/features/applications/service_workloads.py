@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from holdfast.api.apps.v1.apps_pb2 import Deployment
 from holdfast.api.batch.v1.batch_pb2 import CronJob, Job
 from holdfast.api.features.applications import names
+from holdfast.api.objects import conditions
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import PodTemplateSpec
@@ -29,3 +30,8 @@ def http_port(workload: ServiceWorkload) -> int:
     spec = template_of(workload).spec
     ports = (port for each in (*spec.initContainers, *spec.containers) for port in each.ports)
     return next((port.containerPort for port in ports if port.name == names.HTTP_PORT_NAME), 0)
+
+
+def has_ended(job: Job) -> bool:
+    """Return whether a Job has completed or failed."""
+    return any(conditions.is_true(job.status.conditions, end) for end in ("Complete", "Failed"))

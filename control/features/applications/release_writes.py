@@ -19,8 +19,8 @@ from holdfast.api.features.applications import (
     maintenance_marks,
     objects,
     observation,
-    operations,
 )
+from holdfast.api.features.applications.service_workloads import has_ended
 from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import owners
@@ -135,9 +135,7 @@ def intent_of(
     if change.after is None or is_left_over:
         return Intent.deletion_of(entry)
     if objects.must_replace(live := objects.tree_of(entry.message), change.after):
-        is_idle = change.kind == "Job" and (
-            entry.message.spec.suspend or operations.has_ended(entry.message)
-        )
+        is_idle = change.kind == "Job" and (entry.message.spec.suspend or has_ended(entry.message))
         if is_idle and objects.hands_over_files(live, change.after):
             return Intent.deletion_of(entry)._replace(propagation=Propagation.ORPHAN)
         return Intent.deletion_of(entry)
