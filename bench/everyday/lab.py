@@ -64,6 +64,11 @@ class Lab:
         self.compose(project, "up", "--wait")
         return project
 
+    def make_room(self) -> None:
+        """Remove `running` until it is used again, if the node has no room for a second project."""
+        if self.scale > 1 and (project := vars(self).pop("running", None)):  # It runs 110 pods.
+            self.compose(project, "down", "--volumes")
+
     def draw(self, name: str) -> Project:
         """Return a project of this size that runs nowhere yet."""
         return projects.draw(name, self.seed, self.scale)

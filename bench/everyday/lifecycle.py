@@ -19,6 +19,7 @@ CHANGES_PER_ROUND = 2
 def measure(lab: Lab, wanted: Collection[Row]) -> Iterator[Sample]:
     """Take a new project through its life in each round."""
     rng = random.Random(lab.seed)
+    lab.make_room()
     for number in range(lab.rounds):
         project = lab.draw(f"round{number}")
         yield Sample(UP, *lab.compose(project, "up", "--wait"))
