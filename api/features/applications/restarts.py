@@ -49,7 +49,7 @@ def restarted(deployment: Tree) -> Tree:
 
 
 def recreated(workload: Tree, release: str) -> Tree:
-    """Return a workload whose containers begin anew, because a release's author has asked so."""
+    """Return a workload whose containers are recreated, as with `--force-recreate`."""
     return _marked(workload, RECREATED_BY, release)
 
 
