@@ -36,7 +36,7 @@ def services_in(spec: PodSpec) -> list[Container]:
 
 def by_container(template: PodTemplateSpec) -> dict[str, bytes]:
     """Return the hash of each service's container, by its name."""
-    whole = _without_further_causes(template)
+    whole = _without_ignored_parts(template)
     containers = services_in(whole.spec)
     parts = {c.name: _own_part(whole, c) if len(containers) > 1 else whole for c in containers}
     return {
@@ -45,7 +45,7 @@ def by_container(template: PodTemplateSpec) -> dict[str, bytes]:
     }
 
 
-def _without_further_causes(template: PodTemplateSpec) -> PodTemplateSpec:
+def _without_ignored_parts(template: PodTemplateSpec) -> PodTemplateSpec:
     template = copy_of(template)
     spec = template.spec
     template.metadata.labels.pop(templates.HASH_LABEL, None)

@@ -44,9 +44,9 @@ def in_handover_order(
         pods = view.by_index("pods", OWNER, old.message.metadata.uid)
         is_running = not all(readiness.pod_finished(pod.message) for pod in pods)
         if is_running and _has_unchanged(old.message, deployment):
-            deployment = copy_of(deployment)
-            deployment.spec.strategy.type = "Recreate"
-            break
+            stop_first = copy_of(deployment)
+            stop_first.spec.strategy.type = "Recreate"
+            return stop_first
     return deployment
 
 

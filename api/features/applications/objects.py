@@ -88,7 +88,7 @@ def must_replace(live: Tree, wanted: Tree) -> bool:
 
 
 def hands_over_files(live: Tree, wanted: Tree) -> bool:
-    """Return whether the pods of a Job that is over must outlive it, for the next run's sake."""
+    """Return whether a Job's next run takes over the files of its finished pods."""
     old, new = (annotations_of(template_of(tree)) for tree in (live, wanted))
     is_recreated = new.get(RECREATED_BY) not in (None, old.get(RECREATED_BY))
     return CONFIG_HASH in old and old[CONFIG_HASH] == new.get(CONFIG_HASH) and not is_recreated

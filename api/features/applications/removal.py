@@ -39,12 +39,10 @@ STOP_MARGIN_S = 60.0
 DELETIONS_MAX = 32
 """The most objects without pods that are deleted at once."""
 _STOPS = {
-    kind: orjson.dumps({"metadata": {"annotations": annotations}, "spec": spec})
-    for kind, annotations, spec in (
-        ("Deployment", {KEEP_PODS: "true"}, {"replicas": 0}),
-        ("Job", {STOPPED: "1"}, {"suspend": True}),
-    )
+    "Deployment": {"metadata": {"annotations": {KEEP_PODS: "true"}}, "spec": {"replicas": 0}},
+    "Job": {"metadata": {"annotations": {STOPPED: "1"}}, "spec": {"suspend": True}},
 }
+"""The merge patch that stops each kind of workload."""
 
 
 class RemovalProgress(Protocol):
@@ -155,7 +153,7 @@ async def stop(
             if item.kind == "CronJob":
                 await remover.delete(item)
             elif item.kind == "Deployment" or not has_ended(item.message):
-                resource, patch = records.resource_of(item.kind), _STOPS[item.kind]
+                resource, patch = records.resource_of(item.kind), orjson.dumps(_STOPS[item.kind])
                 with tolerating(Reason.NOT_FOUND):
                     await client.patch(resource, item.name, application.namespace, "merge", patch)
         if in_order:
