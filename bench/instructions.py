@@ -1,4 +1,4 @@
-"""Count the instructions of a pod start, a create, a watch delivery, requests and a command.
+"""Count the instructions of a pod start, a create, a read, a watch event, requests and a command.
 
 It needs root and valgrind. The counts are those of the control node, HAProxy or the command in user
 space, which runs about fifty times slower meanwhile. The control node and its hollow nodes run in
@@ -35,7 +35,7 @@ from bench.programs import enter_new_network_namespace, run_ip
 from bench.results import emit
 from holdfast.api import codec, gateway_files, installed_programs
 
-CONTROL_PARTS = ("pod", "create", "watch")
+CONTROL_PARTS = ("pod", "create", "read", "watch")
 GATEWAY_PARTS = {
     "gateway": "GET / HTTP/1.1\r\nHost: {}\r\nAccept-Encoding: identity\r\n\r\n",
     "post": "POST / HTTP/1.1\r\nHost: {}\r\nContent-Length: 1000\r\n\r\n" + "x" * 1000,
@@ -43,7 +43,7 @@ GATEWAY_PARTS = {
 """The request of each part, without its host."""
 PARTS = (*CONTROL_PARTS, *GATEWAY_PARTS, "command")
 NODES, WATCHERS, WATCHERS_AT_ONCE = 20, 200, 20
-PODS, CREATES, CHANGES = 400, 960, 200
+PODS, CREATES, READS, CHANGES = 400, 960, 3200, 200
 """Enough operations that the control node's periodic work is less than 0.5 % of each count.
 
 Its checks of the machine take about 3 million instructions, and fall into a count by chance.
@@ -117,7 +117,8 @@ class CountedControlNode:
         for name, part in (
             ("create", self._count_creates),
             ("watch", self._count_watches),
-            ("pod", partial(self._count_pods, node_arguments)),
+            ("read", self._count_reads),
+            ("pod", partial(self._count_pods, node_arguments)),  # No turns can follow its nodes.
         ):
             if name in parts:
                 async with self._resources:
@@ -149,6 +150,14 @@ class CountedControlNode:
         sent = [request("POST", rest.MAPS, body) for body in maps]
         send = partial(rest.send_all, await self._connect(rest.CONNECTIONS))
         await self._measure("create", CREATES, send(sent[:CREATES]), send(sent[CREATES:]))
+
+    async def _count_reads(self) -> None:
+        names = [f"read-{number}" for number in range(rest.CONNECTIONS)]
+        pods = (codec.to_json_bytes(rest.gated_pod(name)) for name in names)
+        send = partial(rest.send_all, await self._connect(rest.CONNECTIONS))
+        await self._lockstep.complete(send(request("POST", rest.PODS_PATH, pod) for pod in pods))
+        reads = [request("GET", f"{rest.PODS_PATH}/{name}") for name in names]
+        await self._measure("read", READS, send(reads * 4), send(reads * (READS // len(reads))))
 
     async def _count_watches(self) -> None:
         complete, (writer,) = self._lockstep.complete, await self._connect(1)
