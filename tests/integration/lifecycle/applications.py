@@ -6,6 +6,7 @@ if they cannot connect, but never repeat a request that they have sent.
 
 from __future__ import annotations
 
+import base64
 import contextlib
 import http.client
 import json
@@ -45,11 +46,29 @@ def deploy_web(cluster: InstalledCluster) -> None:
 
 def deploy_database(cluster: InstalledCluster, node: str = DATABASE_NODE) -> None:
     """Create the StatefulSet `db`, with a built-in volume. Only `node` gets its image."""
-    archive = cluster.copy(FIRST, public_images.archive("postgres:18"))
-    cluster.holdfast("image", "import", "--node", node, archive)
-    cluster.run(FIRST, "rm", archive)
+    _import_postgres(cluster, "--node", node)
     manifest = Template(Path(__file__).with_name("database.yaml").read_text()).substitute(node=node)
     cluster.holdfast("apply", "-f", "-", "--wait", "--timeout=5m", stdin=manifest)
+
+
+def deploy_project(cluster: InstalledCluster, *versions: str) -> None:
+    """Release both applications as a Compose project, once for each value of web's VERSION."""
+    _import_postgres(cluster)
+    file = cluster.copy(FIRST, Path(__file__).with_name("compose.yaml"))
+    for version in versions:
+        cluster.run(FIRST, "env", f"VERSION={version}", "holdfast", "deploy", "--file", file)
+    ports = [{"port": 5432, "nodePort": DATABASE_PORT}]
+    spec = {"type": "NodePort", "selector": {"compose.holdfast.dev/service": "db"}, "ports": ports}
+    service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "rows"}, "spec": spec}
+    cluster.holdfast("apply", "-f", "-", stdin=json.dumps(service))
+    ca_pem = base64.b64decode(cluster.get("secret", "web-tls")["data"]["ca.crt"])
+    (cluster.machines.directory / "web.pem").write_bytes(ca_pem)
+
+
+def _import_postgres(cluster: InstalledCluster, *flags: str) -> None:
+    archive = cluster.copy(FIRST, public_images.archive("postgres:18"))
+    cluster.holdfast("image", "import", *flags, archive)
+    cluster.run(FIRST, "rm", archive)
 
 
 class ApplicationUsers(SteadyLoad):

@@ -221,8 +221,7 @@ def test_the_last_release_is_upgraded_rolled_back_and_upgraded_for_good() -> Non
         cluster = InstalledCluster(machines)
         packages.install(machines, cluster.names, old)
         cluster.create()
-        applications.deploy_database(cluster)
-        applications.deploy_web(cluster)
+        applications.deploy_project(cluster, "first", "second")
         upgrade = cluster.upgrade_to(new)
         with undisturbed(cluster):
             cluster.holdfast(*upgrade)
@@ -236,4 +235,13 @@ def test_the_last_release_is_upgraded_rolled_back_and_upgraded_for_good() -> Non
             assert releases(cluster) == {package_files.read(new).release}
             assert CLOSE_COMMAND in cluster.attempt(FIRST, "holdfast", "why", "-A").stdout
             cluster.holdfast(*CLOSE_COMMAND.split()[1:])
+
+        version, before = ("app", "exec", "web", "env"), cluster.containers()
+        assert "VERSION=second" in cluster.holdfast(*version).split()
+        with under_load(cluster) as users:
+            cluster.holdfast("app", "undo", "1", "--variables=restore")
+            until(lambda: len(cluster.items("pods")) == 4, "the earlier pods are gone", 120, 1)
+        assert "VERSION=first" in cluster.holdfast(*version).split()
+        assert not users.failed_writes
+        assert len(before & cluster.containers()) == 1, "only the database keeps its container"
         assert "no problems found" in cluster.holdfast("why", "-A").lower()
