@@ -1,7 +1,7 @@
 """Draw Compose projects from a seed, so that nothing is tuned to one of them.
 
-Of ten services, two are stores, with a volume and a health check. Half of the others depend on a
-store's health, or on the start of an earlier service. Each is a web server that ends on SIGTERM.
+Of ten services, two are stores, with a volume. The first two stores have a health check. Half of
+the others depend on an earlier service. Each is a web server that ends on SIGTERM.
 """
 
 from __future__ import annotations
@@ -16,6 +16,8 @@ from holdfast.runtime.images.builtin import DEMO
 
 USUAL_SERVICES = 10
 SERVICES_PER_STORE = 5
+CHECKED_STORES = 2
+"""The same at each size, because each check starts runc every second, on both engines."""
 LOG_LINES = 20
 """How many lines each service prints when it starts."""
 _STORES = ("db", "cache", "queue", "search", "files")
@@ -29,6 +31,7 @@ class Service:
     name: str
     port: int
     is_store: bool
+    is_checked: bool
     variables: dict[str, str]
     dependencies: list[Service] = field(default_factory=list)
     version: int = 1
@@ -48,11 +51,12 @@ class Service:
         }
         if self.is_store:
             entry["volumes"] = [f"{self.name}:/data"]
+        if self.is_checked:
             check = ["CMD", "test", "-f", "/tmp/www/index.html"]
             entry["healthcheck"] = {"test": check, "interval": "1s"}
         if self.dependencies:
             entry["depends_on"] = {
-                other.name: {"condition": f"service_{'healthy' if other.is_store else 'started'}"}
+                other.name: {"condition": f"service_{'healthy' if other.is_checked else 'started'}"}
                 for other in self.dependencies
             }
         return entry
@@ -91,7 +95,8 @@ def draw(name: str, seed: int, scale: int) -> Project:
         is_store = number < count // SERVICES_PER_STORE
         variables = {f"SETTING_{i}": rng.randbytes(8).hex() for i in range(rng.randint(0, 8))}
         word = rng.choice(_STORES if is_store else _OTHERS)
-        service = Service(f"{word}{number}", rng.randint(3000, 9000), is_store, variables)
+        port, is_checked = rng.randint(3000, 9000), number < CHECKED_STORES
+        service = Service(f"{word}{number}", port, is_store, is_checked, variables)
         if not is_store and number % 2:
             service.dependencies.append(rng.choice(services))
         services.append(service)
