@@ -155,16 +155,19 @@ class OpenedRepository:
 
 @contextlib.asynccontextmanager
 async def prepared_commit(
-    repository: Callable[[], OpenedRepository], backup: Backup
+    repository: Callable[[], OpenedRepository], backup: Backup, after: asyncio.Task[None] | None
 ) -> AsyncIterator[Callable[[Backup], Awaitable[None]]]:
     """Provide the function that commits a backup, given its final state.
 
-    restic needs half a second to derive its key, so it starts now, and waits for its input. It is
-    stopped if the block ends without a commit. If it has failed meanwhile, another one is started.
+    restic needs half a second to derive its key, so it starts as soon as the task `after` has
+    succeeded, and waits for its input. It is stopped if the block ends without a commit. If it has
+    failed meanwhile, another one is started.
     """
     completed: asyncio.Future[Backup] = asyncio.get_running_loop().create_future()
 
     async def commit_early() -> bool:
+        if after is not None:
+            await after
         with contextlib.suppress(ResticError, ApiError):
             await repository().commit(backup, completed)
             return True

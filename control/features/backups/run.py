@@ -169,7 +169,9 @@ class BackupRun:
         namespaces = sorted(with_hooks | {item.namespace for item in backup.status.volumes})
         if with_hooks:  # They have effects, so they wait until the repository has worked.
             await saving_objects
-        async with prepared_commit(self._repository, backup) as commit:
+        # The volumes wait for their relay's key, which a third derivation beside it would delay.
+        after = saving_objects if backup.status.volumes else None
+        async with prepared_commit(self._repository, backup, after) as commit:
             try:
                 for namespace in namespaces:
                     await self._save_namespace(namespace)

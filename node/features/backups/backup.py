@@ -25,6 +25,7 @@ from holdfast.api.concurrency import in_background, wait_for_event
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups.restic.failures import ResticError
 from holdfast.api.features.backups.restic.repository import DATA, SavedSnapshot
+from holdfast.api.rpc.v1.volume_files_pb2 import SnapshotSupplement
 from holdfast.api.rpc.v1.volume_tasks_pb2 import (
     VolumeBackup,
     VolumeBackupResult,
@@ -41,6 +42,9 @@ ROOM_CHECK_EVERY_S = 0.25
 _CHANGED = "files changed while they were read"
 _UNLISTED = "the volume has too many sparse and special files to restore all of them exactly"
 
+_Scan = tuple[SnapshotSupplement, bool]
+"""A result of `supplement.scan`."""
+
 log = structlog.get_logger()
 
 
@@ -56,12 +60,30 @@ async def back_up(
     async with context.restic_slots:
         paths = await asyncio.to_thread(find_paths)
         try:
-            async with repositories.opened(context, request.repository) as repository:
-                results = await _VolumeSaver(context, repository, request, paths, report).save()
+            async with (
+                in_background(asyncio.to_thread(_take_baseline, paths)) as baseline,
+                repositories.opened(context, request.repository) as repository,
+            ):
+                saver = _VolumeSaver(context, repository, request, paths, report)
+                results = await saver.save(await baseline)
         except ResticError as error:
             raise error.to_api_error() from None
     await asyncio.to_thread(find_paths)  # If a pod has ended, restic may have read a mount point.
     return VolumeTaskUpdate(backups=results)
+
+
+class _Baseline(NamedTuple):
+    """The volumes before restic reads them. It is taken while the leader opens the repository."""
+
+    since_ns: int
+    surveys: Sequence[changes.TreeSurvey]
+    first_scan: _Scan
+    """Of the first volume only, because a supplement can be large."""
+
+
+def _take_baseline(paths: Sequence[Path]) -> _Baseline:
+    since_ns = changes.begin_watching(paths)
+    return _Baseline(since_ns, [*map(changes.survey, paths)], supplement.scan(paths[0]))
 
 
 class _Source(NamedTuple):
@@ -71,6 +93,8 @@ class _Source(NamedTuple):
     parent: str
     stage: VolumeStage | None = None
     """Set if the directory is a stage."""
+    scan: _Scan | None = None
+    """Set if it has been scanned already."""
 
 
 class _Saved(NamedTuple):
@@ -108,10 +132,10 @@ class _VolumeSaver:
         self._paths = paths
         self._report = report
 
-    async def save(self) -> list[VolumeBackupResult]:
-        since_ns = await asyncio.to_thread(changes.begin_watching, self._paths)
-        before = await self._survey()
-        base = await self._save_each(list(map(_Source, self._paths, self._parents)))
+    async def save(self, baseline: _Baseline) -> list[VolumeBackupResult]:
+        since_ns, before, first_scan = baseline
+        source, *others = map(_Source, self._paths, self._parents)
+        base = await self._save_each([source._replace(scan=first_scan), *others])
         if await self._is_unchanged(before, since_ns):
             self._require_complete(base)
             return [_result(saved) for saved in base]
@@ -221,7 +245,7 @@ class _VolumeSaver:
 
     async def _save_one(self, claim: str, source: _Source, report: ReportBytes) -> _Saved:
         """Save a volume, and its supplement if it needs one. Count only the volume's files."""
-        path, parent, stage = source
+        path, parent, stage, scan = source
         save = partial(
             self._restic.backup_directory,
             host=claim,
@@ -232,7 +256,7 @@ class _VolumeSaver:
         )
         launcher = directories.confined(path, DATA)
         count_holes = stage.count_hole_bytes if stage else supplement.count_hole_bytes
-        listed, is_listed = await asyncio.to_thread(supplement.scan, path, count_holes)
+        listed, is_listed = scan or await asyncio.to_thread(supplement.scan, path, count_holes)
         if not listed.files:
             return _Saved(await save(launcher), is_listed)
         async with self._context.temporary_directory() as directory:
