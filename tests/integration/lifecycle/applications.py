@@ -57,10 +57,6 @@ def deploy_project(cluster: InstalledCluster, *versions: str) -> None:
     file = cluster.copy(FIRST, Path(__file__).with_name("compose.yaml"))
     for version in versions:
         cluster.run(FIRST, "env", f"VERSION={version}", "holdfast", "deploy", "--file", file)
-    ports = [{"port": 5432, "nodePort": DATABASE_PORT}]
-    spec = {"type": "NodePort", "selector": {"compose.holdfast.dev/service": "db"}, "ports": ports}
-    service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "rows"}, "spec": spec}
-    cluster.holdfast("apply", "-f", "-", stdin=json.dumps(service))
     ca_pem = base64.b64decode(cluster.get("secret", "web-tls")["data"]["ca.crt"])
     (cluster.machines.directory / "web.pem").write_bytes(ca_pem)
 

@@ -26,6 +26,7 @@ services:
         sync -f /data
       fi
       exec gosu postgres postgres -k /tmp -h '*' -B 16MB
+    ports: ["30032:5432"]
     volumes: [data:/data]
     healthcheck: {test: pg_isready --host=127.0.0.1 --username=postgres, interval: 5s, timeout: 20s}
 volumes:

@@ -35,7 +35,7 @@ while not select.select([sys.stdin], [], [], 0.1)[0]:
         server.settimeout(120)
         server.connect((sys.argv[1], 53))
         server.send(query)
-        assert server.recv(512)[6:8] == b"\\0\\1"
+        assert server.recv(512)[6:8] != bytes(2)  # A Compose service has an answer for each pod.
 """
 """Asks cluster DNS until its input ends, and never repeats a query."""
 
