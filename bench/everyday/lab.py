@@ -62,12 +62,31 @@ class Lab:
         """Return a project that runs on both engines, in Holdfast's namespace of the same name."""
         project = self.draw("shop")
         self.compose(project, "up", "--wait")
+        self.stack.callback(self.make_room)
         return project
 
     def make_room(self) -> None:
         """Remove `running` until it is used again, if the node has no room for a second project."""
         if self.scale > 1 and (project := vars(self).pop("running", None)):  # It runs 110 pods.
-            self.compose(project, "down", "--volumes")
+            self.down(project)
+
+    def down(self, project: Project) -> tuple[float, float]:
+        """Remove a project as `compose` does. Docker first removes all but ten services, in tens.
+
+        Its network code can deadlock or lose count if dozens of containers stop at once.
+        """
+        file, size = ("--file", str(project.write(self.directory))), projects.USUAL_SERVICES
+        ours = self.time_on_cluster(HOLDFAST, "compose", *file, "down", "--volumes")
+        later = [service.name for service in reversed(project.services[size:])]
+        commands = [
+            *(
+                ("rm", "--stop", "--force", *later[i : i + size])
+                for i in range(0, len(later), size)
+            ),
+            ("down", "--volumes"),
+        ]
+        program = self.docker.compose_program
+        return ours, sum(self.time_on_docker(program, *file, *words) for words in commands)
 
     def draw(self, name: str) -> Project:
         """Return a project of this size that runs nowhere yet."""

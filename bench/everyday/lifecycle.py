@@ -28,4 +28,4 @@ def measure(lab: Lab, wanted: Collection[Row]) -> Iterator[Sample]:
         for _ in range(CHANGES_PER_ROUND if CHANGED in wanted else 0):
             rng.choice(project.stateless).version += 1
             yield Sample(CHANGED, *lab.compose(project, "up", "--wait"))
-        yield Sample(DOWN, *lab.compose(project, "down", "--volumes"))
+        yield Sample(DOWN, *lab.down(project))
