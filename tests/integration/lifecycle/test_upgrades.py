@@ -29,15 +29,16 @@ pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
 
 LOOKUPS = """
 import select, socket, sys
-query = b"id\\1\\0\\0\\1" + bytes(6) + b"\\3web\\7default\\3svc\\7cluster\\5local\\0\\0\\1\\0\\1"
+name = bytes([len(sys.argv[2])]) + sys.argv[2].encode()
+query = b"id\\1\\0\\0\\1" + bytes(6) + name + b"\\7default\\3svc\\7cluster\\5local\\0\\0\\1\\0\\1"
 while not select.select([sys.stdin], [], [], 0.1)[0]:
     with socket.socket(type=socket.SOCK_DGRAM) as server:
         server.settimeout(120)
         server.connect((sys.argv[1], 53))
         server.send(query)
-        assert server.recv(512)[6:8] != bytes(2)  # A Compose service has an answer for each pod.
+        assert server.recv(512)[6:8] == b"\\0\\1"
 """
-"""Asks cluster DNS until its input ends, and never repeats a query."""
+"""Asks cluster DNS for a Service until its input ends, and never repeats a query."""
 
 
 @pytest.fixture(scope="module")
@@ -71,12 +72,13 @@ def wait_for_machines(cluster: InstalledCluster) -> None:
 
 
 @contextlib.contextmanager
-def undisturbed(cluster: InstalledCluster) -> Iterator[None]:
+def undisturbed(cluster: InstalledCluster, service: str = "web") -> Iterator[None]:
     """Assert that no request, write or DNS lookup fails in the block, and that no pod restarts."""
     wait_for_machines(cluster)
     containers = cluster.containers()
     unit = cluster.run(FIRST, "systemctl", "cat", "holdfast-netproxy")
-    lookups = ["/usr/lib/holdfast/bin/python3", "-c", LOOKUPS, *re.findall(r"--dns (\S+)", unit)]
+    server = re.findall(r"--dns (\S+)", unit)[0]
+    lookups = ["/usr/lib/holdfast/bin/python3", "-c", LOOKUPS, server, service]
     with (
         subprocess.Popen(
             [*cluster.machines.entering(FIRST), *lookups], stdin=subprocess.PIPE
@@ -223,7 +225,7 @@ def test_the_last_release_is_upgraded_rolled_back_and_upgraded_for_good() -> Non
         cluster.create()
         applications.deploy_project(cluster, "first", "second")
         upgrade = cluster.upgrade_to(new)
-        with undisturbed(cluster):
+        with undisturbed(cluster, "web-http"):
             cluster.holdfast(*upgrade)
             assert releases(cluster) == {package_files.read(new).release}
             assert "RolledBack" in cluster.holdfast("upgrade", "rollback")
