@@ -190,6 +190,7 @@ def create(
     interrupt the command.
     """
     from holdfast.api.backups.v1.backups_pb2 import Backup
+    from holdfast.api.features.backups.client import may_create
     from holdfast.cli.features.backups import following
 
     if from_schedule and spec.ListFields():
@@ -213,8 +214,13 @@ def create(
         try:
             backup = await create_object(client)
         except ApiError as error:
-            if error.reason is not Reason.FORBIDDEN or name or from_schedule:
+            if error.reason is not Reason.FORBIDDEN or from_schedule:
                 raise
+            if name and await may_create(client, backups.BACKUPS, ""):
+                raise
+            if name:
+                message = "only an administrator can name a backup: leave out NAME"
+                raise ApiError(Reason.FORBIDDEN, message) from None
             method = "/holdfast.api.rpc.v1.Backups/CreateForTeam"
             backup = await session.call(client, method, spec, Backup, "backup create -n")
         click.echo(f"backup.holdfast.dev/{backup.metadata.name} created")

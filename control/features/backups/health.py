@@ -149,7 +149,7 @@ def diagnose_backup(
             "BackupFailed",
             f"it failed: {status.message}",
             "once the cause is fixed, take another backup",
-            steps=_repetition_steps(context, backup),
+            steps=_steps_after_failure(context, backup),
             state=ProblemState.FAILED,
             since=status.completionTime.seconds,
             origins=(Key(backups.REPOSITORIES, "", backup.spec.repository),),
@@ -193,9 +193,12 @@ def diagnose_backup(
     return diagnosis
 
 
-def _repetition_steps(context: DiagnosisContext, backup: Backup) -> list[RecoveryStep]:
-    """Return the step that repeats a failed backup, unless it was tried or flags cannot say it."""
+def _steps_after_failure(context: DiagnosisContext, backup: Backup) -> list[RecoveryStep]:
+    """Return the step after a failed backup, unless it was repeated or flags cannot say it."""
     spec, name = backup.spec, f"{backup.metadata.name[:50].rstrip('-.')}-again"
+    if any(context.is_missing("namespaces", "", each) for each in spec.namespaces):
+        command = shell_line("holdfast", "backup", "delete", backup.metadata.name)
+        return [RecoveryStep("delete it, because it names a missing namespace", (command,))]
     is_tried = backup.metadata.name.endswith("-again") or context.get(backups.BACKUPS, "", name)
     if is_tried or spec.hooks or spec.schedule:
         return []

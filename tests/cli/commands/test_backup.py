@@ -7,6 +7,7 @@ command that must fail, and returns the error message.
 
 from __future__ import annotations
 
+import dataclasses
 import hashlib
 import json
 import subprocess
@@ -155,3 +156,13 @@ def test_restore_creates_a_private_data_directory(
 def test_missing_arguments(local_cluster: HollowCluster) -> None:
     assert "Missing argument" in local_cluster.refused("backup", "save", code=2)
     assert "--data-dir" in local_cluster.refused("backup", "restore", "a", code=2)
+
+
+def test_a_team_is_told_that_it_cannot_name_a_backup(
+    local_cluster: HollowCluster, tmp_path: Path
+) -> None:
+    file = tmp_path / "kubeconfig"
+    local_cluster.run("user", "add", "backs-up", "-n", local_cluster.namespace, f"--file={file}")
+    member = dataclasses.replace(local_cluster, kubeconfig=file)
+    assert "leave out NAME" in member.refused("backup", "create", "mine", "-n", member.namespace)
+    local_cluster.run("user", "remove", "backs-up")

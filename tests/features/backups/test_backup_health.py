@@ -64,6 +64,20 @@ async def test_only_a_good_backup_ends_a_failure():
     assert advice(world) == {}
 
 
+@pytest.mark.parametrize(
+    ("namespace", "command"),
+    [
+        ("default", "holdfast backup create main-again --repository=main --namespaces=default"),
+        ("misspelled", "holdfast backup delete main"),
+    ],
+)
+async def test_a_failed_backup_is_repeated_only_if_its_namespace_exists(namespace, command):
+    world = await World().boot()
+    await write(world, BACKUPS, {"repository": "main", "namespaces": [namespace]})
+    await finish(world, "Failed")
+    assert advice(world, (BACKUPS, "", "main")) == {"BackupFailed": [command]}
+
+
 async def test_a_missed_backup_is_noticed_without_the_controller():
     await take(world := await hourly(await World().boot()))
     world.now += HOUR_S + 10
