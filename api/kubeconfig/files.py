@@ -63,7 +63,9 @@ def read(files: tuple[Path, ...]) -> Config:
     return Config(tuple(existing), current, **sections, sources=sources)
 
 
-_MISSING_KUBECONFIG_HINT = "start a cluster with `holdfast up`, or name a file with --kubeconfig"
+_MISSING_KUBECONFIG_HINT = (
+    "name your cluster's file with KUBECONFIG or --kubeconfig, or start one with `holdfast up`"
+)
 """The advice in the error for a missing kubeconfig."""
 
 

@@ -31,6 +31,8 @@ PROJECT, SITE = "Project", "Site"
 """The values of `spec.layout`."""
 ISSUER, NO_ISSUER = "letsencrypt", "none"
 START_FIRST, STOP_FIRST = "start-first", "stop-first"
+START_S = 300
+"""The least time that a release gives a new pod to become ready."""
 WEB = "web"
 """The process type of the service that has a site's name."""
 DEFAULT_NETWORK = "default"

@@ -83,13 +83,14 @@ def patience_s(release: ApplicationRelease, timeout_s: float) -> float:
     """Return how long to wait for a release's present step.
 
     The watch takes its time however quick the pods are, so a short timeout must not end it.
+    The cluster fails a late pod after `START_S` or a longer timeout, which is worth waiting for.
     """
     status = release.status
     if status.phase == ReleasePhase.WATCHING:
         return descriptions.watch_s(status.spec) + max(timeout_s, WRITES_S)
     if status.phase == ReleasePhase.ROLLING_BACK or not records.is_written(release):
         return max(timeout_s, WRITES_S)
-    return timeout_s
+    return timeout_s + WRITES_S if timeout_s >= descriptions.START_S else timeout_s
 
 
 def awaited_object(application: ApplicationClient, key: ObjectName) -> AwaitedObject:

@@ -120,7 +120,7 @@ async def _variables_of(application: ApplicationClient, service: str) -> Mapping
     "generated",
     metavar="KEY",
     multiple=True,
-    help="Variable that gets a new random value. May be repeated.",
+    help="Variable that gets a random value. A stored one needs --stage. May be repeated.",
 )
 @_stage
 @click.option("--apply", is_flag=True, help="Release the staged variables, and set no others.")
@@ -159,6 +159,8 @@ async def set_variables(
         raise click.UsageError(f"name a variable, such as DEBUG=0, or give --env-file{hint}")
     if application.stored is None and not flags["stage"]:
         await _check_not_mistyped(application)
+    if generated and not flags["stage"]:
+        await _check_not_stored(application, generated)
     await _change(application, values, **flags)
 
 
@@ -172,6 +174,16 @@ async def _check_not_mistyped(application: ApplicationClient) -> None:
             Reason.NOT_FOUND,
             f'the namespace "{application.namespace}" has no application "{application.name}", only'
             f" {_listed([each.name for each in found])}. For a new one, add --stage",
+        )
+
+
+async def _check_not_stored(application: ApplicationClient, generated: Sequence[str]) -> None:
+    """Refuse to replace a password by accident, such as when a setup script runs again."""
+    if existing := sorted((await variables.read_stored(application)).values.keys() & generated):
+        raise ApiError(
+            Reason.ALREADY_EXISTS,
+            f"{existing[0]} already has a value, which a database would go on expecting. To"
+            " replace it, add --stage, give the new value to whatever checks it, and then deploy",
         )
 
 

@@ -16,7 +16,7 @@ from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.features.applications import descriptions, kinds, observation, records
-from holdfast.api.features.applications.compiler.workloads import START_S
+from holdfast.api.features.applications.descriptions import START_S
 from holdfast.api.features.applications.records import ReleasePhase
 from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.api.features.gateway.ingress.problems import IngressReason

@@ -74,7 +74,6 @@ ROLLBACK_S = 120.0
 """How long a rollback waits for the earlier pods."""
 RECORD_S = 10.0
 """How long a release that awaits no pods waits for the configuration controller."""
-START_S = 300
 STEP_MARGIN_S = 3900.0
 """How long a step may last beyond the start times of its pods. A release command has an hour."""
 SOURCE = events.EventSource(records.CONTROLLER)
@@ -355,7 +354,8 @@ class Execution:
     def _limit_s(self, awaited: Sequence[ObjectName]) -> float:
         spec = self._status.spec
         return STEP_MARGIN_S + sum(
-            max(service.update.startSeconds, START_S) * descriptions.replicas_of(service)
+            max(service.update.startSeconds, descriptions.START_S)
+            * descriptions.replicas_of(service)
             for service in spec.services
             if descriptions.workload_of(spec, service) in awaited
         )

@@ -14,8 +14,7 @@ from typing import TYPE_CHECKING
 from holdfast.api import times
 from holdfast.api.features.applications import descriptions, names, objects, overrides
 from holdfast.api.features.applications.compiler.ingresses import REDIRECT_ANNOTATION
-from holdfast.api.features.applications.compiler.workloads import START_S
-from holdfast.api.features.applications.descriptions import NO_ISSUER
+from holdfast.api.features.applications.descriptions import NO_ISSUER, START_S
 from holdfast.api.features.applications.records import RecordedObject
 from holdfast.api.features.gateway.gateway import ISSUER_ANNOTATION
 from holdfast.api.objects import first_request, rollouts

@@ -142,7 +142,7 @@ def test_certificates_may_be_in_separate_files(holdfast_kubeconfig: Path) -> Non
 
 
 def test_missing_kubeconfig_error_gives_a_hint(tmp_path: Path) -> None:
-    with pytest.raises(ApiError, match=r"there is no kubeconfig at .*/a, .*/b: start") as excinfo:
+    with pytest.raises(ApiError, match=r"there is no kubeconfig at .*/a, .*/b: name") as excinfo:
         kubeconfig.load((tmp_path / "a", tmp_path / "b"))
     assert excinfo.value.reason is Reason.NOT_FOUND
 

@@ -25,6 +25,7 @@ def test_a_clone_without_values_deploys_what_was_stored_and_staged(shared_cluste
     assert "for the first deploy" in cluster.run("app", "set", *secrets, stdin="a$b\n")
     assert "only shop" in cluster.refused("app", "set", "-a", "shpo", "A=1")
     cluster.run("deploy")
+    assert "PASSWORD already has a value" in cluster.refused("app", "set", "--generate=PASSWORD")
     cluster.run("app", "set", "--stage", "--generate=PASSWORD")
     password = cluster.run("app", "variables", "PASSWORD").strip()
     cluster.run("app", "set", "--apply")

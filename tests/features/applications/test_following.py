@@ -24,6 +24,14 @@ async def test_a_timeout_as_short_as_the_watch_does_not_end_it():
     assert shop.phases == [ReleasePhase.SUCCEEDED]
 
 
+@pytest.mark.parametrize(("timeout_s", "expected_s"), [(5, 5), (300, 330), (600, 630)])
+def test_a_timeout_that_is_also_the_deadline_waits_for_the_rollback(timeout_s, expected_s):
+    release = ApplicationRelease()
+    release.status.phase = ReleasePhase.RELEASING
+    release.status.steps.add()
+    assert patience_s(release, timeout_s) == expected_s
+
+
 @pytest.mark.parametrize(
     ("phase", "message", "phase_s", "goals"),
     [

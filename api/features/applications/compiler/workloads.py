@@ -49,8 +49,6 @@ if TYPE_CHECKING:
 
 RELOAD_ANNOTATION = "reloader.stakater.com/auto"
 """Rolls a workload when its configuration changes: built into Holdfast, an add-on to Kubernetes."""
-START_S = 300
-"""How long a new pod of `deploy` may stay unready, unless the user allows more."""
 HEALTHY_WITHIN_S = 600
 """How long guests wait for their owner to become healthy."""
 
@@ -203,7 +201,7 @@ def _rollback_annotations(members: Sequence[PodDraft]) -> dict[str, str]:
         checked = (each.service for each in members if each.container.HasField("readinessProbe"))
         timings = () if compilation.is_site else map(health_checks.settings_of, checked)
         stated_s = (update.startSeconds for update in updates)
-        start_s = max(START_S, *stated_s, *map(health_checks.start_s, timings))
+        start_s = max(descriptions.START_S, *stated_s, *map(health_checks.start_s, timings))
         annotations[rollouts.PROGRESS_DEADLINE] = rollouts.format_duration(start_s)
         has_window = any(update.HasField("monitorSeconds") for update in updates)
         updates = updates if has_window else [each.update for each in compilation.spec.services]
