@@ -45,11 +45,6 @@ class MemberHost(Cluster):
         self.pod_cidr = f"10.{240 + number}.0.0/16"
         self.service_cidr = f"10.{100 + number}.0.0/16"
 
-    @property
-    def kubeconfig(self) -> Path:
-        """Return the administrator's kubeconfig, which also works in the router's namespace."""
-        return self.data_dir / "admin.kubeconfig"
-
     def node(self, name: str = "node-1") -> Namespace:
         """Return the network namespace of a node."""
         settings = LocalClusterSettings(self.data_dir)
