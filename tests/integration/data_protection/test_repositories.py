@@ -97,5 +97,7 @@ async def test_wrong_credentials_and_a_dead_server_are_named(storage, tmp_path):
     host, _, rest = storage.url.rpartition(":")
     dead_url = f"{host}:{free_ports(1)[0]}/{rest.partition('/')[2]}"
     dead = open_repository(dead_url, storage.credentials, tmp_path)
-    causes = await asyncio.gather(cause_of(denied.config_id()), cause_of(dead.config_id()))
-    assert causes == [ResticCause.ACCESS_DENIED, ResticCause.UNREACHABLE]
+    assert await cause_of(dead.config_id()) is ResticCause.UNREACHABLE
+    for _ in range(3):  # On a busy machine, restic often exits before it passes ssh's message on.
+        causes = await asyncio.gather(*(cause_of(denied.config_id()) for _ in range(8)))
+        assert set(causes) == {ResticCause.ACCESS_DENIED}

@@ -31,6 +31,8 @@ STOP_S = 10.0
 CACHE_UNUSED_S_MAX = 30 * 86400
 _CACHES = "cache"
 _RUN_PREFIX = "run-"
+_SSH_LOG = "ssh.log"
+"""Where restic's ssh writes its errors, because restic may exit before it has passed them on."""
 _INHERITED = ("PATH", "SSL_CERT_FILE", "SSL_CERT_DIR")
 _SSH_OPTIONS = (
     f"-F /dev/null -i {layout.SSH_KEY} -o UserKnownHostsFile={layout.KNOWN_HOSTS}"
@@ -42,17 +44,19 @@ _SSH_OPTIONS = (
 class ResticProcess:
     """A running restic. `errors` holds the latest lines of its standard error."""
 
-    def __init__(self, child: asyncio.subprocess.Process) -> None:
+    def __init__(self, child: asyncio.subprocess.Process, run_dir: Path) -> None:
         assert child.stdin is not None and child.stdout is not None
         self.pid, self.stdin, self.stdout = child.pid, child.stdin, child.stdout
         self.errors: deque[str] = deque(maxlen=ERROR_LINES_MAX)
-        self._child = child
+        self._child, self._ssh_log = child, run_dir / _SSH_LOG
         self._reading_errors = asyncio.create_task(self._read_errors())
 
     async def wait(self) -> int:
         """Return the exit code. Call it after reading all of the standard output."""
         await shield(self._reading_errors)
-        return await self._child.wait()
+        if (code := await self._child.wait()) and self._ssh_log.exists():
+            self.errors.extendleft(reversed(self._ssh_log.read_text(errors="replace").splitlines()))
+        return code
 
     async def stop(self) -> None:
         """End the process if it still runs, and wait for it."""
@@ -124,7 +128,7 @@ async def start(
         except OSError as error:
             message = f"cannot start restic in {work_dir}: {error.strerror or error}"
             raise ResticError(ResticCause.OTHER, message) from None
-        process = ResticProcess(child)
+        process = ResticProcess(child, run_dir)
         try:
             yield process
         finally:
@@ -167,9 +171,10 @@ def private_directory(work_dir: Path) -> Iterator[Path]:
         shutil.rmtree(run_dir, ignore_errors=True)
 
 
-def ssh_command(server: layout.SftpServer) -> str:
+def ssh_command(server: layout.SftpServer, *further: str) -> str:
     """Return the command that starts an SFTP session, in the directory with the credentials."""
-    return f"ssh {_SSH_OPTIONS} -p {server.port} -l {server.user} -s {server.host} sftp"
+    options = " ".join((_SSH_OPTIONS, *further))
+    return f"ssh {options} -p {server.port} -l {server.user} -s {server.host} sftp"
 
 
 def inherited_environment(*further: str) -> dict[str, str]:
@@ -187,7 +192,7 @@ def write_credentials(access: RepositoryAccess, run_dir: Path) -> list[str]:
             # ssh rejects a key with carriage returns, or without a final newline.
             (run_dir / key).write_text(layout.text_of(value).replace("\r\n", "\n") + "\n")
     if server := layout.sftp_server(access.url):
-        return ["--option", f"sftp.command={ssh_command(server)}"]
+        return ["--option", f"sftp.command={ssh_command(server, '-E', _SSH_LOG)}"]
     has_ca = access.credentials.get(layout.CA_CERTIFICATE)
     return ["--cacert", layout.CA_CERTIFICATE] if has_ca else []
 
