@@ -13,6 +13,7 @@ import os
 import shutil
 import signal
 import sys
+import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -44,6 +45,13 @@ def add_witness(folder: Path) -> None:
         settings.write(_SETTINGS)
 
 
+def postpone_task(compose: Path) -> None:
+    """Schedule the hourly task for half a day later, because it cannot run beside a manual run."""
+    hourly, text = '"0 * * * *"', compose.read_text()
+    assert hourly in text
+    compose.write_text(text.replace(hourly, f'"0 {(time.gmtime().tm_hour + 12) % 24} * * *"'))
+
+
 class DayTwo:
     """A deployed Wagtail, and what its team expects of it."""
 
@@ -70,6 +78,7 @@ class DayTwo:
         self._env = (team.folder / ".env").read_text()
         self._row_numbers = itertools.count()
         add_witness(team.folder)
+        postpone_task(team.folder / "compose.yaml")
         self.code = self.write_code()
         team.holdfast(*DEPLOY)
         self.browser = team.browser()
