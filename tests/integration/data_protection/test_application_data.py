@@ -88,8 +88,10 @@ class Team:
 
     def reaches_api(self):
         """Return whether the application can connect to something outside its namespace."""
-        probe = "bash -c ': </dev/tcp/kubernetes.default.svc/443' 2>/dev/null; echo $?"
-        return self.shell(probe) == ["0"]
+        address = self.lab.get("service", "kubernetes")["spec"]["clusterIP"]
+        (code,) = self.shell(f"nc -w 5 {address} 443 </dev/null >/dev/null 2>&1; echo $?")
+        assert code in ("0", "1"), "the probe itself has failed"
+        return code == "0"
 
     def hosts(self):
         return [
