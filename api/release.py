@@ -16,7 +16,7 @@ from __future__ import annotations
 import re
 from typing import NamedTuple
 
-BASE_VERSION = "0.5.0"
+BASE_VERSION = "0.6.0"
 """The release that this source belongs to. A build's version adds the commit."""
 OLDEST_VERSION = "0.4.0"
 """The oldest release whose programs work with this one."""

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[2]
-RELEASES = ("a09a1d2", "9b8cb40", "5b574466", "5717ef38", "ae7da7db", "49499a5d")
+RELEASES = ("a09a1d2", "9b8cb40", "5b574466", "5717ef38", "ae7da7db", "49499a5d", "bbd23dd58")
 """The oldest first. Add each new release."""
 
 

@@ -27,6 +27,7 @@ FORMATS = {
     "5717ef38": 10,
     "ae7da7db": 11,
     "49499a5d": 12,
+    "bbd23dd58": 13,
 }
 """By commit, its data format: each release, and the first commit of each format without one."""
 MEMBERS = ("c1", "c2")
