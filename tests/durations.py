@@ -2,8 +2,8 @@
 
 The quick tests have two parts. The fast part has the integration tests of DAILY_PATH, and as many
 unit tests as fit into UNIT_BUDGET_S. The slow part has all others. A file is never divided, because
-its tests share fixtures. A file without a record counts as fast, so that you see your new tests
-run, but `bin/check` fails until `bin/test --record` has measured it.
+its tests share fixtures. A file of unit tests without a record counts as fast, and a changed file
+keeps its record, so adding a test needs no measurement. `bin/test --record` updates the records.
 
 conftest.py applies this to a run of pytest.
 

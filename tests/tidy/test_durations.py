@@ -18,8 +18,8 @@ def pytest_configure(config):
 """
 
 
-def test_every_file_is_measured():
-    assert not durations.unmeasured(ROOT), f"run bin/test --record, and commit {durations.TABLE}"
+def test_a_file_without_a_record_is_in_the_fast_part():
+    assert PartSelector(ROOT, "fast", UNIT).selects("tests/test_new.py")
 
 
 @pytest.mark.parametrize("path", durations.DAILY_PATH)
