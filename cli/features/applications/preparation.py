@@ -62,6 +62,7 @@ def settings_of(
     settings = ReleaseOptions(
         allowDetach=release.allow_detach,
         allowHostRemoval=allow_host_removal,
+        allowServiceRemoval=release.remove_orphans,
         forceConflicts=force_conflicts,
     )
     if click.get_current_context().get_parameter_source("timeout") is not ParameterSource.DEFAULT:

@@ -33,6 +33,7 @@ class ChangeOptions(NamedTuple):
     """The format in which to print the application's objects instead of the plan."""
     show_values: bool = False
     """Whether those objects include the Secrets."""
+    remove_orphans: bool = False
 
     @classmethod
     def take(cls, flags: dict[str, Any]) -> Self:
@@ -106,6 +107,9 @@ def deploy(function: Callable[..., None]) -> Callable[..., None]:
     """
 
     @description
+    @click.option(
+        "--remove-orphans", is_flag=True, help="Remove the services that are no longer named."
+    )
     @timeout
     @_message
     @_detach
