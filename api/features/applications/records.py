@@ -250,6 +250,12 @@ def in_effect(history: Sequence[ApplicationRelease]) -> ApplicationRelease | Non
     return history[-1] if history else None
 
 
+def has_served(release: ApplicationRelease) -> bool:
+    """Return whether all of a release has run without failing, so that an undo can return to it."""
+    status = release.status
+    return status.served or status.phase in (ReleasePhase.WATCHING, ReleasePhase.SUCCEEDED)
+
+
 def undo_of(history: Sequence[ApplicationRelease], number: int = 0) -> ReleaseUndo:
     """Return the request to go back to release `number`, or to the previous one. Raises ApiError.
 

@@ -178,6 +178,8 @@ class ReleaseController:
             release = entry.message
             if release.status.number < history[-1].status.number:
                 status = release_writes.with_phase(release.status, ReleasePhase.SUPERSEDED, now, "")
+                if records.has_served(release):
+                    status.served = True
                 return release_writes.progress(entry, status, now)
         for entry in running:
             release = entry.message
