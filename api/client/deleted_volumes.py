@@ -26,15 +26,17 @@ async def preview(client: Client, namespace: str) -> list[wire.ClaimDeletionPrev
     return list(reply.claims)
 
 
-async def adopt(client: Client, volume: wire.DeletedVolume, namespace: str, claim: str) -> str:
-    """Give a volume to an existing claim, and return the name of its new PersistentVolume."""
+async def adopt(
+    client: Client, volume: wire.DeletedVolume, namespace: str, claim: str
+) -> wire.AdoptVolumeReply:
+    """Give a volume to an existing claim, and store the variables again that were kept with it."""
     request = wire.AdoptVolumeRequest(
         name=volume.name, node=volume.node, namespace=namespace, claim=claim
     )
     reply: wire.AdoptVolumeReply = await client.unary(
         f"/{SERVICE}/Adopt", request, wire.AdoptVolumeReply.FromString
     )
-    return reply.volume_name
+    return reply
 
 
 async def discard(client: Client, volume: wire.DeletedVolume) -> None:

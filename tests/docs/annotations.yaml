@@ -197,6 +197,7 @@ sections:
       described release-failure release-info release-state release-author: An object or release Secret of 0.4.0 | Its description and progress, which the migration to Applications reads.
       deleted-volumes: Node, StoragePool | Its [deleted volumes](../guides/storage.md#deleted-volumes).
       namespace-uid claim-labels: PersistentVolume | The UID of its claim's namespace, whose users may take it back after its deletion, and the labels that the claim then gets.
+      variables-origin volume-missing-since: Secret in `kube-system` | The volume with which these [stored variables are kept](volumes.md#deleted-volumes), and since when it has been listed nowhere.
       was-suspended: BackupSchedule | Its original was suspended, so [`backup resume`](../guides/restore.md#resuming-the-backups) leaves it so.
       replicas-before-restore: StatefulSet | Its replicas, while [`restore --replace-data`](../guides/restore.md#existing-objects) has scaled it down.
       stands-for: Secret `kube-system/holdfast-cluster-ca` | The cluster CA whose rotation retires this root of the issuer `cluster-ca`.
@@ -273,6 +274,7 @@ others: >
   holdfast.dev/operation holdfast.dev/operation-result holdfast.dev/placed-from
   holdfast.dev/placed-revision holdfast.dev/pod-priority holdfast.dev/pod-routing
   holdfast.dev/pre-stop-command holdfast.dev/restart holdfast.dev/signal
+  holdfast.dev/volume-variables
   holdfast.dev/standby-objects holdfast.dev/templates-for holdfast.dev/tunnel
   holdfast.dev/volume-being-made holdfast.dev/volume-move hollow.holdfast.dev/
   ipaddress.kubernetes.io/* k8s.io/initial-events-end kube-aggregator.kubernetes.io/automanaged

@@ -33,6 +33,8 @@ CLAIM_LABELS = "holdfast.dev/claim-labels"
 """A volume's annotation: what `labels_text` returns for the claim that had it last."""
 ERASE = "holdfast.dev/erase-on-delete"
 """With the value "true" on a claim, and from there on its volume, the data is not kept."""
+VARIABLES_TYPE = "holdfast.dev/volume-variables"
+"""The type of the Secrets that keep an application's stored variables with each of its volumes."""
 KEEP_DAYS = 7
 KEEP_S = KEEP_DAYS * 86400
 KEPT_MAX, BYTES_MAX = 200, 96 << 10

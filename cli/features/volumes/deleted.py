@@ -9,6 +9,8 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING
 
+import click
+
 from holdfast.api.client import deleted_volumes
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason, tolerating
@@ -16,14 +18,17 @@ from holdfast.api.kinds.cells import duration
 from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
 from holdfast.api.objects.storage import claims, deleted, matching
 from holdfast.api.objects.storage.deleted import DeletionState
+from holdfast.api.phrases import join_first
+from holdfast.cli import session
 from holdfast.cli.output import reports
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
-    from holdfast.api.rpc.v1.deleted_volumes_pb2 import DeletedVolume
+    from holdfast.api.rpc.v1.deleted_volumes_pb2 import AdoptVolumeReply, DeletedVolume
 
 TITLES = ("DELETED VOLUME", "NODE", "CLAIM", "SIZE", "DELETED", "KEPT FOR")
 _POLL_S = 0.25
+_NAMED_MAX = 10
 
 
 def row(volume: DeletedVolume, now: float) -> tuple[str, ...]:
@@ -84,11 +89,13 @@ async def adopt(
     if existing is None:
         await _create_claim(client, volume, namespace, name)
     try:
-        volume_name = await deleted_volumes.adopt(client, volume, namespace, name)
+        reply = await deleted_volumes.adopt(client, volume, namespace, name)
     except ApiError as error:
         if existing is None and error.reason is not Reason.UNKNOWN_OUTCOME:
             await client.delete(claims.CLAIMS, name, namespace)
         raise
+    volume_name = reply.volume_name
+    _report_variables(reply, namespace)
 
     async def until_bound() -> str:
         claim = await client.get(claims.CLAIMS, name, namespace)
@@ -105,6 +112,17 @@ async def adopt(
         f"{text}, and its pods are being replaced\n"
         f"its former volume {former} is not erased: `holdfast volume list` shows it"
     )
+
+
+def _report_variables(reply: AdoptVolumeReply, namespace: str) -> None:
+    if restored := join_first(reply.restored_variables, _NAMED_MAX):
+        click.echo(f"these variables are stored again, for the next release: {restored}", err=True)
+    if withheld := join_first(reply.withheld_variables, _NAMED_MAX):
+        session.warn(
+            f"these variables had other values when the volume was deleted: {withheld}. If its data"
+            " needs those, store them with `holdfast app set`. To see them, in base64:"
+            f" holdfast get secret {reply.withheld_secret} -n {namespace} -o yaml"
+        )
 
 
 async def discard(client: Client, volumes: Sequence[DeletedVolume], timeout_s: float) -> None:

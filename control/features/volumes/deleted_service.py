@@ -16,7 +16,7 @@ from holdfast.api.objects.storage import claims, deleted
 from holdfast.api.objects.storage.deleted import DeletionState
 from holdfast.api.rpc.v1 import deleted_volumes_pb2 as wire
 from holdfast.control.access.authorization import authorize, decide
-from holdfast.control.features.volumes import deleted_volumes
+from holdfast.control.features.volumes import deleted_volumes, kept_variables
 from holdfast.control.rpc.interceptors import leader_only, unary
 
 if TYPE_CHECKING:
@@ -85,7 +85,7 @@ class DeletedVolumeService:
     async def adopt(
         self, request: wire.AdoptVolumeRequest, caller: Identity
     ) -> wire.AdoptVolumeReply:
-        """Give a volume to a claim. A repeated call succeeds."""
+        """Give a volume to a claim, and its variables back. A repeated call succeeds."""
         namespace, view, permits = request.namespace, self._view, self._permits(caller)
         if not (request.name and namespace and request.claim):
             raise ApiError(Reason.BAD_REQUEST, "name, namespace and claim are required")
@@ -105,8 +105,14 @@ class DeletedVolumeService:
         if not (is_own and deleted_volumes.may_reach(view, permits, "create", found.record)):
             authorize(caller, "create", claims.VOLUMES, view=view)
         intent = deleted_volumes.plan_adoption(view, found, claim)
-        await self._commit(intent)
-        return wire.AdoptVolumeReply(volume_name=intent.name)
+        variables = kept_variables.plan_return(view, found.record, claim.message)
+        await self._commit(intent, *variables.intents)
+        return wire.AdoptVolumeReply(
+            volume_name=intent.name,
+            restored_variables=variables.restored,
+            withheld_variables=variables.withheld,
+            withheld_secret=variables.secret,
+        )
 
     async def discard(
         self, request: wire.DiscardVolumeRequest, caller: Identity
@@ -165,8 +171,8 @@ class DeletedVolumeService:
             claim_labels=record.claim_labels,
         )
 
-    async def _commit(self, intent: Intent) -> None:
-        (result,) = await self._registry.commit([intent], IDENTITY)
+    async def _commit(self, *intents: Intent) -> None:
+        result, *_ = await self._registry.commit(intents, IDENTITY, atomic=True)
         if isinstance(result, ApiError):
             raise result
 

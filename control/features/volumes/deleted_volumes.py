@@ -64,6 +64,16 @@ def held_by(view: ClusterView, holder: CacheEntry) -> list[DeletedVolumeEntry]:
     return [DeletedVolumeEntry(each, node) for each in records if each.handle not in has_object]
 
 
+def is_listed(view: ClusterView, handle: str) -> bool:
+    """Return whether a Node or the StoragePool lists a deleted volume that has no object."""
+    return any(
+        each.record.handle == handle
+        for holder in (*view.list("nodes"), *view.list(pools.RESOURCE))
+        if handle in holder.message.metadata.annotations.get(deleted.ANNOTATION, "")
+        for each in held_by(view, holder)
+    )
+
+
 def _leaving(view: ClusterView, entry: CacheEntry, now: float) -> DeletedVolumeEntry | None:
     volume: core.PersistentVolume = entry.message
     if not lifecycle.is_reclaimed(view, volume) or not deleted.handle_of(volume):

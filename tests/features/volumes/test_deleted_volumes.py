@@ -5,8 +5,10 @@ from __future__ import annotations
 import pytest
 
 from holdfast.api import identity
+from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.applications import descriptions, stored_variables
 from holdfast.api.objects.storage import claims, deleted
 from holdfast.api.rpc.v1 import deleted_volumes_pb2 as wire
 from holdfast.control.controllers.persistentvolume import (
@@ -15,6 +17,7 @@ from holdfast.control.controllers.persistentvolume import (
     lifecycle,
 )
 from holdfast.control.features.nodepools.machine_data import MachineDataIndex
+from holdfast.control.features.volumes import kept_variables
 from holdfast.control.features.volumes.adoption import RECHECK_S, VolumeAdopter
 from holdfast.control.features.volumes.deleted_service import DeletedVolumeService
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
@@ -25,6 +28,8 @@ from tests.support.world import World
 
 ADMIN = identity.Identity("root", (identity.ADMINS,))
 EDITOR, VIEWER, STRANGER = (identity.Identity(name, ()) for name in ("edit", "view", "stranger"))
+SHOP = ApplicationSpec(name="shop")
+STORED = stored_variables.key_of(SHOP)[1]
 
 
 class Team:
@@ -67,10 +72,48 @@ class Team:
         reply = await self.service.list_volumes(wire.ListDeletedVolumesRequest(), caller)
         return {each.name: each.state for each in reply.volumes}
 
-    async def adopt(self, name: str, caller: identity.Identity, namespace: str = "default") -> None:
+    async def adopt(
+        self, name: str, caller: identity.Identity, namespace: str = "default"
+    ) -> wire.AdoptVolumeReply:
         request = wire.AdoptVolumeRequest(name=name, namespace=namespace, claim="data")
-        await self.service.adopt(request, caller)
+        reply = await self.service.adopt(request, caller)
         await self.world.settle(agents=False)
+        return reply
+
+    async def store(self, **variables: bytes) -> None:
+        """Store variables of the project "shop"."""
+        await self.world.do(
+            Intent(
+                IntentVerb.CREATE,
+                "secrets",
+                "default",
+                STORED,
+                stored_variables.secret_of(SHOP, variables),
+            )
+        )
+
+    async def delete_project(self, **variables: bytes) -> str:
+        """Make a project with a volume, delete its variables and then that, and return its name."""
+        world, name = self.world, await self.provision()
+        await world.change(
+            claims.CLAIMS,
+            "data",
+            lambda each: each.metadata.labels.update(descriptions.labels_of(SHOP)),
+        )
+        await self.store(KEY=b"first")
+        await world.settle(agents=False)
+        await world.change("secrets", STORED, lambda each: each.data.update(variables))
+        await world.settle(agents=False)
+        await world.delete("secrets", STORED)
+        await world.settle(agents=False)
+        await world.delete(claims.CLAIMS, "data")
+        await self.finalize(name)
+        return name
+
+    def secrets(self, namespace: str = "default") -> dict[str, dict[str, bytes]]:
+        return {
+            each.metadata.name: dict(each.data) for each in self.world.all("secrets", namespace)
+        }
 
     async def discard(self, name: str, caller: identity.Identity) -> None:
         await self.service.discard(wire.DiscardVolumeRequest(name=name), caller)
@@ -97,7 +140,12 @@ async def team() -> Team:
     world = await World().boot()
     await world.node()
     world.writer = identity.for_controller(VolumeAdopter.name)
-    world.start(ClaimBinder(), VolumeLifecycleController(), VolumeAdopter())
+    world.start(
+        ClaimBinder(),
+        VolumeLifecycleController(),
+        VolumeAdopter(),
+        kept_variables.VariablesKeeper(),
+    )
     result = Team(world)
     for role in ("edit", "view"):
         await result.grant(role)
@@ -249,3 +297,54 @@ async def test_the_advice_for_a_retained_volume_offers_it_to_no_other_claim(team
         await world.create(claims.CLAIMS, claim(name, storageClassName=""))
         await world.settle(agents=False)
         assert world.get(claims.CLAIMS, name).status.phase == phase
+
+
+async def test_the_variables_come_back_with_the_volume(team):
+    name = await team.delete_project(KEY=b"old")
+    await team.world.wait(3 * kept_variables.RECHECK_S, agents=False)
+    assert team.secrets() == {}
+    await team.world.create(claims.CLAIMS, claim(volumeName=name))
+    assert (await team.adopt(name, EDITOR)).restored_variables == ["KEY"]
+    assert team.secrets() == {STORED: {"KEY": b"old"}}
+    assert team.world.get("secrets", STORED).metadata.labels == descriptions.labels_of(SHOP)
+
+
+async def test_a_value_that_was_stored_since_stays_and_the_earlier_one_is_put_aside(team):
+    name = await team.delete_project(KEY=b"old", SAME=b"1", LOST=b"2")
+    await team.store(KEY=b"new", SAME=b"1")
+    await team.provision()
+    reply = await team.adopt(name, EDITOR)
+    assert (reply.restored_variables, reply.withheld_variables) == (["LOST"], ["KEY"])
+    assert team.secrets() == {
+        STORED: {"KEY": b"new", "SAME": b"1", "LOST": b"2"},
+        reply.withheld_secret: {"KEY": b"old"},
+    }
+
+
+async def test_another_namespace_gets_the_volume_without_the_variables(team):
+    name = await team.delete_project()
+    await team.world.create("namespaces", {"metadata": {"name": "other"}})
+    await team.world.create(
+        claims.CLAIMS, claim() | {"metadata": {"name": "data", "namespace": "other"}}
+    )
+    await team.adopt(name, ADMIN, "other")
+    assert team.secrets("other") == team.secrets() == {}
+
+
+async def test_the_variables_go_with_a_discarded_volume(team):
+    name = await team.delete_project()
+    assert [*team.secrets("kube-system").values()] == [{"KEY": b"first"}]
+    await team.discard(name, EDITOR)
+    await team.world.settle(agents=False)
+    assert team.secrets("kube-system") == {}
+
+
+async def test_the_variables_go_once_the_node_has_erased_the_volume(team):
+    await team.delete_project()
+    await team.world.change(
+        "nodes", "n1", lambda node: node.metadata.annotations.pop(deleted.ANNOTATION)
+    )
+    await team.world.wait(kept_variables.RECHECK_S, agents=False)
+    assert team.secrets("kube-system")
+    await team.world.wait(kept_variables.RECHECK_S, agents=False)
+    assert team.secrets("kube-system") == {}

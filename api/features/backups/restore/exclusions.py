@@ -29,7 +29,7 @@ from holdfast.api.features.images import images
 from holdfast.api.features.storagepool import pools
 from holdfast.api.objects import configuration, dns_service, readiness
 from holdfast.api.objects.pods import mirrors
-from holdfast.api.objects.storage import claims, replicated
+from holdfast.api.objects.storage import claims, deleted, replicated
 
 GENERATED = "the cluster generates them"
 OLD_CLUSTER = "they belong to the old cluster's machines or identity"
@@ -94,7 +94,7 @@ _OF_POOL = (
     BulkKey("secrets", "kube-system", pools.ROTATION_SECRET),
     BulkKey("csidrivers.storage.k8s.io", "", replicated.DRIVER),
 )
-_LOCAL_SECRET_TYPES = ("bootstrap.kubernetes.io/token", standbys.STASH_TYPE)
+_LOCAL_SECRET_TYPES = ("bootstrap.kubernetes.io/token", standbys.STASH_TYPE, deleted.VARIABLES_TYPE)
 _GENERATED_BY = {
     "replicasets.apps": "Deployment",
     JOBS: "CronJob",
