@@ -185,7 +185,7 @@ class GrpcChannel:
     @property
     def is_connected(self) -> bool:
         """Whether there is a connection that accepts calls."""
-        return self._link is not None and not self._link.draining
+        return self._link is not None and not self._link.draining and not self._link.is_stale
 
     def socket_host(self, end: Literal["sockname", "peername"]) -> str:
         """Return the IP address of one end of the connection, or "" if there is none."""
@@ -257,7 +257,7 @@ class GrpcChannel:
         link = self._link
         if link is None or self._waiting or link.draining or link.connection.exhausted:
             return None
-        return link if link.connection.may_open else None
+        return link if link.connection.may_open and not link.is_stale else None
 
     async def ready(self, deadline: float | None, wait_for_ready: bool = False) -> Http2Link:
         """Wait for a link that can open a stream, until `deadline` on the event loop's clock.
@@ -291,7 +291,7 @@ class GrpcChannel:
         has_waited = False
         while True:
             link = self._link
-            if link is not None and link.connection.exhausted:
+            if link is not None and (link.connection.exhausted or link.is_stale):
                 self._link = None
                 link.drain()
             if link is None or link.draining or link.connection.exhausted:

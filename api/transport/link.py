@@ -127,6 +127,7 @@ class Http2Link(asyncio.Protocol):
         self._received_at = 0.0
         self._flood_reset_at = 0.0
         self._ping_after_s = ping_after_s
+        self._stale_after_s = ping_after_s + IDLE_S
         self._pings = 0  # unanswered pings
         self._ping_timeout_s = PING_TIMEOUT_S
         self._timer: asyncio.TimerHandle | None = None
@@ -141,6 +142,15 @@ class Http2Link(asyncio.Protocol):
         if not self._flushing:
             self._flushing = True
             self._loop.call_soon(self._write)
+
+    @property
+    def is_stale(self) -> bool:
+        """Whether the peer has been silent for longer than the keepalive check would allow.
+
+        The event loop has then been blocked, as by a question or an editor. The peer has probably
+        dropped the connection over unanswered pings, although that has not been read yet.
+        """
+        return self._loop.time() - self._received_at > self._stale_after_s
 
     def full(self, stream: int) -> bool:
         """Return whether a writer on this stream should wait."""
@@ -237,7 +247,11 @@ class Http2Link(asyncio.Protocol):
         if self._closing:
             return
         connection = self.connection
-        self._received_at = now = self._loop.time()
+        now = self._loop.time()
+        if now - self._received_at > self._stale_after_s and connection.client and not self.streams:
+            self.drain()  # It is stale, and its end may follow this old input.
+            return
+        self._received_at = now
         if now - self._flood_reset_at >= FLOOD_INTERVAL_S:
             self._flood_reset_at = now
             connection.flood_guard.reset_budget()
