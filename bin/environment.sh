@@ -14,7 +14,7 @@ say() { printf 'holdfast: %s\n' "$*" >&2; }
 find_python() {
     for candidate in /usr/bin/python3.1[123] python3.13 python3.12 python3.11 python3.14 python3; do
         if command -v "$candidate" >/dev/null 2>&1 &&
-            "$candidate" -c 'import sys, ensurepip; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then
+            "$candidate" -Ic 'import sys, ensurepip; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then
             command -v "$candidate"
             return
         fi
@@ -175,17 +175,17 @@ create_environment() {
     fi
     [ -n "$base" ] || { say "Python 3.11 or newer is needed, and none was found"; exit 1; }
     say "creating the virtual environment in .venv"
-    if ! "$base" -c 'import sys; sys.exit(sys.version_info >= (3, 15))'; then
+    if ! "$base" -Ic 'import sys; sys.exit(sys.version_info >= (3, 15))'; then
         say "pip must compile numpy for this Python, which is slow; it need not for 3.11 to 3.14"
     elif [ "$(uname -sm)" = "Darwin x86_64" ]; then
         say "pip must compile cryptography for an Intel Mac, which needs Rust and Xcode's tools"
     fi
-    "$base" -m venv "$ROOT/.venv"
+    "$base" -Im venv "$ROOT/.venv"
 }
 
 pip_install() {
     [ -x "$PYTHON" ] || create_environment
-    "$PYTHON" -m pip install --quiet --disable-pip-version-check --no-deps "$@" >&2 || {
+    "$PYTHON" -Pm pip install --quiet --disable-pip-version-check --no-deps "$@" >&2 || {
         say "pip could not install the packages; see its output above"
         exit 1
     }

@@ -61,11 +61,14 @@ def program_environment() -> dict[str, str]:
 def module_argv(module: str, arguments: tuple[str, ...]) -> list[str]:
     """Return the argument vector that runs a module with this Python.
 
+    `-P` keeps the current folder off the module path. It shares a word with `-m`, because every
+    release recognizes a running program by the third word of its command line.
+
     Raises click.ClickException in the client-only wheel, which has no other programs.
     """
     if client_only.is_client_only():
         raise click.ClickException(client_only.missing_part_message())
-    return [sys.executable, "-m", module, *arguments]
+    return [sys.executable, "-Pm", module, *arguments]
 
 
 def successor_cluster_id() -> str:

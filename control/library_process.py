@@ -21,7 +21,7 @@ async def start_module(module: str, *, uses_proxy: bool) -> asyncio.subprocess.P
     python = Path(sys.executable)
     return await asyncio.create_subprocess_exec(
         python.parent.resolve() / python.name,
-        "-m",
+        "-Pm",
         module,
         cwd="/",
         env=_environment(uses_proxy),

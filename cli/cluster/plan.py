@@ -44,7 +44,7 @@ class ProcessSpec:
     name: str
     program: str
     arguments: tuple[str, ...]
-    """The arguments after `python -m holdfast.<program>`."""
+    """The arguments after `python -Pm holdfast.<program>`."""
     namespace: str = ""
     """The network namespace to run in, or "" for the host's."""
     signals_ready: bool = True

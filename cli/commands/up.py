@@ -141,7 +141,7 @@ def _configure_registries(settings: LocalClusterSettings, file: Path) -> None:
 def _detach(settings: LocalClusterSettings, encryption: str | None) -> None:
     """Start the supervisor in the background and relay its progress until the nodes are Ready."""
     settings.logs.mkdir(parents=True, exist_ok=True, mode=0o700)
-    argv = [sys.executable, "-m", "holdfast.cli.main", "up"]
+    argv = [sys.executable, "-Pm", "holdfast.cli.main", "up"]
     for flag, value in asdict(settings).items():
         argv += [f"--{flag.replace('_', '-')}", str(value)]
     if encryption:

@@ -95,7 +95,7 @@ class ApiWorkerPool:
         python = Path(sys.executable)
         self._argv = [
             *("setpriv", "--pdeathsig", "KILL", str(python.parent.resolve() / python.name)),
-            *("-P", "-m", "holdfast.control.workers", log_level),
+            *("-Pm", "holdfast.control.workers", log_level),
         ]
         self._environment = {
             **{name: value for name, value in os.environ.items() if name.startswith(_INHERITED)},

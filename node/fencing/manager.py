@@ -290,7 +290,7 @@ class FencingManager:
 def start_watchdog(directory: Path) -> subprocess.Popen[bytes]:
     """Start the watchdog in a session of its own, so that it outlives the agent. Raises OSError."""
     process = subprocess.Popen(
-        [sys.executable, "-m", protocol.PROGRAM, str(directory)],
+        [sys.executable, "-Pm", protocol.PROGRAM, str(directory)],
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         start_new_session=True,
@@ -309,6 +309,6 @@ def stop_watchdog(data: Path) -> None:
     """
     directory = data / protocol.DIRECTORY
     if directory.is_dir():
-        command = [sys.executable, "-m", protocol.PROGRAM, "--end", str(directory)]
+        command = [sys.executable, "-Pm", protocol.PROGRAM, "--end", str(directory)]
         if subprocess.run(command, check=False).returncode:
             raise OSError("the fencing watchdog did not stop")

@@ -93,7 +93,7 @@ def _socket(node: LocalProgram) -> Path:
 
 async def _runtime(socket: Path) -> facts.RuntimeFact:
     code, stdout = await run_command(
-        [sys.executable, "-m", "holdfast.runtime", "show", "--socket", str(socket)]
+        [sys.executable, "-Pm", "holdfast.runtime", "show", "--socket", str(socket)]
     )
     if code:
         return facts.RuntimeFact(str(socket), error=stdout.partition(": ")[0])

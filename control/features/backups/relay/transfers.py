@@ -141,7 +141,7 @@ async def run_relay(
             process.write_credentials(access, run_dir)
             child = await asyncio.create_subprocess_exec(
                 python.parent.resolve() / python.name,
-                "-m",
+                "-Pm",
                 "holdfast.control.features.backups.relay",
                 cwd=run_dir,
                 env=process.inherited_environment("PYTHONPATH", "LD_LIBRARY_PATH"),
