@@ -39,7 +39,7 @@ from holdfast.runtime import (
     traits,
     translate,
 )
-from holdfast.runtime.images import ctr, sandbox_image, snapshots
+from holdfast.runtime.images import ctr, image_settings, snapshots
 from holdfast.runtime.images.snapshots import SnapshotViews
 from holdfast.runtime.interface import (
     AttachOptions,
@@ -191,8 +191,10 @@ class CriRuntime:
         if config.state is None:  # Only containerd reports its whole configuration there.
             config = await self._complete_config(config)
         elif not config.sandbox_image:
-            name = await asyncio.to_thread(sandbox_image.find, self._socket)
-            config = config._replace(sandbox_image=name)
+            name, snapshotter = await asyncio.to_thread(image_settings.find, self._socket)
+            config = config._replace(
+                sandbox_image=name, snapshotter=snapshotter or config.snapshotter
+            )
         return config._replace(
             strict_groups=reply.features.supplemental_groups_policy,
             recursive_readonly=any(features.recursive_read_only_mounts for features in defaults),

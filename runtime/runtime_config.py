@@ -1,8 +1,8 @@
 """Read containerd's configuration from the verbose response to CRI's Status call.
 
-containerd 1.6 to 2.x return their CRI configuration as JSON. In 2.x the sandbox image belongs to
-another plugin and is not shown; `images.sandbox_image` finds it. Missing values get containerd's
-defaults.
+containerd 1.6 to 2.x return their CRI configuration as JSON. In 2.x the sandbox image and the
+snapshotter belong to another plugin and are not shown; `images.image_settings` finds them. Missing
+values get containerd's defaults.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -63,7 +63,7 @@ def parse(info: Mapping[str, str]) -> RuntimeConfig:
         str(config.get("sandboxImage") or ""),
         bool(config.get("enableSelinux")),
         namespaces=_namespaces(config),
-        cdi=bool(config.get("enableCDI")),
+        cdi=_has_cdi(config),
         plugins=_plugins(_nested_object(config, "cni")),
         state=_state(config),
         snapshotter=str(containerd.get("snapshotter") or RuntimeConfig().snapshotter),
@@ -86,6 +86,11 @@ def missing_cni_plugins(setup: RuntimeConfig, exists: Callable[[Path], bool]) ->
     directories = " or ".join(map(str, setup.plugins))
     names = ", ".join(missing)
     return f"CNI plugins are missing in {directories}, where the runtime looks: {names}"
+
+
+def _has_cdi(config: object) -> bool:
+    """Return whether CDI is on. containerd 1.6 has neither field, and 2.4 dropped the switch."""
+    return isinstance(config, dict) and bool(config.get("enableCDI", "cdiSpecDirs" in config))
 
 
 def _namespaces(config: Any) -> Path | None:

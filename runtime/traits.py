@@ -48,7 +48,7 @@ DEFAULT = RuntimeTraits(
     "containerd",
     "containerd",
     "cri-containerd-",
-    plugins_setting="bin_dir in containerd's config.toml",
+    plugins_setting="bin_dirs (before containerd 2.1, bin_dir) in its config.toml",
 )
 """The runtime that Holdfast installs, and that the hollow runtime simulates."""
 CRI_O = RuntimeTraits(
@@ -64,7 +64,7 @@ CRI_O = RuntimeTraits(
 KNOWN = (DEFAULT, CRI_O)
 _BY_NAME = {"hollow": DEFAULT, **{known.name: known for known in KNOWN}}
 
-CDI_REQUIREMENT = "containerd 1.7 or later with enable_cdi set, or CRI-O"
+CDI_REQUIREMENT = "containerd 2, containerd 1.7 with enable_cdi set, or CRI-O"
 USER_NAMESPACES_REQUIREMENT = "containerd 2.0 and runc 1.2, or CRI-O with runc 1.2 or crun 1.9"
 PROCESS_START_FAILURE = "failed to start containerd task"
 """Occurs in the message of a container whose start failed after its process was created."""

@@ -11,8 +11,7 @@ from ansible.errors import AnsibleError
 from holdfast.api import gateway_files, storage_files
 from holdfast.cli.checks import report
 from holdfast.cli.checks.results import NamedCheckResult, warning
-from holdfast.cli.features.machines import cni_plugins, firewall, units
-from holdfast.runtime import runtime_config
+from holdfast.cli.features.machines import firewall, units
 from tests.ansible.plugins import load
 
 machine = load("modules/machine.py")
@@ -89,29 +88,6 @@ def test_a_file_that_is_not_a_bundle_is_rejected(tmp_path, text):
         path.write_text(text)
     with pytest.raises(AnsibleError, match=r"other\.tar is not a Holdfast bundle"):
         manifest.LookupModule().run([path])
-
-
-@pytest.mark.parametrize(
-    ("dump", "directories"),
-    [
-        ('  [x.cni]\n    bin_dir = "/usr/lib/cni"\n', ["/usr/lib/cni"]),
-        ("    bin_dir = ''\n    bin_dirs = ['/opt/cni/bin', '/srv']\n", ["/opt/cni/bin", "/srv"]),
-        ("    bin_dir = '/usr/lib/cni'\n    bin_dirs = ['/opt/cni/bin']\n", ["/usr/lib/cni"]),
-        ("version = 2\n", ["/opt/cni/bin"]),
-    ],
-)
-def test_the_cni_directories_are_read_from_containerds_configuration(dump, directories):
-    assert cni_plugins.directories(dump) == list(map(Path, directories))
-
-
-def test_only_missing_cni_plugins_are_linked(tmp_path):
-    assert ("bandwidth", *runtime_config.REQUIRED_CNI_PLUGINS) == cni_plugins.PLUGINS
-    first, second = tmp_path / "first", tmp_path / "second"
-    second.mkdir()
-    (second / "bandwidth").touch()
-    (second / "bridge").touch()
-    (second / "loopback").touch()
-    assert cni_plugins.missing([first, second]) == [first / "host-local", first / "portmap"]
 
 
 def test_a_release_is_self_installed_unless_ansible_linked_it(tmp_path):

@@ -9,7 +9,7 @@ import tarfile
 
 import pytest
 
-from holdfast.runtime.images import archive, builtin, install, sandbox_image
+from holdfast.runtime.images import archive, builtin, image_settings, install
 from holdfast.runtime.images.archive import ImageConfig, LayerEntry
 
 
@@ -85,4 +85,4 @@ def test_a_dynamic_busybox_is_skipped(tmp_path):
 
 @pytest.mark.parametrize("flags", [[], ["-c", "/a"], ["--config", "a=b"], ["--config=/a"]])
 def test_the_configuration_flag_of_containerd_is_found(flags):
-    assert sandbox_image.config_flags(["containerd", "-l", "info", *flags, "--root=/r"]) == flags
+    assert image_settings.config_flags(["containerd", "-l", "info", *flags, "--root=/r"]) == flags

@@ -35,8 +35,6 @@ _DISABLED_PLUGINS = re.compile(
 
 def prepare_containerd() -> None:
     """Start containerd, able to run pods. It restarts only if its configuration has to change."""
-    for link in _missing_links():
-        cni_plugins.create(link)
     config = _read_config()
     if (wanted := _wanted_config(config)) != config:
         file = _CONTAINERD_CONFIG.resolve()
@@ -44,6 +42,7 @@ def prepare_containerd() -> None:
         file.parent.mkdir(exist_ok=True)
         _RESTART_PENDING.touch()
         atomic_files.write(file, wanted.encode(), Durability.NEW, mode)
+    cni_plugins.apply(_link_changes())  # The dump leaves out CRI's settings while CRI is disabled.
     if _RESTART_PENDING.exists():
         restart_containerd()
         _RESTART_PENDING.unlink()
@@ -52,10 +51,10 @@ def prepare_containerd() -> None:
 
 def is_containerd_prepared() -> bool:
     """Return whether `prepare_containerd` has nothing to do. It changes nothing."""
-    if systemd.state(CONTAINERD_UNIT) != "active" or _RESTART_PENDING.exists() or _missing_links():
+    if systemd.state(CONTAINERD_UNIT) != "active" or _RESTART_PENDING.exists():
         return False
     config = _read_config()
-    return _wanted_config(config) == config
+    return _wanted_config(config) == config and not any(_link_changes())
 
 
 def restart_containerd() -> None:
@@ -128,9 +127,18 @@ def _wanted_config(config: str) -> str:
         raise ApiError(Reason.CONFLICT, f"{_CONTAINERD_CONFIG}: {error}") from None
 
 
-def _missing_links() -> list[Path]:
-    verb = "dump" if _CONTAINERD_CONFIG.exists() else "default"  # `dump` may fail without the file.
-    return cni_plugins.missing(cni_plugins.directories(systemd.run("containerd", "config", verb)))
+def _link_changes() -> cni_plugins.LinkChanges:
+    try:
+        dump = systemd.run("containerd", "config", "dump")
+    except ApiError:
+        if _CONTAINERD_CONFIG.exists():
+            raise
+        dump = systemd.run("containerd", "config", "default")  # Some versions need the file.
+    try:
+        return cni_plugins.plan(dump)
+    except ValueError as error:
+        message = f"the output of `containerd config dump` is not TOML: {error}"
+        raise ApiError(Reason.INTERNAL, message) from None
 
 
 def _may_lower_oom_scores() -> bool:

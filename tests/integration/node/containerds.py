@@ -12,7 +12,7 @@ from pathlib import Path
 
 from tests.clients import go_builds
 
-CURRENT = "v2.2.10"
+CURRENT = "v2.4.4"
 """The containerd release to build."""
 _MODULE = "github.com/containerd/containerd/v2"
 _PROGRAMS = ("containerd", "containerd-shim-runc-v2")

@@ -1,6 +1,6 @@
-"""Find the name of containerd 2's sandbox image, which none of its APIs reports.
+"""Find containerd 2's sandbox image and snapshotter, which CRI's Status call does not report.
 
-The default changes between releases, and the configuration may import other files. The program that
+The defaults change between releases, and the configuration may import other files. The program that
 serves the socket is therefore asked to print the configuration with which it was started.
 """
 
@@ -12,6 +12,7 @@ import subprocess
 import tomllib
 from collections.abc import Sequence
 from pathlib import Path
+from typing import NamedTuple
 
 import structlog
 
@@ -24,8 +25,15 @@ _CONFIG_FLAGS = ("--config", "-config", "--c", "-c")
 log = structlog.get_logger()
 
 
-def find(socket: Path) -> str:
-    """Return the sandbox image, or "" if it cannot be known. This blocks.
+class ImageSettings(NamedTuple):
+    """The settings of containerd's plugin for CRI's images. "" means that one is unknown."""
+
+    sandbox_image: str = ""
+    snapshotter: str = ""
+
+
+def find(socket: Path) -> ImageSettings:
+    """Return the settings of the containerd that serves a socket. This blocks.
 
     Raises ContainerRuntimeError if another attempt may succeed.
     """
@@ -36,8 +44,8 @@ def find(socket: Path) -> str:
         message = f"containerd did not print its configuration: {error}"
         raise ContainerRuntimeError(RuntimeErrorCode.UNAVAILABLE, message) from None
     except (OSError, subprocess.SubprocessError, ValueError, KeyError) as error:
-        log.warning("the sandbox image of containerd is unknown", why=str(error))
-        return ""
+        log.warning("the image settings of containerd are unknown", why=str(error))
+        return ImageSettings()
 
 
 def config_flags(arguments: Sequence[str]) -> list[str]:
@@ -50,13 +58,13 @@ def config_flags(arguments: Sequence[str]) -> list[str]:
 
 
 @functools.lru_cache(maxsize=1)
-def _ask(pid: int, _started_ticks: int) -> str:
+def _ask(pid: int, _started_ticks: int) -> ImageSettings:
     process = Path(f"/proc/{pid}")
     program = (process / "exe").readlink().name.removesuffix(" (deleted)")
     # A proxy may serve the socket, and another user's program must not run with our rights.
     is_ours = f"\nUid:\t{os.getuid()}\t" in (process / "status").read_text()
     if program != "containerd" or not is_ours:
-        return ""
+        return ImageSettings()
     arguments = os.fsdecode((process / "cmdline").read_bytes()).split("\0")
     # `migrate` only prints. Unlike `dump` in 2.0, it also converts the settings of an older format.
     result = subprocess.run(
@@ -67,5 +75,10 @@ def _ask(pid: int, _started_ticks: int) -> str:
         check=True,
         timeout=TIMEOUT_S,
     )
-    plugins = tomllib.loads(result.stdout.decode())["plugins"]
-    return str(plugins["io.containerd.cri.v1.images"]["pinned_images"]["sandbox"])
+    return parse(result.stdout.decode())
+
+
+def parse(dump: str) -> ImageSettings:
+    """Return the settings in containerd's printed configuration. Raises ValueError or KeyError."""
+    images = tomllib.loads(dump)["plugins"]["io.containerd.cri.v1.images"]
+    return ImageSettings(images["pinned_images"]["sandbox"], images["snapshotter"])
