@@ -31,7 +31,7 @@ from holdfast.api.features.applications import (
     templates,
 )
 from holdfast.api.features.applications.descriptions import Description, VolumeOrigin
-from holdfast.api.features.applications.records import ReleaseBasis, ReleasePhase
+from holdfast.api.features.applications.records import ReleaseBasis
 from holdfast.api.features.applications.undo import undone
 from holdfast.api.messages import copy_of, remove_where
 from holdfast.api.names import image_repository
@@ -350,8 +350,8 @@ def _undone(
 ) -> NextDescription:
     undo, current = request.undo, records.in_effect(basis.history)
     target = records.find(basis.history, undo.target)
-    if target is None or basis.target is None or target.status.phase != ReleasePhase.SUCCEEDED:
-        message = f"release {undo.target} is not among those that have succeeded and are kept"
+    if target is None or basis.target is None or not records.has_served(target):
+        message = f"release {undo.target} is not among those that have served and are kept"
         raise ApiError(Reason.NOT_FOUND, message)
     number = current.status.number if current else 0
     if undo.current not in (0, number):
