@@ -8,10 +8,18 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Collection, Container, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.features.applications import descriptions, overrides, transitions
+from holdfast.api import phrases
+from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
+from holdfast.api.features.applications import (
+    build_arguments,
+    descriptions,
+    guards,
+    overrides,
+    transitions,
+)
 from holdfast.api.features.applications.descriptions import Description
 from holdfast.api.names import STORED_IMAGES, image_name, image_repository
 
@@ -19,9 +27,34 @@ if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import (
         ApplicationRelease,
         ApplicationService,
-        ApplicationSpec,
         ServiceMount,
     )
+    from holdfast.api.features.applications.build_arguments import BuildArguments
+
+_NAMED_MAX = 5
+_DESTINATION = "destination:"
+"""Marks the services that `with_own_files` adds. No real one has a colon in its name."""
+
+
+class PromotionChoices(NamedTuple):
+    """What the author of a promotion has allowed with flags."""
+
+    upgraded: Collection[str] = ()
+    """The services with data that may get another image."""
+    kept: Collection[str] = ()
+    """The services that keep the image which they run."""
+    accepted: Collection[str] = ()
+    """The build arguments whose values in the source suit the destination too."""
+
+
+class PromotionSides(NamedTuple):
+    """The two environments, for the checks of a promotion."""
+
+    source: Description
+    source_name: str
+    running: Description | None
+    """What is in effect in the destination."""
+    name: str
 
 
 def deployed_files(
@@ -33,11 +66,42 @@ def deployed_files(
     """
     for each in sorted(source.spec.services, key=lambda each: each.name != service):
         for mount in each.mounts:
-            is_code = mount.plain or mount.source.HasField("image")
-            if is_code and (mount.path, mount.folder) == (path, folder):
+            is_offered = mount.plain or mount.source.HasField("image")
+            is_offered |= each.name.startswith(_DESTINATION)
+            if is_offered and (mount.path, mount.folder) == (path, folder):
                 contents = descriptions.values_of(source, each.name).files
                 return mount, {file.key: contents.get(file.key, b"") for file in mount.files}
     return None
+
+
+def with_own_files(
+    source: Description, running: Description | None, stays: Callable[[ServiceMount], bool]
+) -> Description:
+    """Return `source`, in which `deployed_files` also finds folders of the destination.
+
+    Those are the folders that `source` does not offer, and for which `stays` holds.
+    """
+    if running is None:
+        return source
+    result = overrides.editable(source)
+    for service in running.spec.services:
+        name = _DESTINATION + service.name
+        result.spec.services.add(name=name).mounts.extend(
+            mount
+            for mount in service.mounts
+            if mount.folder and not deployed_files(source, service.name, mount.path, mount.folder)
+            if stays(mount)
+        )
+        files = descriptions.values_of(running, service.name).files
+        result.values.services.add(name=name).files.update(files)
+    return result
+
+
+def own_variables(stored: Mapping[str, bytes], source: Description) -> set[str]:
+    """Return the destination's stored variables that stood for something else in `source`."""
+    values = source.values
+    theirs = {**values.references, **values.stored, **values.shell}
+    return {name for name, value in stored.items() if theirs.get(name) != value}
 
 
 def with_digests(description: Description, source: Description) -> Description:
@@ -53,7 +117,9 @@ def with_digests(description: Description, source: Description) -> Description:
     return transitions.with_images(description, images)
 
 
-def with_code(running: Description, source: Description) -> tuple[Description, list[str]]:
+def with_code(
+    running: Description, source: Description, upgraded: Container[str] = ()
+) -> tuple[Description, list[str]]:
     """Return a project's description with the code of `source`, and the warnings.
 
     This is for when there is no Compose file to say which images differ on purpose.
@@ -65,30 +131,151 @@ def with_code(running: Description, source: Description) -> tuple[Description, l
         service.image: counterparts[service.name]
         for service in running.spec.services
         if service.name in counterparts
-        if _follows(running.spec, service, counterparts[service.name])
+        if _follows(running.spec, service, counterparts[service.name], upgraded)
     }
     for service in result.spec.services:
         _take_files(result, service, source)
         other = counterparts.get(service.name) or replacements.get(service.image)
-        if other is not None and _follows(running.spec, service, other):
-            service.image = other.image
-            service.ClearField("resolvedImage")
-            if other.HasField("build"):
-                service.build.CopyFrom(other.build)
-            else:
-                service.ClearField("build")
+        if other is not None and _follows(running.spec, service, other, upgraded):
+            _take_image(service, other)
         elif other is not None or service.HasField("build"):
             instead = f"does not get {other.image}" if other else "has no counterpart"
             warnings.append(f"{service.name} keeps {service.image}, and {instead}")
     return with_digests(result, source), warnings
 
 
-def _follows(spec: ApplicationSpec, service: ApplicationService, other: ApplicationService) -> bool:
+def _follows(
+    spec: ApplicationSpec,
+    service: ApplicationService,
+    other: ApplicationService,
+    upgraded: Container[str],
+) -> bool:
     """Another version of a ready-made database may convert its files, so nobody guesses that."""
     if service.image == other.image or service.HasField("build") or other.HasField("build"):
         return service.HasField("build") == other.HasField("build")
     is_same_program = image_repository(service.image) == image_repository(other.image)
-    return is_same_program and not overrides.is_database(spec, service)
+    return is_same_program and (
+        service.name in upgraded or not overrides.is_database(spec, service)
+    )
+
+
+def settled(
+    description: Description,
+    sides: PromotionSides,
+    choices: PromotionChoices,
+    arguments: Mapping[str, BuildArguments] | None = None,
+    held: Mapping[str, Sequence[str]] | None = None,
+) -> tuple[Description, list[str]]:
+    """Return what a promotion releases, and the warnings. Raises ApiError with all objections.
+
+    With a Compose file, `arguments` has what the destination would build each service with, and
+    `held` the stored variables that have given a service another image than the source's.
+    """
+    result, warnings, problems = overrides.editable(description), list[str](), list[str]()
+    running = sides.running.spec if sides.running else ApplicationSpec()
+    renamed, earlier = (
+        transitions.predecessors(running, result.spec),
+        {each.name: each for each in running.services},
+    )
+    before = {s.name: earlier.get(renamed.get(s.name, s.name)) for s in result.spec.services}
+    for flag, named in (("--upgrade", choices.upgraded), ("--keep-image", choices.kept)):
+        problems += (
+            f'{flag}: {sides.name} runs no service "{n}"' for n in named if not before.get(n)
+        )
+    for service in result.spec.services:
+        name, old = service.name, before[service.name]
+        if old is not None and name in choices.kept:
+            _take_image(service, old)
+            continue
+        has_data = old is not None and overrides.is_database(running, old)
+        # One that visitors reach is what the user means to promote, so it never stays unasked.
+        is_wanted = service.HasField("http") or bool(service.routes) or name in choices.upgraded
+        may_stay = not is_wanted and (has_data or overrides.is_database(result.spec, service))
+        if held and name in held:
+            text = _describe_held(name, held[name], sides, has_advice=not may_stay)
+            (warnings if may_stay else problems).append(text)
+        if old is None or not has_data or name in choices.upgraded:
+            continue
+        change, flag = _change_of_image(old, service), f"--upgrade {name}"
+        if old.image != service.image or (change and not may_stay):
+            reason = f"{name} has data, which {change} may convert for good"
+            problems.append(f"{reason}: add {flag}, or --keep-image {name}")
+        elif change:
+            warnings.append(f"{name} has data, so it gets {change} only with {flag}")
+        _take_image(service, old)
+    problems += _other_arguments(result, before, sides, choices, arguments)
+    if problems:
+        raise guards.error_of(problems)
+    theirs = build_arguments.by_image(sides.source)
+    return build_arguments.recorded(result, sides.running, theirs), warnings
+
+
+def _describe_held(
+    service: str, variables: Sequence[str], sides: PromotionSides, *, has_advice: bool
+) -> str:
+    text = (
+        f"{service} does not get the image of {sides.source_name}, because {sides.name} stores its"
+        f" own {phrases.join_first(variables, _NAMED_MAX)}"
+    )
+    advice = f"change that with `holdfast app set --stage`, or add --keep-image {service}"
+    return f"{text}: {advice}" if has_advice else text
+
+
+def _change_of_image(old: ApplicationService, new: ApplicationService) -> str:
+    """Return the image that a service would get, for a sentence, or "" if it has that one."""
+    if old.image != new.image:
+        return new.image
+    digests = {old.resolvedImage.digest, new.resolvedImage.digest} - {""}
+    return f"another {new.image}" if len(digests) > 1 else ""
+
+
+def _other_arguments(
+    description: Description,
+    before: Mapping[str, ApplicationService | None],
+    sides: PromotionSides,
+    choices: PromotionChoices,
+    arguments: Mapping[str, BuildArguments] | None,
+) -> Iterator[str]:
+    """Name the images that the destination would have built with other arguments.
+
+    The destination's are those of its file, and those that --build-arg gave to what it runs.
+    """
+    theirs, ours = map(build_arguments.by_image, (sides.source, sides.running))
+    described, checked = arguments or {}, set[str]()
+    # Of the services that share an image, the one that builds it knows its arguments.
+    for service in sorted(description.spec.services, key=lambda each: each.name not in described):
+        name, image, old = service.name, service.image, before[service.name]
+        if (
+            image not in theirs
+            or name in choices.kept
+            or (image in checked and name not in described)
+        ):
+            continue
+        checked.add(image)
+        last = ours.get(old.image, ()) if old else ()
+        wanted = [
+            *described.get(name, ()),
+            *(a for a in last if a.fromFlag or name not in described),
+        ]
+        if different := sorted(
+            build_arguments.differing(wanted, theirs[image]) - {*choices.accepted}
+        ):
+            flags = " ".join(f"--accept-build-arg {each}" for each in different)
+            yield (
+                f"{sides.source_name} has built {name} with another {', '.join(different)} than"
+                f" {sides.name} has: build it there with `holdfast deploy`, or add {flags} if that"
+                " image suits both"
+            )
+
+
+def _take_image(service: ApplicationService, other: ApplicationService) -> None:
+    service.image = other.image
+    service.ClearField("resolvedImage")
+    service.ClearField("build")
+    if other.HasField("resolvedImage"):
+        service.resolvedImage.CopyFrom(other.resolvedImage)
+    if other.HasField("build"):
+        service.build.CopyFrom(other.build)
 
 
 def _take_files(result: Description, service: ApplicationService, source: Description) -> None:
@@ -118,8 +305,8 @@ def stored_images(spec: ApplicationSpec, source: ApplicationSpec) -> dict[str, s
     offered = dict(_images_in(source))
     return {
         name: offered[name]
-        for name, _ in _images_in(spec)
-        if name.startswith(STORED_IMAGES) and name in offered
+        for name, digest in _images_in(spec)
+        if name.startswith(STORED_IMAGES) and name in offered and digest in ("", offered[name])
     }
 
 

@@ -12,11 +12,12 @@ from collections.abc import Container, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api.features.applications import names
+from holdfast.api.features.applications import build_arguments, names
 from holdfast.api.features.compose import processes
 from holdfast.api.features.compose.description import BuiltImage
 from holdfast.api.features.compose.errors import invalid
 from holdfast.api.features.compose.projects import ComposeProject
+from holdfast.api.features.compose.variables import InterpolatedText
 from holdfast.cli.features.images import builders
 from holdfast.cli.features.images.publisher import BuildRequest
 
@@ -91,6 +92,25 @@ def with_bases(project: ComposeProject, services: Sequence[str]) -> list[str]:
         cycle = error.args[1][::-1]
         reason = f"the builds need each other: {' -> '.join(cycle)}"
         raise invalid(f"services.{cycle[0]}.build.additional_contexts", reason) from None
+
+
+def arguments_of(
+    project: ComposeProject, name: str, flags: Mapping[str, str]
+) -> build_arguments.BuildArguments:
+    """Return the values that go into a service's image. `flags` are those of --build-arg.
+
+    They include other keys of `build` that have variables, as in "build.target", and the values of
+    the services that are its contexts, as in "base.VERSION". Raises ApiError.
+    """
+    described: dict[str, str] = {}
+    for each in with_bases(project, [name]):
+        build, prefix = project.services[each]["build"], "" if each == name else f"{each}."
+        given = {f"build.{k}": v for k, v in build.items() if isinstance(v, InterpolatedText)}
+        given |= {
+            key: str(value) for key, value in build.get("args", {}).items() if key not in flags
+        }
+        described |= {prefix + key: value for key, value in given.items()}
+    return build_arguments.digests_of(described, flags)
 
 
 def choose_platforms(

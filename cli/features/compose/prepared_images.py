@@ -35,6 +35,9 @@ class PreparedImage(NamedTuple):
     built: str = ""
     """Its name in the cluster's store, `REMOVED`, or "" if it was pulled or is to be."""
     architecture: str = ""
+    arguments: str = ""
+    """The names of its build arguments, separated by spaces. The role view reads the record, so it
+    has no digests of their values."""
 
 
 async def running_spec(application: ApplicationClient) -> ApplicationSpec:

@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING
 
 import click
 
+from holdfast.api.applications.v1.applications_pb2 import BuildArgument
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.applications import names
+from holdfast.api.features.applications import build_arguments, names
 from holdfast.api.features.compose import processes
 from holdfast.api.features.compose.description import BuiltImage
 from holdfast.api.features.compose.errors import located
@@ -29,6 +30,7 @@ if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
     from holdfast.api.core.v1.core_pb2 import Node
     from holdfast.api.features.applications.client import ApplicationClient
+    from holdfast.api.features.applications.descriptions import Description
     from holdfast.api.features.compose.projects import ComposeProject
     from holdfast.cli.features.compose.prepared_images import PreparedImage
 
@@ -99,6 +101,18 @@ class ProjectImages:
             for name, service in project.services.items()
             if service.get("image") in by_name
         } | built
+
+    def with_arguments(self, description: Description, previous: Description | None) -> Description:
+        """Return a description that records the arguments with which its images were built."""
+        flags, known = self._options.build_args, build_arguments.by_image(previous)
+        new: dict[str, build_arguments.BuildArguments] = {
+            entry.built: [BuildArgument(name=name) for name in entry.arguments.split()]
+            for entry in self._prepared.values()
+            if entry.built not in known
+        }
+        for name, built in self._built.items():
+            new[built.image] = builds.arguments_of(self._project, name, flags)
+        return build_arguments.recorded(description, previous, new)
 
     def plan(self, selected: Collection[str], running: ApplicationSpec) -> dict[str, ImageStep]:
         """Return the step of each selected service that has a `build`."""

@@ -12,6 +12,7 @@ from holdfast.api.features.compose import short_forms
 from holdfast.api.features.compose.errors import located
 from holdfast.cli.features.applications import build_flags, targets
 from holdfast.cli.features.compose import (
+    builds,
     invocation,
     known_values,
     node_images,
@@ -93,7 +94,11 @@ def command(
         running = await prepared_images.running_spec(cluster)
         entries = {
             name: PreparedImage(
-                own_name, prepared_images.running_image(running, name), image, architecture
+                own_name,
+                prepared_images.running_image(running, name),
+                image,
+                architecture,
+                " ".join(each.name for each in builds.arguments_of(project, name, build_args)),
             )
             for name, (image, own_name, architecture) in (
                 await images.build(wanted, running)
