@@ -113,6 +113,8 @@ class LoadOptions:
     """The values that the cluster has for the project."""
     images: Mapping[str, str] = field(default_factory=dict)
     """The images that replace those of the files, by service. Nothing is built then."""
+    rewrite: Callable[[dict[str, Any]], dict[str, Any]] | None = None
+    """Returns what to read in place of a document, before its variables are expanded."""
 
 
 class ProjectOutline(NamedTuple):
@@ -170,7 +172,7 @@ def load(options: LoadOptions, files: ProjectFiles, warn: Callable[[str], None])
     loader = _Loader(files, warn, options.environment.get("HOME", "/"), options.known)
     if (found := loader.outline(options)) is None:
         raise missing_file(options)
-    loader.images = options.images
+    loader.images, loader.rewrite = options.images, options.rewrite
     name, directory, source = found.name, found.directory, found.source
     environment = {**found.variables, "COMPOSE_PROJECT_NAME": name}
     profiles = options.profiles or environment.get("COMPOSE_PROFILES", "").split(",")
@@ -254,6 +256,7 @@ class _Loader:
         self._values = ValueLedger(known)
         self.remarks = LoadRemarks(values=self._values)
         self.images: Mapping[str, str] = {}
+        self.rewrite: Callable[[dict[str, Any]], dict[str, Any]] | None = None
         self.included_values: dict[str, str] = {}
         """The values that included projects give to the variables of their secrets and configs."""
 
@@ -370,7 +373,8 @@ class _Loader:
         ledger = self._values
         values = ledger.completed(scope.environment)
         interpolator = variables.FileInterpolator(values, self._warn, ledger.known.advice)
-        tree = schema.canonical(interpolator.tree(_with_images(document.tree, self.images)))
+        written = self.rewrite(document.tree) if self.rewrite else document.tree
+        tree = schema.canonical(interpolator.tree(_with_images(written, self.images)))
         used = interpolator.used
         if self.images:  # The next build still needs the values of its arguments.
             ledger.note(_names_in_arguments(document.tree), scope.environment)

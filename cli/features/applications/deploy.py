@@ -15,8 +15,8 @@ import click
 from holdfast.api import names
 from holdfast.api.applications.v1.applications_pb2 import ReleaseOptions
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.applications import build_arguments, descriptions, objects, operations
 from holdfast.api.features.applications import client as applications
-from holdfast.api.features.applications import descriptions, objects, operations
 from holdfast.api.features.compose import env_files, loader, procfiles, variables
 from holdfast.api.features.compose.description import SiteFlags, describe_site
 from holdfast.api.features.compose.errors import located
@@ -441,7 +441,10 @@ class _SiteSource:
             with located(str(self.options.env_file)):
                 given = env_files.parse(self.env_text, os.environ, stored, self.warn)
             site = site._replace(variables=given)
-        return describe_site(site, previous)
+        description, warnings = describe_site(site, previous)
+        arguments = build_arguments.digests_of({}, self.options.build_args)
+        built = {site.image: arguments} if self.dockerfile else {}
+        return build_arguments.recorded(description, previous, built), warnings
 
     async def build(self, _state: DeployedState) -> None:
         if self.dockerfile is None:

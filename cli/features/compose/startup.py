@@ -54,6 +54,8 @@ class ProjectBuildOptions(ImageOptions):
     bind_nodes: Sequence[str] = ()
     promoted: Description | None = None
     """What runs in the environment whose images and folders are to be used."""
+    files: LocalFiles | None = None
+    """What to read the mounted files with, if not all on this machine count."""
     host_flags: HostFlags = field(default_factory=HostFlags)
 
 
@@ -76,7 +78,7 @@ class ProjectSource:
         """The services in the files that this release leaves as they are."""
         self._project, self._options, self._warn = project, options, warn
         self._nodes = nodes  # Empty if the user may not list them.
-        self._files, self._folders = LocalFiles(), FolderImages()
+        self._files, self._folders = options.files or LocalFiles(), FolderImages()
         self._images = images
         self._bind_nodes: Mapping[str, Sequence[str]] | None = None
         self._described: tuple[object, tuple[Description, list[str]]] | None = None
@@ -91,6 +93,7 @@ class ProjectSource:
         if self._described is not None and self._described[0] == (project, options):
             return self._described[1]
         description, warnings = describe_project(project, self._files, options)
+        description = self._images.with_arguments(description, state.previous)
         if self.left_out:
             whole = self._with_left_out(description.spec, state)
             groups = placement.find_groups(whole, compilation.facts_of(state.observed, None))
