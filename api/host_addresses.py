@@ -1,4 +1,4 @@
-"""Find this machine's private and public addresses.
+"""Find this machine's private and public addresses, and whether a port on them is free.
 
 Connecting a UDP socket looks up a route and sends nothing. Unlike netlink, it is also allowed in
 the control node's systemd unit.
@@ -38,6 +38,19 @@ def is_local(address: str) -> bool:
         probe.connect((address, _DISCARD_PORT))  # With ip_nonlocal_bind, only this fails.
         return True
     return False
+
+
+def bind_error(address: str, port: int, kind: int = socket.SOCK_STREAM) -> int | None:
+    """Return the errno with which a server would fail to bind an address, or None if it is free."""
+    try:
+        with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, kind) as probe:
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, kind == socket.SOCK_STREAM)
+            if probe.family == socket.AF_INET6:
+                probe.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+            probe.bind((address, port))
+    except OSError as error:
+        return error.errno
+    return None
 
 
 async def public_address(internal_ip: str) -> str:

@@ -34,6 +34,7 @@ from holdfast.node.agent import (
 )
 from holdfast.node.agent.dependency_gate import DependencyGate
 from holdfast.node.agent.encryption_gate import EncryptionGate
+from holdfast.node.agent.host_ports import HostPortInUseError
 from holdfast.node.agent.overdue_steps import OverdueSteps
 from holdfast.node.agent.policy_gate import PolicyGate
 from holdfast.node.agent.step_reporter import StepReporter
@@ -230,6 +231,8 @@ class InstructionExecutor:
             sandbox = await sandboxes.run(self._deps, machine.pod, instruction.attempt)
         except ContainerRuntimeError as failure:
             return events.SandboxFailed(instruction.attempt, failure.message)
+        except HostPortInUseError as error:
+            return events.SandboxFailed(instruction.attempt, str(error), is_port_in_use=True)
         except (OSError, ApiError, ContainerConfigError) as error:
             return events.SandboxFailed(instruction.attempt, str(error))
         return events.SandboxStarted(

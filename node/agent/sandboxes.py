@@ -11,7 +11,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.dns_clients import DnsClients
 from holdfast.api.objects import kept_pods
 from holdfast.node import userns
-from holdfast.node.agent import _orphans
+from holdfast.node.agent import _orphans, host_ports
 from holdfast.node.dependencies import ContainerOwner, NodeDependencies
 from holdfast.node.directories import PRIVATE_MODE
 from holdfast.node.images import image_volumes
@@ -28,7 +28,7 @@ log = structlog.get_logger()
 async def run(deps: NodeDependencies, pod: core.Pod, attempt: int) -> Sandbox:
     """Start a sandbox and return it with its IP address.
 
-    Raises ContainerRuntimeError, ApiError, OSError or ContainerConfigError.
+    Raises ContainerRuntimeError, ApiError, OSError, ContainerConfigError or HostPortInUseError.
     """
     uid = pod.metadata.uid
     first_host_id = userns.first_host_id(pod, deps.node_context.data / "pods")
@@ -40,6 +40,13 @@ async def run(deps: NodeDependencies, pod: core.Pod, attempt: int) -> Sandbox:
         spec = spec._replace(runtime_handler=runtime_class.handler)
     if attempt:
         await _retire_earlier(deps, pod)
+    if spec.port_mappings and not pod.spec.hostNetwork:
+        # This follows the retirement, because CRI-O holds the ports of an earlier sandbox open.
+        node = deps.node_context
+        addresses = (node.host_ip, *node.additional_ips)
+        await asyncio.to_thread(
+            host_ports.require_free, spec.port_mappings, node.node_name, addresses
+        )
     await asyncio.to_thread(_prepare, deps, pod)
     deps.starting_sandboxes.add(uid)
     try:

@@ -83,6 +83,8 @@ class SandboxFailed(NamedTuple):
 
     attempt: int
     message: str
+    is_port_in_use: bool = False
+    """Whether a program of the machine has one of the pod's host ports."""
 
 
 class SandboxExited(NamedTuple):

@@ -148,6 +148,7 @@ class PodState:
     - `close_retry`, `clean_retry`: the backoff after a failed StopSandbox, and a failed CleanPod.
     - `failure`: set once the pod must fail and its containers are being stopped.
     - `mount_error`: why the last attempt to mount the volumes failed, until one succeeds.
+    - `port_error`: set if the last attempt to run a sandbox found a host port in use.
     - `dependency_wait`: what the pod waits for after its node's start, or "".
     - `orphans`: set while the pod may have processes that the runtime has lost. Its fields are
       empty until that is certain.
@@ -187,6 +188,7 @@ class PodState:
         "pending_resize",
         "pod",
         "policy_wait",
+        "port_error",
         "removed",
         "restarting_all",
         "runtime_name",
@@ -247,7 +249,7 @@ class PodState:
         self.additional_ips: tuple[str, ...] = ()
         self.volumes_ready = not (spec.volumes or has_account_files(pod))
         self.mounting = False
-        self.mount_error = self.dependency_wait = ""
+        self.mount_error = self.port_error = self.dependency_wait = ""
         self.policy_wait: PolicyWait | None = None
         self.orphans: OrphansFound | None = None
         self.deleting = False
@@ -366,7 +368,7 @@ class PodState:
         """Why no container of the pod can start, or ""."""
         if self.policy_wait is not None and self.waits_for_policies(self.sandbox_id):
             return self.mount_error or self.policy_wait.message
-        return self.mount_error or self.dependency_wait
+        return self.mount_error or self.port_error or self.dependency_wait
 
     def outlives(self, record: ContainerRecord) -> bool:
         """Return whether the sidecar `record` must wait for other containers before it stops.

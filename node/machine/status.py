@@ -68,11 +68,13 @@ def fill(
     pod_resize.fill_pod_status(state, status)
     _add_conditions(state, status, int(now))
     message, runtime = state.wait_message, state.runtime_name
+    waiting = "PodInitializing" if state.inits else "ContainerCreating"
+    if state.port_error:
+        waiting = "CreateContainerError"  # Only the user can end this wait.
     for record in state.inits:
         container = status.initContainerStatuses.add()
-        _fill_container_status(record, container, runtime, "PodInitializing", message)
+        _fill_container_status(record, container, runtime, waiting, message)
         pod_resize.fill_container_status(record, container, qos_class)
-    waiting = "PodInitializing" if state.inits else "ContainerCreating"
     for record in sorted(state.containers, key=_NAME):
         container = status.containerStatuses.add()
         _fill_container_status(record, container, runtime, waiting, message)

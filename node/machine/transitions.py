@@ -154,6 +154,7 @@ def _sandbox_started(state: PodState, event: events.SandboxStarted, _now: float,
     state.sandbox_state, state.sandbox_id, state.ip = SandboxState.READY, event.id, event.ip
     state.additional_ips = event.additional_ips
     state.sandbox_retry.clear()
+    state.port_error = ""
     state.dirty = True
 
 
@@ -163,6 +164,9 @@ def _sandbox_failed(state: PodState, event: events.SandboxFailed, now: float, ou
     state.sandbox_state = SandboxState.NONE
     state.sandbox_attempt += 1
     state.sandbox_retry.fail(now)
+    port_error = event.message if event.is_port_in_use else ""
+    state.dirty |= state.port_error != port_error
+    state.port_error = port_error
     if state.lifecycle is not PodLifecycle.ENDING:
         message = f"Failed to create pod sandbox: {event.message}"
         out.append(RecordPodEvent("Warning", "FailedCreatePodSandBox", message))

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from holdfast.api import release
+from holdfast.api import host_addresses, release
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects.node_network import WIREGUARD_PORT
 from holdfast.cli.checks import facts, report
@@ -123,7 +123,7 @@ def _shared_checks(
 def _address_problems(settings: MachineSettings) -> Iterator[CheckResult]:
     fix = "give an address that `ip address` shows, and that the other machines can reach"
     for address in filter(None, (settings.address, settings.values["ipv6_address"])):
-        if address.startswith(("127.", "0.")) or _bind_error(address, 0):
+        if address.startswith(("127.", "0.")) or host_addresses.bind_error(address, 0):
             yield failure(f"{address} is not an address of this machine's network", fix)
 
 
@@ -141,19 +141,9 @@ def _port_problems(
         alternatives |= dict.fromkeys(_UDP_PORTS, "")
     for port, alternative in alternatives.items():
         kind = socket.SOCK_DGRAM if port in _UDP_PORTS else socket.SOCK_STREAM
-        if _bind_error(settings.address, port, kind) == errno.EADDRINUSE:
+        if host_addresses.bind_error(settings.address, port, kind) == errno.EADDRINUSE:
             fix = f"`ss -lnp sport = :{port}` shows the program; stop it{alternative}"
             yield failure(f"port {port} is in use", fix)
-
-
-def _bind_error(address: str, port: int, kind: int = socket.SOCK_STREAM) -> int | None:
-    try:
-        with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, kind) as probe:
-            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, kind == socket.SOCK_STREAM)
-            probe.bind((address, port))
-    except OSError as error:
-        return error.errno
-    return None
 
 
 def check_reachable(addresses: Iterable[str]) -> Iterator[NamedCheckResult]:
