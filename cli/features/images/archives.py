@@ -69,14 +69,14 @@ class ImageArchive:
         tree = orjson.loads(config)
         for path in layers:
             self.open(path)
-        pairs = list(zip(tree["rootfs"]["diff_ids"] or (), layers, strict=True))
+        pairs = list(zip(tree["rootfs"].get("diff_ids") or (), layers, strict=True))
         return ArchivedImage(names, config, oci.platform_of(tree), pairs)
 
     def _oci_images(self, path: str, names: list[str], depth: int) -> Iterator[ArchivedImage]:
         tree = self._json(path)
         if "config" in tree:
             config, *layers = (
-                oci.blob_path(x["digest"]) for x in (tree["config"], *tree["layers"])
+                oci.blob_path(x["digest"]) for x in (tree["config"], *(tree.get("layers") or ()))
             )
             # Docker saves only the platforms that it has. An attestation is no image.
             if self._members.keys() >= {config, *layers} and "rootfs" in self._json(config):

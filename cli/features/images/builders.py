@@ -84,7 +84,7 @@ async def save(
     elif for_import or not (config := await _config_of(image_id)):
         await run([builder, "push", "--quiet", image_id, f"docker-archive:{archive}:{image}"])
     else:
-        layers = set(json.loads(config)["rootfs"]["diff_ids"] or ())
+        layers = set(json.loads(config)["rootfs"].get("diff_ids") or ())
         await _save_without(
             image_id, config, await find_known(layers) if find_known else (), archive
         )
@@ -118,7 +118,7 @@ async def _save_without(
     await run(["buildah", "push", "--quiet", image_id, f"oci:{layout}"])
     (entry,) = json.loads((layout / "index.json").read_bytes())["manifests"]
     manifest = json.loads((layout / oci.blob_path(entry["digest"])).read_bytes())
-    paths = [oci.blob_path(layer["digest"]) for layer in manifest["layers"] or ()]
+    paths = [oci.blob_path(layer["digest"]) for layer in manifest.get("layers") or ()]
     (layout / "index.json").unlink()
     (layout / "config.json").write_bytes(config)
     (layout / "manifest.json").write_text(json.dumps([{"Config": "config.json", "Layers": paths}]))

@@ -128,6 +128,12 @@ async def test_buildah_does_not_export_the_layers_that_the_cluster_has(
     assert (bool(sizes[ballast]), bool(sizes[start])) == (False, True)
 
 
+def test_a_dockerfile_needs_no_layers(mixed, builder, folder):
+    build = {"dockerfile_inline": 'FROM scratch\nCMD ["/mounted/start"]\n'}
+    spec = up(mixed, folder, f"empty-{builder}", f"--builder={builder}", build=build)
+    assert spec["containers"][0]["image"]
+
+
 def test_a_build_stands_only_for_the_image_name_that_it_was_made_for(mixed, folder):
     def image(*flags, **keys):
         return up(mixed, folder, "renamed", *flags, **keys)["containers"][0]["image"]
