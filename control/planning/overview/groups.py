@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from bisect import insort
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.objects.application_labels import PROJECTS, SITES, application_in
+from holdfast.api.objects.application_labels import PROJECTS, SITES, application_in, holds_variables
 from holdfast.api.objects.storage import claims
 from holdfast.api.phrases import format_count
 from holdfast.api.rpc.v1 import overview_pb2 as wire
@@ -32,17 +32,26 @@ IMAGES_MAX = 10
 _KINDS = {SITES: "Site", PROJECTS: "Compose project"}
 
 
+class _Remains(NamedTuple):
+    """What is left of an application that has no workloads."""
+
+    summary: str = ""
+    created: float = 0
+    """In Unix seconds."""
+
+
 async def list_groups(
     scope: OverviewScope, request: wire.OverviewRequest
 ) -> wire.ApplicationsReply:
     """Return the requested part of the list of applications, and of workloads that have none."""
     pods = await applications.examine_pods(scope)
-    groups, created = await _group(scope, await applications.examine_workloads(scope, pods))
+    groups, remains = await _group(scope, await applications.examine_workloads(scope, pods))
     search, order = search_of(request), []
     for key, states in groups.items():
         await scope.slices.pause()
         if request.application in ("", f"{key.resource}/{key.name}") and search.matches(
-            _searched_texts(scope, key, states), (state.entry.labels for state in states)
+            _searched_texts(scope, key, states, remains.get(key, _Remains())),
+            (state.entry.labels for state in states),
         ):
             order.append((HEALTH_ORDER[_health_of(states)], key[1:], key))
     reply = wire.ApplicationsReply(total=len(order))
@@ -54,7 +63,7 @@ async def list_groups(
         if key.resource not in _KINDS:
             reply.applications.extend(services)
             continue
-        summary = _summarize(key, _health_of(groups[key]), services, created.get(key, 0))
+        summary = _summarize(key, _health_of(groups[key]), services, remains.get(key, _Remains()))
         summary.services.extend(services[:LIMIT_MAX] if request.application else ())
         reply.applications.append(summary)
     return reply
@@ -74,29 +83,35 @@ async def count_groups(
 
 async def _group(
     scope: OverviewScope, states: Iterable[ApplicationState]
-) -> tuple[dict[Key, list[ApplicationState]], dict[Key, float]]:
-    """Return each item's workloads, the least healthy first, and the age of those without any."""
+) -> tuple[dict[Key, list[ApplicationState]], dict[Key, _Remains]]:
+    """Return each item's workloads, the least healthy first, and the data of those without any."""
     groups: dict[Key, list[ApplicationState]] = {}
     for state in states:
         await scope.slices.pause()
         if not _is_one_off(state.entry):
             members = groups.setdefault(_application_of(state.entry) or state.entry.key, [])
             insort(members, state, key=lambda each: HEALTH_ORDER[each.health])
-    created: dict[Key, float] = {}
-    async for claim in scope.entries(claims.CLAIMS):
-        if (key := _application_of(claim)) and not groups.setdefault(key, []):
-            created[key] = claim.message.metadata.creationTimestamp.seconds
-    return groups, created
+    remains: dict[Key, _Remains] = {}
+    for resource, summary in ((claims.CLAIMS, "only volumes"), ("secrets", "only variables")):
+        async for entry in scope.entries(resource):
+            if resource == "secrets" and not holds_variables(entry.key.name, entry.labels):
+                continue
+            if (key := _application_of(entry)) and not groups.setdefault(key, []):
+                created = entry.message.metadata.creationTimestamp.seconds
+                remains.setdefault(key, _Remains(summary, created))
+    return groups, remains
 
 
 def _searched_texts(
-    scope: OverviewScope, key: Key, states: list[ApplicationState]
+    scope: OverviewScope, key: Key, states: list[ApplicationState], remains: _Remains
 ) -> Iterator[str]:
     """Yield what an item's row shows, and the names of its workloads."""
     yield from (key.name, *(state.entry.key.name for state in states))
     services = [applications.summarize(scope, state) for state in states[:LIMIT_MAX]]
     row = (
-        _summarize(key, _health_of(states), services, 0) if key.resource in _KINDS else services[0]
+        _summarize(key, _health_of(states), services, remains)
+        if key.resource in _KINDS
+        else services[0]
     )
     yield from (*texts_of(row.object), *row.images)
 
@@ -118,11 +133,11 @@ def _health_of(states: list[ApplicationState]) -> HealthState:
 
 
 def _summarize(
-    key: Key, health: HealthState, services: list[wire.ApplicationSummary], created: float
+    key: Key, health: HealthState, services: list[wire.ApplicationSummary], remains: _Remains
 ) -> wire.ApplicationSummary:
     """Return the message for an application. `services` has the least healthy one first."""
     if len(services) < 2:
-        text = services[0].object.summary if services else "only volumes"
+        text = services[0].object.summary if services else remains.summary
     elif health in (HealthState.HEALTHY, HealthState.SUSPENDED):
         text = format_count(len(services), "service")
     else:
@@ -135,5 +150,5 @@ def _summarize(
         ready_pods=sum(each.ready_pods for each in services),
         updated_pods=sum(each.updated_pods for each in services),
         images=sorted({image for each in services for image in each.images})[:IMAGES_MAX],
-        creation_time=min((each.creation_time for each in services), default=created),
+        creation_time=min((each.creation_time for each in services), default=remains.created),
     )

@@ -138,6 +138,20 @@ async def test_a_removed_site_without_a_volume_gets_its_variables_back(editor, s
     assert "PASSWORD" in (await stored(editor, "secrets", site["namespace"], "web-env"))["data"]
 
 
+async def test_a_removed_site_is_listed_until_its_variables_are_deleted(editor, site):
+    namespace = site["namespace"]
+    await act(editor, "remove-application", **site, confirmation="web")
+    await listed(
+        editor,
+        namespace,
+        lambda rows: [row["object"]["summary"] for row in rows] == ["only variables"],
+        search="web",
+    )
+    assert not (await act(editor, "application", **site))["services"]
+    await act(editor, "remove-application", **site, confirmation="web", deleteData=True)
+    await listed(editor, namespace, lambda rows: not rows)
+
+
 async def test_an_undo_asks_about_a_password_that_has_changed(editor, cluster, run, tmp_path):
     shop = {"resource": "projects", "namespace": cluster.namespace, "name": "shop"}
     (tmp_path / "compose.yaml").write_text(

@@ -77,7 +77,7 @@ export function Services({ target: { namespace }, summary, open, services }) {
         ${
           summary.services.length
             ? html`<${PlainTable} label="Services" centered titles=${titles} rows=${rows} />`
-            : html`<${EmptyState} icon="applications" title="No services">Deploy the application again to use its volumes, or remove it with its data.<//>`
+            : html`<${EmptyState} icon="applications" title="No services">Deploy the application to use its volumes and variables, or remove it with its data.<//>`
         }
       <//>
     </div>
