@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 @dataclass(slots=True)
 class AgentParts:
-    """What one real agent offers to the features, and, in the last five fields, what they add."""
+    """What one real agent offers to the features, and, in the last fields, what they add."""
 
     deps: NodeDependencies
     settings: AgentSettings
@@ -59,6 +59,8 @@ class AgentParts:
 
     While that disk is short of space or inodes, they are called repeatedly before any eviction.
     """
+    would_keep_deleted: Callable[[int | None], Awaitable[bool]] | None = None
+    """Says whether the disk has room for a deleted volume of so many bytes, or of unknown size."""
     on_stop: AsyncExitStack = field(default_factory=AsyncExitStack)
     """It is closed when the agent stops."""
 

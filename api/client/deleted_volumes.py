@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from holdfast.api.rpc.v1 import deleted_volumes_pb2 as wire
@@ -19,9 +20,11 @@ async def list_all(client: Client, namespace: str = "", name: str = "") -> list[
     return list(reply.volumes)
 
 
-async def preview(client: Client, namespace: str) -> list[wire.ClaimDeletionPreview]:
-    """Return what deleting each claim with a volume would do to its data."""
-    request = wire.PreviewDeletionRequest(namespace=namespace)
+async def preview(
+    client: Client, namespace: str, claims: Iterable[str] = ()
+) -> list[wire.ClaimDeletionPreview]:
+    """Return what deleting some claims, or else all, would do to the data of each bound one."""
+    request = wire.PreviewDeletionRequest(namespace=namespace, claims=claims)
     reply = await client.unary(f"/{SERVICE}/Preview", request, wire.PreviewDeletionReply.FromString)
     return list(reply.claims)
 

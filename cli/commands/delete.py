@@ -99,7 +99,7 @@ def command(target: ClusterTarget, words: tuple[str, ...], **opts: Any) -> None:
         if not to_delete and not failures.count:
             click.echo("No resources found", err=True)
         is_quiet = delete_flags.names_only or delete_flags.dry_run != "none"
-        volumes = {} if is_quiet else await deleted_volumes.volumes_of(client, to_delete)
+        volumes = await deleted_volumes.of_targets(client, () if is_quiet else to_delete)
         await _delete_all(client, to_delete, delete_flags, failures)
         has_waited = delete_flags.wait and delete_flags.options.grace_s != 0
         for line in await deleted_volumes.ways_back(client, volumes, has_waited=has_waited):

@@ -216,6 +216,13 @@ def must_give_way(settings: AgentSettings, disk: VolumeDisk) -> bool:
     )
 
 
+def would_keep(settings: AgentSettings, disk: VolumeDisk, volume_bytes: int | None) -> bool:
+    """Return whether a volume would stay if it were deleted now. The older ones give way first."""
+    size_bytes = disk.size_bytes if volume_bytes is None else volume_bytes
+    alone = disk._replace(free_bytes=disk.free_bytes + disk.deleted_bytes, deleted_bytes=size_bytes)
+    return not must_give_way(settings, alone)
+
+
 def free_bytes_min(
     settings: AgentSettings, size_bytes: int, *, has_images: bool, room_bytes: float = math.inf
 ) -> int:
@@ -242,23 +249,30 @@ def create_keeper(
     deps, data = agent.deps, agent.deps.node_context.data
     images: Path | None = None
 
-    def measure() -> bool:
+    def measure() -> VolumeDisk:
         volumes = pvc.volumes_dir(data)
         disk = shutil.disk_usage(volumes)
         has_images = images is not None and images.stat().st_dev == volumes.stat().st_dev
         used = deletion_records.used_bytes(data)
-        return must_give_way(agent.settings, VolumeDisk(disk.total, disk.free, used, has_images))
+        return VolumeDisk(disk.total, disk.free, used, has_images)
 
-    async def is_disk_short() -> bool:
+    async def measured() -> VolumeDisk | None:
         nonlocal images
         with contextlib.suppress(ContainerRuntimeError):  # The runtime is still starting.
             images = images or await deps.runtime.image_directory()
         with contextlib.suppress(OSError):
             return await asyncio.to_thread(measure)
-        return False
+        return None
+
+    async def is_disk_short() -> bool:
+        return (disk := await measured()) is not None and must_give_way(agent.settings, disk)
+
+    async def has_room(volume_bytes: int | None) -> bool:
+        return (disk := await measured()) is None or would_keep(agent.settings, disk, volume_bytes)
 
     client, removing = deps.objects.require_client, agent.volume_tasks.removing
     inputs = KeeperInputs(client, clock, is_disk_short, removing, warn)
     keeper = DeletedVolumeKeeper(node, data, inputs)
     agent.disk_reclaimers.append(keeper.erase_oldest)
+    agent.would_keep_deleted = has_room
     return keeper

@@ -13,11 +13,12 @@ from __future__ import annotations
 import json
 import re
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from enum import StrEnum
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.objects.storage import claims, directories, forgotten, replicated
+from holdfast.api.phrases import join_first
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -46,6 +47,7 @@ _POOL_HANDLE = re.compile(r"(block|shared)-[a-z0-9-]{1,100}(_[0-9a-f]{1,16})?")
 _WORD = re.compile(r"[A-Za-z0-9.,+-]{0,253}")
 _LABELS_BYTES_MAX = 1024
 _LABELS = re.compile(f"[A-Za-z0-9.,/=_-]{{0,{_LABELS_BYTES_MAX}}}")
+_NAMED_MAX = 10
 _HELM_PREFIX = "meta.helm.sh/"
 _TIME_MAX, _SIZE_MAX = 1 << 35, 1 << 62
 
@@ -67,6 +69,8 @@ class ReclaimOutcome(StrEnum):
     RETAINED = "Retained"
     """Its PersistentVolume stays."""
     ERASED = "Erased"
+    NO_ROOM = "NoRoom"
+    """It would be kept, but its disk or the storage pool is so full that it is erased at once."""
 
 
 class DeletionRecord(NamedTuple):
@@ -113,6 +117,12 @@ def way_back(namespace: str) -> str:
         f"volume list -n {namespace}` shows them, and `holdfast volume adopt VOLUME -n "
         f"{namespace}` takes one back."
     )
+
+
+def no_room(names: Sequence[str]) -> str:
+    """Return the clause about claims whose outcome is `ReclaimOutcome.NO_ROOM`."""
+    listed = join_first(names, _NAMED_MAX)
+    return f"the storage is nearly full, so the data of {listed} is erased at once, and for good"
 
 
 def is_temporary(claim: core.PersistentVolumeClaim) -> bool:

@@ -16,11 +16,11 @@ from holdfast.api.features.applications.client import ApplicationClient
 from holdfast.api.features.applications.inventory import ApplicationObject
 from holdfast.api.features.applications.names import CLAIM
 from holdfast.api.features.applications.removal import RemovalScope
-from holdfast.api.objects.storage import deleted
 from holdfast.cli import confirmation, session
 from holdfast.cli.features.applications.selection import (
     changing_application,
 )
+from holdfast.cli.output import deleted_volumes
 from holdfast.cli.progress import StatusLine
 
 
@@ -44,16 +44,23 @@ class _ObjectLines:
 async def remove(application: ApplicationClient, *, delete_data: bool, yes: bool) -> None:
     """Delete the application, with its releases, certificates and images, but not its data."""
     await application.check_changeable()
+    scope = RemovalScope(with_data=delete_data, is_final=True)
+    forecast = deleted_volumes.DeletionForecast()
     if delete_data:
         await _check_no_namesake(application)
-        claims = await application.objects((CLAIM,))
-        data = ", ".join(("the variables", *(f"the volume {name}" for _, name in claims)))
-        confirmation.confirm(f"Delete {data}?", yes=yes, action="delete the data")
+        doomed = (await removal.plan(application, scope)).doomed
+        claims = [item.name for item in doomed if item.kind == CLAIM]
+        forecast = await deleted_volumes.of_claims(
+            application.client, {application.namespace: claims}
+        )
+        data = ", ".join(("the variables", *(f"the volume {name}" for name in claims)))
+        confirmation.confirm(
+            forecast.question(f"Delete {data}?"), yes=yes, action="delete the data"
+        )
     async with StatusLine(f"removing {application.name}") as line:
-        scope = RemovalScope(with_data=delete_data, is_final=True)
         result = await removal.remove(application, scope, _ObjectLines(line))
-    if any(item.kind == CLAIM for item in result.doomed):
-        click.echo(deleted.way_back(application.namespace), err=True)
+    for text in forecast.lines:
+        click.echo(text, err=True)
     reason = f"To delete them: holdfast app remove --delete-data {application.flags}"
     if result.kept_claims:
         reason = "Other workloads mount them." if delete_data else reason

@@ -16,10 +16,10 @@ from holdfast.api.features.applications.names import CLAIM, ObjectName
 from holdfast.api.features.applications.removal import RemovalScope
 from holdfast.api.features.compose.description import with_pod_mates
 from holdfast.api.features.compose.projects import ComposeProject
-from holdfast.api.objects.storage import deleted
 from holdfast.cli import confirmation, session
 from holdfast.cli.features.compose import image_removal, lifecycle, progress, snapshots
 from holdfast.cli.features.compose.containers import DockerState
+from holdfast.cli.output import deleted_volumes
 from holdfast.cli.progress import StatusLine
 
 if TYPE_CHECKING:
@@ -123,17 +123,19 @@ async def take_down(
         scope = scope._replace(services={*scope.services, *dormant})
     plan = await removal.plan(application, scope)
     data = [each.reference for each in plan.doomed if each.holds_data]
+    claims = [each.name for each in plan.doomed if each.kind == CLAIM]
+    forecast = await deleted_volumes.of_claims(application.client, {namespace: claims})
     if data and await lifecycle.is_deployed(application):
         question = f"{name} was deployed. Delete the data in {', '.join(data)}?"
         action = "delete the data of a deployed project"
-        confirmation.confirm(question, yes=options.yes, action=action)
+        confirmation.confirm(forecast.question(question), yes=options.yes, action=action)
     await set_grace_period(application, before, scope.services, options.grace_s)
     used = await image_removal.find(application, scope.services, options.images)
     async with reporting(before) as report:
         result = await removal.remove(application, scope._replace(grace_s=options.grace_s), report)
     await image_removal.remove(application, used)
-    if any(item.kind == CLAIM for item in result.doomed):
-        click.echo(deleted.way_back(namespace), err=True)
+    for line in forecast.lines:
+        click.echo(line, err=True)
     if result.kept_claims and options.volumes and not services:
         listed = ", ".join(result.kept_claims)
         hint = f"delete one with `holdfast delete pvc NAME -n {namespace}`"

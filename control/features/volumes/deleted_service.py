@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from functools import cache
 from typing import TYPE_CHECKING
 
@@ -12,15 +12,18 @@ import grpc
 from holdfast.api import identity
 from holdfast.api.client.deleted_volumes import SERVICE
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.features.storagepool import pools
 from holdfast.api.objects.storage import claims, deleted
-from holdfast.api.objects.storage.deleted import DeletionState
+from holdfast.api.objects.storage.deleted import DeletionState, ReclaimOutcome
 from holdfast.api.rpc.v1 import deleted_volumes_pb2 as wire
 from holdfast.control.access.authorization import authorize, decide
 from holdfast.control.features.volumes import deleted_volumes, kept_variables
 from holdfast.control.rpc.interceptors import leader_only, unary
 
 if TYPE_CHECKING:
+    from holdfast.api.core.v1.core_pb2 import PersistentVolumeClaim
     from holdfast.api.identity import Identity
+    from holdfast.api.rpc.v1.volume_usage_pb2 import ClaimUsage
     from holdfast.control.cache import Cache
     from holdfast.control.cluster.manager import RpcGuards
     from holdfast.control.features.volumes.deleted_volumes import DeletedVolumeEntry
@@ -30,6 +33,7 @@ if TYPE_CHECKING:
 
 IDENTITY = identity.for_controller("deleted-volumes")
 LISTED_MAX = 5000
+_SHORT_POOL = (pools.PoolSpace.NEARLY_FULL, pools.PoolSpace.FULL)
 _SLICE_ITEMS = 100
 """How many objects a search reads before it lets other work run."""
 
@@ -37,7 +41,15 @@ _SLICE_ITEMS = 100
 class DeletedVolumeService:
     """Implements holdfast.api.rpc.v1.DeletedVolumes. The methods raise ApiError."""
 
-    def __init__(self, view: Cache, registry: Registry, clock: Callable[[], float]) -> None:
+    def __init__(
+        self,
+        view: Cache,
+        registry: Registry,
+        clock: Callable[[], float],
+        usage_of: Callable[[str, str], Awaitable[ClaimUsage]],
+    ) -> None:
+        """`usage_of` asks the node about a claim, given its namespace and name."""
+        self._usage_of = usage_of
         self._view = view
         self._registry = registry
         self._clock = clock
@@ -73,14 +85,27 @@ class DeletedVolumeService:
         if not request.namespace:
             raise ApiError(Reason.BAD_REQUEST, "namespace is required")
         authorize(caller, "list", claims.CLAIMS, namespace=request.namespace, view=view)
-        for index, claim in enumerate([*view.list(claims.CLAIMS, request.namespace)], 1):
-            if index % _SLICE_ITEMS == 0:
-                await asyncio.sleep(0)
-            volume = view.get(claims.VOLUMES, "", claim.message.spec.volumeName)
-            if volume is not None and claims.refers_to(volume.message, claim.message):
-                outcome = deleted.outcome_of(volume.message)
-                reply.claims.add(name=claim.key.name, volume_name=volume.key.name, outcome=outcome)
+        wanted, listed = {*request.claims}, view.list(claims.CLAIMS, request.namespace)
+        chosen = [each.message for each in listed if each.key.name in wanted or not wanted]
+        for start in range(0, len(chosen), _SLICE_ITEMS):
+            found = await asyncio.gather(*map(self._preview, chosen[start : start + _SLICE_ITEMS]))
+            reply.claims.extend(filter(None, found))
         return reply
+
+    async def _preview(self, claim: PersistentVolumeClaim) -> wire.ClaimDeletionPreview | None:
+        """A node that does not answer is taken to have room."""
+        meta, name = claim.metadata, claim.spec.volumeName
+        volume = self._view.get(claims.VOLUMES, "", name)
+        if volume is None or not claims.refers_to(volume.message, claim):
+            return None
+        if (outcome := deleted.outcome_of(volume.message)) is ReclaimOutcome.KEPT:
+            if claims.is_builtin(volume.message):
+                is_short = (await self._usage_of(meta.namespace, meta.name)).no_room_if_deleted
+            else:
+                pool = self._view.get(pools.RESOURCE, "", pools.NAME)
+                is_short = pool is not None and pool.message.status.data.space in _SHORT_POOL
+            outcome = ReclaimOutcome.NO_ROOM if is_short else outcome
+        return wire.ClaimDeletionPreview(name=meta.name, volume_name=name, outcome=outcome)
 
     async def adopt(
         self, request: wire.AdoptVolumeRequest, caller: Identity
@@ -93,6 +118,8 @@ class DeletedVolumeService:
             caller, "update", claims.CLAIMS, namespace=namespace, name=request.claim, view=view
         )
         authorize(caller, "delete", "pods", namespace=namespace, view=view)
+        named = view.get(claims.CLAIMS, namespace, request.claim)
+        replaced = await self._preview(named.message) if named else None
         candidates = await self._search(permits, "", request.name)
         if (claim := view.get(claims.CLAIMS, namespace, request.claim)) is None:
             message = f"the claim {namespace}/{request.claim} does not exist"
@@ -105,6 +132,12 @@ class DeletedVolumeService:
         if not (is_own and deleted_volumes.may_reach(view, permits, "create", found.record)):
             authorize(caller, "create", claims.VOLUMES, view=view)
         intent = deleted_volumes.plan_adoption(view, found, claim)
+        if replaced is not None and replaced.outcome == ReclaimOutcome.NO_ROOM:
+            raise ApiError(
+                Reason.CONFLICT,
+                f"the storage is nearly full, so the present data of the claim {request.claim}"
+                " would be erased at once: free some space, or name a new claim with --claim",
+            )
         variables = kept_variables.plan_return(view, found.record, claim.message)
         await self._commit(intent, *variables.intents)
         return wire.AdoptVolumeReply(

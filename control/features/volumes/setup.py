@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
+import grpc
+
 from holdfast.api.features.volumes import snapshots
 from holdfast.control.cluster.manager import (
     ControllerInputs,
     ControlManager,
     LeaderTerm,
+    RpcGuards,
     Running,
 )
 from holdfast.control.features.volumes import snapshot_class
@@ -31,9 +36,13 @@ def register(manager: ControlManager) -> None:
         dependencies = MoveDependencies(cache, registry, streams, clock, term.recorder, table, rng)
         return run_moves(dependencies, term.number)
 
+    def services(rpc: RpcGuards) -> Iterator[grpc.GenericRpcHandler]:
+        usage = VolumeUsageService(cache, manager.streams)
+        yield from usage.handlers(rpc)
+        yield from DeletedVolumeService(cache, registry, clock, usage.usage_of).handlers(rpc)
+
     hooks.crds.append(VOLUME_SNAPSHOTS)
-    hooks.services.append(DeletedVolumeService(cache, registry, clock).handlers)
-    hooks.services.append(lambda rpc: VolumeUsageService(cache, manager.streams).handlers(rpc))
+    hooks.services.append(services)
     hooks.controller_inputs.append(add_local_driver)
     hooks.leader_components |= {
         "volume-moves": move_volumes,

@@ -56,10 +56,11 @@ class VolumeUsageService:
             raise ApiError(Reason.BAD_REQUEST, f"name a namespace, and at most {CLAIMS_MAX} claims")
         recording.record_read("list", claims.CLAIMS, request.namespace)
         authorize(caller, "list", claims.CLAIMS, namespace=request.namespace, view=self._view)
-        found = (self._usage_of(request.namespace, name) for name in request.claims)
+        found = (self.usage_of(request.namespace, name) for name in request.claims)
         return wire.MeasureVolumesReply(claims=await asyncio.gather(*found))
 
-    async def _usage_of(self, namespace: str, claim: str) -> wire.ClaimUsage:
+    async def usage_of(self, namespace: str, claim: str) -> wire.ClaimUsage:
+        """Return the usage of one claim, or why that is unknown. It authorizes nobody."""
         try:
             node, query = self._locate(namespace, claim)
             async with asyncio.timeout(TIMEOUT_S), self._seats:

@@ -34,9 +34,19 @@ def _attach(agent: AgentParts) -> None:
     mover = VolumeMover(agent.volume_tasks, agent.deps.objects)
     agent.performers["volume_move"] = lambda ticket, stream: mover.serve(ticket.volume_move, stream)
     context = agent.deps.node_context
-    meter = VolumeMeter(pvc.volumes_dir(context.data), agent.pods.machines, context.pod_directory)
+    meter = VolumeMeter(
+        pvc.volumes_dir(context.data),
+        agent.pods.machines,
+        context.pod_directory,
+        partial(_would_keep_deleted, agent),
+    )
     agent.performers["volume_usage"] = meter.serve
     agent.claim_observers.append(partial(_warn_of_growth, agent, growth.VolumeForecaster()))
+
+
+async def _would_keep_deleted(agent: AgentParts, volume_bytes: int | None) -> bool:
+    """The agent sets that field only after the features are attached."""
+    return agent.would_keep_deleted is None or await agent.would_keep_deleted(volume_bytes)
 
 
 async def _warn_of_growth(

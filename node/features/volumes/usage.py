@@ -12,7 +12,7 @@ import contextlib
 import os
 import threading
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from concurrent.futures import Future
 from dataclasses import dataclass, field
 from functools import partial
@@ -20,6 +20,7 @@ from pathlib import Path
 
 from holdfast.api.concurrency import shield
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.messages import copy_of
 from holdfast.api.rpc.v1.sessions_pb2 import Frame, Ticket
 from holdfast.api.rpc.v1.volume_usage_pb2 import ClaimUsage, NodeVolumeQuery
 from holdfast.node.machine.pod import PodMachine
@@ -51,7 +52,9 @@ class VolumeMeter:
         volumes_dir: Path,
         machines: Mapping[str, PodMachine],
         pod_directory: Callable[[str], Path],
+        would_keep_deleted: Callable[[int | None], Awaitable[bool]] | None = None,
     ) -> None:
+        self._would_keep_deleted = would_keep_deleted
         self._volumes_dir, self._machines = volumes_dir, machines
         self._pod_directory = pod_directory
         self._measurements: dict[tuple[Path, bool], _Measurement] = {}
@@ -77,7 +80,11 @@ class VolumeMeter:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(WAIT_S):
                 await shield(asyncio.wrap_future(measurement.expires_at))
-        return measurement.usage
+        usage = copy_of(measurement.usage)
+        if query.directory and self._would_keep_deleted is not None:
+            used_bytes = usage.used_bytes if usage.HasField("used_bytes") else None
+            usage.no_room_if_deleted = not await self._would_keep_deleted(used_bytes)
+        return usage
 
     def _path_of(self, query: NodeVolumeQuery) -> Path:
         if query.directory:

@@ -11,6 +11,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.applications import descriptions, stored_variables
 from holdfast.api.objects.storage import claims, deleted
 from holdfast.api.rpc.v1 import deleted_volumes_pb2 as wire
+from holdfast.api.rpc.v1.volume_usage_pb2 import ClaimUsage
 from holdfast.control.controllers.persistentvolume import (
     ClaimBinder,
     VolumeLifecycleController,
@@ -37,7 +38,13 @@ class Team:
 
     def __init__(self, world: World) -> None:
         self.world = world
-        self.service = DeletedVolumeService(world.cache, world.registry, lambda: world.now)
+        self.service = DeletedVolumeService(
+            world.cache, world.registry, lambda: world.now, self._usage_of
+        )
+        self.is_disk_short = False
+
+    async def _usage_of(self, _namespace: str, _claim: str) -> ClaimUsage:
+        return ClaimUsage(no_room_if_deleted=self.is_disk_short)
 
     async def provision(self, name: str = "data", **spec: object) -> str:
         """Create a claim with a volume on n1, and return the volume's name."""
@@ -348,3 +355,18 @@ async def test_the_variables_go_once_the_node_has_erased_the_volume(team):
     assert team.secrets("kube-system")
     await team.world.wait(kept_variables.RECHECK_S, agents=False)
     assert team.secrets("kube-system") == {}
+
+
+async def test_no_week_is_promised_on_a_disk_without_room_and_no_volume_is_replaced(team):
+    async def outcomes():
+        request = wire.PreviewDeletionRequest(namespace="default", claims=["data"])
+        return [each.outcome for each in (await team.service.preview(request, VIEWER)).claims]
+
+    old, new = await team.delete(), await team.provision()
+    await team.provision("other")
+    assert await outcomes() == ["Kept"]
+    team.is_disk_short = True
+    assert await outcomes() == ["NoRoom"]
+    with pytest.raises(ApiError, match="would be erased at once"):
+        await team.adopt(old, EDITOR)
+    assert team.world.get(claims.CLAIMS, "data").spec.volumeName == new

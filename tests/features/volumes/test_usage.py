@@ -36,3 +36,14 @@ async def test_only_who_may_list_claims_gets_an_answer() -> None:
     assert (usage.claim, usage.unknown) == ("data", "it has no storage yet")
     with pytest.raises(ApiError, match="cannot list"):
         await service.measure(request, Identity("stranger", ()))
+
+
+async def test_the_node_says_whether_a_deleted_volume_would_have_room(tmp_path: Path) -> None:
+    async def would_keep(volume_bytes: int | None) -> bool:
+        return volume_bytes is not None
+
+    (tmp_path / "pvc-1").mkdir()
+    meter = VolumeMeter(tmp_path, {}, tmp_path.joinpath, would_keep)
+    for directory, is_short in (("pvc-1", False), ("lost", True)):
+        usage = await meter.measure(NodeVolumeQuery(directory=directory, shares_disk=True))
+        assert usage.no_room_if_deleted == is_short

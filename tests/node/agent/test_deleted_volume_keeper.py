@@ -151,3 +151,20 @@ async def test_an_interrupted_erasure_is_finished(node):
 def test_they_give_way_before_an_eviction_and_if_that_saves_the_images(hard, disk, is_due):
     settings = AgentSettings(eviction=thresholds.EvictionSettings(thresholds.parse(hard)))
     assert deleted_volumes.must_give_way(settings, disk) == is_due
+
+
+@pytest.mark.parametrize(
+    ("disk", "volume_bytes", "is_kept"),
+    [
+        (VolumeDisk(1000, 170, 0, has_images=True), None, True),
+        (VolumeDisk(1000, 20, 0, has_images=True), 1, False),
+        (VolumeDisk(1000, 20, 150, has_images=True), 500, True),
+        (VolumeDisk(1000, 140, 0, has_images=True), 5, True),
+        (VolumeDisk(1000, 140, 0, has_images=True), 50, False),
+        (VolumeDisk(1000, 140, 0, has_images=True), None, False),
+    ],
+)
+def test_the_node_foresees_whether_it_would_keep_one_more(disk, volume_bytes, is_kept):
+    hard = thresholds.parse("nodefs.available<10")
+    settings = AgentSettings(eviction=thresholds.EvictionSettings(hard))
+    assert deleted_volumes.would_keep(settings, disk, volume_bytes) == is_kept

@@ -80,11 +80,15 @@ async def scale_up(client: Client, namespace: str) -> None:
 
 async def _obstacle(client: Client, claim: PersistentVolumeClaim) -> str:
     """Return why a claim cannot be given a new volume without a loss, or ""."""
-    for item in await deleted_volumes.preview(client, claim.metadata.namespace):
+    for item in await deleted_volumes.preview(
+        client, claim.metadata.namespace, [claim.metadata.name]
+    ):
         if item.name != claim.metadata.name:
             continue
         if item.outcome == ReclaimOutcome.ERASED:
             return "deleting it would erase its present data for good"
+        if item.outcome == ReclaimOutcome.NO_ROOM:
+            return "its storage is so full that its present data would be erased at once"
         if not item.volume_name.startswith(_PROVISIONED_PREFIX):
             return "it has a static volume"
     return ""

@@ -12,7 +12,6 @@ from holdfast.api.features.applications import (
     names,
     removal,
 )
-from holdfast.api.objects.storage import deleted
 from holdfast.cli import confirmation
 from holdfast.cli.features.compose import (
     containers,
@@ -21,6 +20,7 @@ from holdfast.cli.features.compose import (
     service_lifecycle,
     service_selection,
 )
+from holdfast.cli.output import deleted_volumes
 
 if TYPE_CHECKING:
     from holdfast.api.features.applications.client import ApplicationClient
@@ -72,10 +72,13 @@ async def command(
             if each.is_variables or (each.kind == names.CLAIM and not each.service)
         },
     )
+    doomed = (await removal.plan(cluster, scope)).doomed if volumes else ()
+    claims = [each.name for each in doomed if each.kind == names.CLAIM]
+    forecast = await deleted_volumes.of_claims(cluster.client, {cluster.namespace: claims})
     result = await removal.remove(cluster, scope)
     if result.unstopped:
         raise click.ClickException(removal.describe_unstopped(result.unstopped))
     for name in removed:
         progress.report("Container", name, "Removed")
-    if any(each.kind == names.CLAIM for each in result.doomed):
-        click.echo(deleted.way_back(cluster.namespace), err=True)
+    for line in forecast.lines:
+        click.echo(line, err=True)
