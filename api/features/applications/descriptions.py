@@ -347,6 +347,7 @@ def values_from(
         own.overrides.update(old.overrides)
         described = {variable.name for variable in service.variables} - data.keys()
         own.inherited.extend(name for name in old.inherited if name in described)
+        own.storedAs.update({n: key for n, key in old.storedAs.items() if n in described})
         if old.takesStored:
             own.takesStored = True
     return values
