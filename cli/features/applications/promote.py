@@ -47,6 +47,27 @@ if TYPE_CHECKING:
     help="Compose file with the environments. Repeat it to override earlier files.",
 )
 @click.option("--profile", "profiles", multiple=True, help="Profile to enable. May be repeated.")
+@click.option(
+    "--upgrade",
+    "upgraded",
+    metavar="SERVICE",
+    multiple=True,
+    help="Service with data that may get another version. May be repeated.",
+)
+@click.option(
+    "--keep-image",
+    "kept",
+    metavar="SERVICE",
+    multiple=True,
+    help="Service that keeps the image which it runs. May be repeated.",
+)
+@click.option(
+    "--accept-build-arg",
+    "accepted",
+    metavar="NAME",
+    multiple=True,
+    help="Build argument that may differ between the two, such as a commit. May be repeated.",
+)
 @selection.app_flag
 @session.flags
 @release_flags.deploy
@@ -55,6 +76,9 @@ def promote(
     origin_name: str,
     files: Sequence[str],
     profiles: Sequence[str],
+    upgraded: Sequence[str],
+    kept: Sequence[str],
+    accepted: Sequence[str],
     app_name: str,
     release: ChangeOptions,
     **flags: bool,
@@ -62,11 +86,16 @@ def promote(
     """Release the very images that run in one environment in another, without a build.
 
     They include the files from the project's folders. Everything else comes from the Compose file
-    and the values of --to. Without a file, give two namespaces, with --from and -n: then only the
-    code changes. You need the role edit in both.
+    and the values of --to, and none from your shell or from a file that Git does not track. Without
+    a file, give two namespaces, with --from and -n: then only the code changes. You need the role
+    edit in both.
     """
+    from holdfast.api.features.applications.promotion import PromotionChoices
     from holdfast.cli.features.applications import promote_sources
 
+    if both := sorted({*upgraded} & {*kept}):
+        raise click.UsageError(f"{both[0]} cannot have both --upgrade and --keep-image")
+    choices = PromotionChoices(upgraded, kept, accepted)
     warn, is_dry_run = WarningPrinter().warn, bool(release.dry_run)
     loading = replace(targets.load_options(), files=files, name=app_name, profiles=profiles)
     origin, chosen = _resolve_both(target, loading, origin_name)
@@ -77,7 +106,14 @@ def promote(
         async with _connected(origin.cluster, chosen.cluster, client) as origin_client:
             promoted = await promote_sources.read(origin_client, origin, release.timeout or None)
             source = await promote_sources.open_source(
-                client, chosen, loading, promoted, settings, warn, is_dry_run=is_dry_run
+                client,
+                chosen,
+                loading,
+                promoted,
+                settings,
+                warn,
+                choices=choices,
+                is_dry_run=is_dry_run,
             )
             application = source.application
             session.announce(chosen.cluster, application.namespace, application.title)
@@ -102,6 +138,10 @@ def _resolve_both(
         return _resolve_namespaces(target, loading, origin_name)
     if origin_name == loading.target:
         raise click.UsageError("--from and --to must name different environments")
+    if loading.environment.get("COMPOSE_FILE") and not loading.files:
+        raise click.UsageError("a promotion does not follow COMPOSE_FILE: name the files with -f")
+    if loading.environment.get("COMPOSE_ENV_FILES"):
+        raise click.UsageError("a promotion does not follow COMPOSE_ENV_FILES: unset it")
     chosen = targets.resolve(target, loading)
     # -n and --context are about the destination, unless the origin leaves its context open.
     unplaced = replace(target, namespace_flag=None, context=None)

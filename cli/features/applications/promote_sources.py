@@ -7,7 +7,7 @@ the origin afterwards.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, NamedTuple
@@ -18,12 +18,21 @@ from holdfast.api import phrases
 from holdfast.api.applications.v1.applications_pb2 import ApplicationReleaseSpec
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.applications import client as applications
-from holdfast.api.features.applications import descriptions, promotion, records
+from holdfast.api.features.applications import (
+    descriptions,
+    operations,
+    promotion,
+    records,
+    variables,
+)
+from holdfast.api.features.applications.promotion import PromotionChoices, PromotionSides
 from holdfast.api.features.applications.records import ReleasePhase
 from holdfast.api.features.applications.templates import Interpolator
 from holdfast.api.features.compose import environments, procfiles
 from holdfast.api.features.compose.description import SiteFlags, describe_site
 from holdfast.api.features.compose.errors import invalid
+from holdfast.api.features.compose.promoted_images import ImageSubstitution
+from holdfast.cli.features.applications.promote_files import PromotedFiles
 from holdfast.cli.features.compose import builds, known_values, startup
 from holdfast.cli.features.compose.files import LocalFiles
 from holdfast.cli.features.images import copies
@@ -32,6 +41,7 @@ from holdfast.cli.progress import StatusLine
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationRelease, ReleaseOptions
     from holdfast.api.client import Client
+    from holdfast.api.features.applications.build_arguments import BuildArguments
     from holdfast.api.features.applications.client import ApplicationClient
     from holdfast.api.features.applications.descriptions import Description
     from holdfast.api.features.compose.loader import LoadOptions
@@ -56,14 +66,27 @@ class PromotedRelease(NamedTuple):
         return f"release {self.number} of {_place_of(self.origin)}"
 
 
+class DestinationProject(NamedTuple):
+    """The destination's part of the Compose file, with the source's images."""
+
+    source: startup.ProjectSource
+    arguments: Mapping[str, BuildArguments]
+    """What the destination would build each service with."""
+    held: Mapping[str, Sequence[str]]
+    """The stored variables that give a service another image than the source's."""
+    image_variables: Sequence[str]
+    """The variables in the images that were replaced, which the next deploy fills in again."""
+
+
 @dataclass(frozen=True, slots=True)
 class PromotedSource:
     """The `ApplicationSource` of a promotion. `open_source` returns one."""
 
     application: ApplicationClient
     promoted: PromotedRelease
-    project: startup.ProjectSource | None
-    """The destination's part of the Compose file. Without one, its last description is used."""
+    project: DestinationProject | None
+    """Without one, the destination's last description is used."""
+    choices: PromotionChoices
     image_origin: copies.ImageOrigin | None
     """None in a dry run."""
     directory: str = ""
@@ -71,9 +94,9 @@ class PromotedSource:
 
     def describe(self, state: DeployedState) -> tuple[Description, list[str]]:
         """Return the description and the warnings. Raises ApiError."""
-        source = self.promoted.description
-        if self.project is not None:
-            description, warnings = self.project.describe(state)
+        source, project, application = self.promoted.description, self.project, self.application
+        if project is not None:
+            description, warnings = project.source.describe(state)
             if state.previous is None:  # Later, the planner refuses a missing value.
                 self._check_values(description)
         elif state.previous is None:
@@ -85,13 +108,26 @@ class PromotedSource:
         elif self.application.is_site:
             description, warnings = describe_site(self._site_flags(), state.previous)
         else:
-            description, warnings = promotion.with_code(state.previous, source)
-        return promotion.with_digests(description, source), warnings
+            description, warnings = promotion.with_code(
+                state.previous, source, self.choices.upgraded
+            )
+        name = application.environment or application.namespace
+        description, more = promotion.settled(
+            promotion.with_digests(description, source),
+            PromotionSides(source, _place_of(self.promoted.origin), state.previous, name),
+            self.choices,
+            project.arguments if project else None,
+            project.held if project else None,
+        )
+        if project is not None:
+            fixed = description.values.fixed
+            fixed[:] = sorted({*fixed, *project.image_variables})
+        return description, [*warnings, *more]
 
     async def build(self, state: DeployedState) -> None:
         """Copy the images. Raises ApiError."""
         if self.project is not None:
-            await self.project.build(state)
+            await self.project.source.build(state)
         if self.image_origin is not None:
             spec, application = self.describe(state)[0].spec, self.application
             wanted = promotion.stored_images(spec, self.promoted.description.spec)
@@ -161,6 +197,7 @@ async def open_source(
     settings: ReleaseOptions,
     warn: Callable[[str], None],
     *,
+    choices: PromotionChoices,
     is_dry_run: bool,
 ) -> PromotedSource:
     """Return the source of the destination's release, and add to its settings. Raises ApiError."""
@@ -173,12 +210,14 @@ async def open_source(
     elif chosen.environment:
         await chosen.check_name(application)
         project = await _open_project(application, chosen, loading, promoted, warn, is_dry_run)
-        settings.inactiveServices.extend(project.left_out)
+        settings.inactiveServices.extend(project.source.left_out)
     is_same_cluster = origin.client is client or (
         promoted.origin.cluster.endpoint.ca_pem == chosen.cluster.endpoint.ca_pem
     )
     image_origin = copies.ImageOrigin(origin.client, origin.namespace, is_same_cluster)
-    return PromotedSource(application, promoted, project, None if is_dry_run else image_origin)
+    return PromotedSource(
+        application, promoted, project, choices, None if is_dry_run else image_origin
+    )
 
 
 async def _open_project(
@@ -188,14 +227,20 @@ async def _open_project(
     promoted: PromotedRelease,
     warn: Callable[[str], None],
     is_dry_run: bool,
-) -> startup.ProjectSource:
+) -> DestinationProject:
     assert chosen.outline is not None
     both = chosen.outline.environments, promoted.origin.environment, chosen.environment
     own_images, spec = environments.differing(*both, "image"), promoted.description.spec
     images = {s.name: s.build.name or s.image for s in spec.services if s.name not in own_images}
-    files = LocalFiles()
+    stored, files = (await variables.read_stored(application)).values, LocalFiles()
+    substitution = ImageSubstitution(images, promotion.own_variables(stored, promoted.description))
     project = await known_values.load_project(
-        application, replace(loading, images=images), files, warn, is_deploy=True, keeps_values=True
+        application,
+        replace(loading, rewrite=substitution),
+        files,
+        warn,
+        is_deploy=True,
+        keeps_values=True,
     )
     startup.check_profiles(project, loading.profiles)
     selected, built = startup.select(project, ()), builds.promoted(project, spec, own_images)
@@ -208,15 +253,29 @@ async def _open_project(
     for name in selected:
         if "build" in project.services[name] and name not in built:
             warn(f"{both[1]} has not built {name}, so that keeps its image")
+    running = await operations.latest_description(application)
+    mounted = PromotedFiles(project, running, chosen.environment, warn)
     options = startup.ProjectBuildOptions(
         no_build=True,
         is_deploy=True,
         report_push=None if is_dry_run else _report_push,
         private_files=[*files.env_files(), *chosen.cluster.files],
-        promoted=promoted.description,
+        files=mounted,
+        promoted=promotion.with_own_files(promoted.description, running, mounted.stays),
         promoted_builds=built,
     )
-    return await startup.open_project(application, project, selected, options, warn)
+    services = {name: project.services[name] for name in selected}
+    return DestinationProject(
+        await startup.open_project(application, project, selected, options, warn),
+        {n: builds.arguments_of(project, n, {}) for n in services if "build" in services[n]},
+        {
+            name: names
+            for name, names in substitution.held.items()
+            if name in (services.keys() & images.keys()) - built.keys()
+            if services[name].get("image") != images[name]
+        },
+        sorted(substitution.replaced_variables),
+    )
 
 
 async def _settled_history(

@@ -32,7 +32,7 @@ def test_a_user_promotes_only_between_their_own_namespaces(shared_cluster, files
         bob = add("till-bob", "-n", PRODUCTION)
         (files / ".env").write_text("TAG=2\nMODE=test")
         ada.run("deploy", "--to", "staging", "--context=near")
-        (files / ".env").write_text("MODE=live")
+        ada.run("app", "set", "--to", "production", "MODE=live")
         promote = "app", "promote", "--from", "staging", "--to", "production"
         assert f'from "{STAGING}" needs the role edit' in bob.refused(*promote)
         ada.run(*promote)
@@ -40,6 +40,9 @@ def test_a_user_promotes_only_between_their_own_namespaces(shared_cluster, files
             "services"
         ]
         assert (web["image"], web["user"]) == ("web:2", "7")
+        ada.run("app", "set", "--stage", "--to", "production", "TAG=1")
+        result = ada.attempt(*promote)
+        assert result.code == 1 and "production stores its own TAG" in result.err
         for user, own in ((ada, [PRODUCTION, STAGING]), (bob, [PRODUCTION])):
             listed = json.loads(user.run("app", "list", "-A", "-ojson"))["items"]
             assert [each["namespace"] for each in listed] == own

@@ -9,6 +9,7 @@ from click.testing import CliRunner
 
 from holdfast.api.errors import ApiError
 from holdfast.api.features.compose import environments, loader
+from holdfast.api.features.compose.promoted_images import ImageSubstitution
 from holdfast.cli.features.applications import sources, targets
 from holdfast.cli.features.applications.sources import DeployedForms
 from holdfast.cli.features.compose import builds
@@ -92,7 +93,8 @@ def test_given_images_need_no_variable_of_a_tag_or_a_build(tmp_path: Path) -> No
           db: {image: "db:1"}
         """
     )
-    project = corpus.load(tmp_path, images={"web": "web:7", "built": "p-built"})
+    substitution = ImageSubstitution({"web": "web:7", "built": "p-built"}, ())
+    project = corpus.load(tmp_path, rewrite=substitution)
     images = {name: service.get("image") for name, service in project.services.items()}
     assert images == {"web": "web:7", "task": "web:7", "built": None, "db": "db:1"}
 

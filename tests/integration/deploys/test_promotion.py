@@ -68,17 +68,19 @@ def test_production_runs_what_staging_ran_even_after_staging_is_gone(lab, folder
         return ada(clone, "compose", "--to", environment, "exec", "web", "/bin/sh", "-c", SHOW)
 
     ada(folder, "deploy", "--to=staging", "--build-arg=VERSION=1")
-    (clone / ".env").write_text("COLOR=blue\n")
-    ada(clone, "app", "promote", "--from=staging", "--to=production")
+    (clone / ".env").write_text("COLOR=laptop\n")
+    ada(clone, "app", "set", "--to=production", "COLOR=blue")
+    promote = "app", "promote", "--from=staging", "--accept-build-arg=VERSION"
+    ada(clone, *promote, "--to=production")
     assert shown("production") == "1 blue 1 1\n"
 
     (folder / "large/version").write_text("2\n")
     ada(folder, "deploy", "--to=staging", "--build-arg=VERSION=2")
-    (clone / ".env").write_text("COLOR=green\n")
-    ada(clone, "app", "promote", "--from=staging", "--to=production")
+    ada(clone, *promote, "--to=production")
     assert shown("production") == "2 blue 2 1\n"
     # No one user may use both namespaces, so the layers pass through the client.
-    ada(clone, "app", "promote", "--from=staging", "--to=far")
+    ada(clone, "app", "set", "--to=far", "COLOR=green")
+    ada(clone, *promote, "--to=far")
     assert shown("far") == "2 green 2 1\n"
 
     def digests(namespace):
@@ -99,7 +101,7 @@ def test_a_site_is_promoted_between_namespaces_with_its_procfile(lab, folder, tm
         bob(folder, "deploy", f"-n={name}", f"--host={name}.test", "--issuer=none", "--detach")
     (folder / "Procfile").write_text("release: echo migrated to $VERSION\n")
     bob(folder, "deploy", "--build-arg=VERSION=2", "--no-cache", "--detach")
-    promoted = bob(tmp_path, "app", "promote", "--from=one", "-n=two")
+    promoted = bob(tmp_path, "app", "promote", "--from=one", "-n=two", "--accept-build-arg=VERSION")
     assert promoted.endswith("http://two.test/\n")
     assert bob(tmp_path, "app", "run", "-n=two", "/bin/sh", "-c", "echo $VERSION") == "2\n"
     (site,) = json.loads(bob(tmp_path, "get", "application/web", "-n=two", "-ojson"))["spec"][
