@@ -368,8 +368,8 @@ SUITES = (
     ),
     LongSuite(
         "deploys",
-        17,
-        "a folder's way to HTTPS, and OCI's tests of the registry",
+        20,
+        "a folder's way to HTTPS, also on the newest containerd, and OCI's tests of the registry",
         tests=("tests/integration/deploys",),
         packages=(
             *MACHINE_PACKAGES,

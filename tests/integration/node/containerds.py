@@ -2,7 +2,7 @@
 
     python -m tests.integration.node.containerds
 
-The long suite `runtimes` runs the container runtime tests on it.
+The long suite `runtimes` runs the container runtime tests on it, and `deploys` installs it.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from tests.clients import go_builds
 CURRENT = "v2.4.4"
 """The containerd release to build."""
 _MODULE = "github.com/containerd/containerd/v2"
-_PROGRAMS = ("containerd", "containerd-shim-runc-v2")
+_PROGRAMS = ("containerd", "containerd-shim-runc-v2", "ctr")
 _LEFT_OUT = "no_btrfs no_devmapper no_zfs no_tracing"
 """The Go build tags that leave out features the tests do not need."""
 
