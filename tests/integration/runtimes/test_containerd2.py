@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from holdfast.runtime.cri import CriRuntime
 from tests.integration.node.cri_suite import *  # noqa: F403
 from tests.machines.light import runtimes
 from tests.machines.light.containers import container_host
@@ -13,3 +14,11 @@ from tests.machines.light.containers import container_host
 def machine():
     with container_host(runtime=runtimes.CONTAINERD_2) as host:
         yield host
+
+
+async def test_cdi_is_on_without_a_setting(machine):
+    runtime = CriRuntime(machine.containerd.socket)
+    try:
+        assert (await runtime.setup()).cdi
+    finally:
+        await runtime.close()
