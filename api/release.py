@@ -18,12 +18,12 @@ from typing import NamedTuple
 
 BASE_VERSION = "0.6.0"
 """The release that this source belongs to. A build's version adds the commit."""
-OLDEST_VERSION = "0.4.0"
+OLDEST_VERSION = "0.5.0"
 """The oldest release whose programs work with this one."""
 
 FIRST = 1
 """The format of release 0.1.0."""
-OLDEST_FORMAT = 12
+OLDEST_FORMAT = 13
 """The format of `OLDEST_VERSION`, which a cluster must write before a rolling upgrade."""
 KNOWN = 13
 """The newest format that this program reads and writes."""

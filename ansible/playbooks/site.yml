@@ -100,14 +100,6 @@
         name: holdfast.cluster.holdfast
         tasks_from: gateway
 
-    - name: Let the releases of applications end
-      when: >-
-        holdfast_machine.control and
-        holdfast_members.stdout | default('') is search(' leader .* v?0[.]4[.]')
-      ansible.builtin.include_role:
-        name: holdfast.cluster.holdfast
-        tasks_from: releases
-
     - name: Update the machine
       ansible.builtin.import_role:
         name: holdfast.cluster.holdfast

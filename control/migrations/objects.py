@@ -43,8 +43,8 @@ class ObjectMigrator:
     async def raise_old_store(self) -> None:
         """Raise a cluster below `release.OLDEST_FORMAT` to that format. Raises StoreError.
 
-        Formats 2 to 12 only permit new kinds and records, so no object has to change. The rest of
-        the leader's bootstrap creates the built-in objects and keys that such a cluster lacks.
+        The rest of the leader's bootstrap creates the built-in objects and keys that such a cluster
+        lacks. The migrations of its objects are left pending, for `run_pending`.
         """
         if old_stores.format_of(self._engine.row) < release.OLDEST_FORMAT:
             await self.raise_format(release.OLDEST_FORMAT, term=0)

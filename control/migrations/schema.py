@@ -15,7 +15,7 @@ from holdfast.control.store import formats
 from holdfast.control.store.disk import DatabaseConnection
 
 MIGRATIONS: dict[int, Callable[[sqlite3.Connection], None]] = {}
-"""The schema migration for each format. Formats 2 to 12 need none."""
+"""The schema migration for each format. Formats 2 to 13 need none."""
 
 
 async def migrate(database: DatabaseConnection, name: str) -> int:

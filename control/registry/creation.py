@@ -184,15 +184,11 @@ class CreatePreparer:
         return service_accounts.with_token_volume(pod, is_due=self._is_volume_due)
 
     def _check_runtime_options(self, pod: core.Pod) -> None:
-        """Check what a cached spec does not vouch for, and the node if no scheduler chooses it."""
+        """Validate the annotations with runtime options, which a cached spec does not cover."""
         if not runtime_options.are_used(pod):
             return
-        errors, name = FieldErrors(), pod.spec.nodeName
+        errors = FieldErrors()
         runtime_options.validate(pod, "metadata", errors)
-        node = self._context.view.get("nodes", "", name)
-        if node and runtime_options.FEATURE not in node.message.status.declaredFeatures:
-            reason = "its agent is too old for the pod's ulimits, devices or other runtime options"
-            errors.invalid("spec.nodeName", name, reason)
         if errors:
             raise invalid(self._kind.kind, pod.metadata.name, errors)
 

@@ -18,8 +18,6 @@ from typing import TYPE_CHECKING
 import numpy as np
 import numpy.typing as npt
 
-from holdfast.api.objects.pods import runtime_options
-
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
 
@@ -32,8 +30,8 @@ ABSENT = 0
 
 Codes = npt.NDArray[np.int64]
 Slots = npt.NDArray[np.intp]
-NodeClass = tuple[bool, bool, tuple[tuple[str, str, str], ...]]
-"""A node's `unschedulable` flag, whether it applies runtime options, and its taints."""
+NodeClass = tuple[bool, tuple[tuple[str, str, str], ...]]
+"""A node's `unschedulable` flag and its taints."""
 
 
 class NodeClasses:
@@ -50,8 +48,7 @@ class NodeClasses:
     def of(self, node: core.Node) -> int:
         """Return the number that identifies a node's class, and assign one to a new class."""
         taints = tuple((taint.key, taint.value, taint.effect) for taint in node.spec.taints)
-        has_options = runtime_options.FEATURE in node.status.declaredFeatures
-        node_class = (node.spec.unschedulable, has_options, taints)
+        node_class = (node.spec.unschedulable, taints)
         number = self._numbers.get(node_class)
         if number is None:
             self.examples.append(node)

@@ -18,7 +18,6 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects import affinity, taints
-from holdfast.api.objects.pods import runtime_options
 from holdfast.api.objects.requests import PODS
 
 if TYPE_CHECKING:
@@ -30,14 +29,13 @@ UNSCHEDULABLE = "node(s) were unschedulable"
 AFFINITY = "node(s) didn't match Pod's node affinity/selector"
 PORTS = "node(s) didn't have free ports for the requested pod ports"
 TOO_MANY_PODS = "Too many pods"
-OLD_AGENT = "node(s) had an agent too old for ulimits, devices and other runtime options"
 CORDON = core.Taint(key=taints.UNSCHEDULABLE, effect=taints.NO_SCHEDULE)
 """The taint that a cordoned node is treated as having, so that pods can tolerate it."""
 
 
 def static_reason(shape: PodShape, node: core.Node, labels: dict[str, str]) -> str:
     """Return why the node's own state excludes pods of this shape, or "" if it does not."""
-    reason = class_reason(shape, node)
+    reason = taint_reason(shape, node)
     if (
         not reason
         and shape.selects_nodes
@@ -51,16 +49,6 @@ def volume_reason(constraint: NodeConstraint, labels: dict[str, str], name: str)
     """Return the constraint's reason if the node does not satisfy it, and "" otherwise."""
     matches = any(affinity.term_matches(term, labels, name) for term in constraint.terms)
     return "" if matches else constraint.reason
-
-
-def class_reason(shape: PodShape, node: core.Node) -> str:
-    """Return the part of `static_reason` that is the same for all nodes of a node class."""
-    return taint_reason(shape, node) or (OLD_AGENT if is_too_old(shape, node) else "")
-
-
-def is_too_old(shape: PodShape, node: core.Node) -> bool:
-    """Return whether the node's agent would ignore the pods' runtime options."""
-    return shape.has_runtime_options and runtime_options.FEATURE not in node.status.declaredFeatures
 
 
 def taint_reason(shape: PodShape, node: core.Node) -> str:

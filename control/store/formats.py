@@ -3,7 +3,7 @@
 The version is an ordinary row, so it is part of the log, snapshots and backups. The leader raises
 it once all control nodes support a newer one, and `control.migrations` then upgrades the objects
 and each member's database. A running control node may assume `release.OLDEST_FORMAT`, so only
-later formats have a constant and gates.
+later formats have gates. An earlier one has a constant if opening an old store depends on it.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -21,6 +21,8 @@ KEY = Key("~formats", "", "cluster")
 """The key of the row that holds the format. The "~" prefix marks an internal resource."""
 PENDING = "~migrations"
 """The resource with a row for each format whose migration of objects has not finished."""
+EPOCHS = 12
+"""The format from which the log may hold the command that begins an epoch."""
 APPLICATIONS = 13
 """The format from which a cluster has Applications, and Services with stable addresses."""
 _USER_VERSION_OFFSET = 1
@@ -59,14 +61,6 @@ def pending_key(number: int) -> Key:
 def is_migrated(view: RowLookup, number: int) -> bool:
     """Return whether the cluster writes this format or a later one, and has migrated to it."""
     return in_view(view) >= number and view.get(*pending_key(number)) is None
-
-
-def until(number: int) -> str:
-    """Return the end of a sentence that says until when a feature of a format is unavailable."""
-    return (
-        f"until the cluster writes data format {number}: run `holdfast upgrade finish` after the "
-        "last control node is upgraded to this release"
-    )
 
 
 def file_version(number: int) -> int:

@@ -18,7 +18,6 @@ from pathlib import Path
 
 import structlog
 
-from holdfast.api import release
 from holdfast.control.migrations import old_stores
 from holdfast.control.raft.errors import ProposalDroppedError, RaftPanic
 from holdfast.control.raft.messages import HardState, RaftSnapshot
@@ -269,7 +268,7 @@ class RaftEngine:
 
     def _epoch_after(self, revision: int, written_at: int) -> Epoch | None:
         """Return a new epoch, or None without a clock or before the cluster's first bootstrap."""
-        if self._options.clock is None or formats.current(self.row) < release.OLDEST_FORMAT:
+        if self._options.clock is None or formats.current(self.row) < formats.EPOCHS:
             return None
         now = self._options.clock()
         return Epoch(epochs.first_revision(revision, now, self._randomness), int(now), written_at)

@@ -10,7 +10,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects.pods.features import EXEC_OVERRIDES
 from holdfast.api.podsecurity.checks import evaluate, format_violations
 from holdfast.api.podsecurity.levels import parse_labels
 from holdfast.api.podsecurity.violations import PodUnderCheck
@@ -39,13 +38,6 @@ def check(request: ExecRequest, pod: Pod, identity: Identity, cache: Cache) -> N
                 f'no command may run as another user in the pod "{request.pod}", which violates'
                 f' PodSecurity "{level}": {format_violations(violations)}',
             )
-    node = cache.get("nodes", "", pod.spec.nodeName)
-    if node is not None and EXEC_OVERRIDES not in node.message.status.declaredFeatures:
-        raise ApiError(
-            Reason.NOT_BUILT,
-            f'the node "{pod.spec.nodeName}" must be upgraded before it can detach a command, or'
-            " set its user, variables or directory",
-        )
 
 
 def _problem(request: ExecRequest) -> str:

@@ -32,22 +32,22 @@ def test_adjacent_minor_releases_are_within_the_skew_policy(
     assert release.exceeds_skew(one, other) is exceeds_skew
 
 
-@pytest.mark.parametrize("version", ["0.4.0", "v0.4.0+g49499a5d", "0.10.0", "1.0.0", "", "unknown"])
+@pytest.mark.parametrize("version", ["0.5.0", "v0.5.0+gbbd23dd5", "0.10.0", "1.0.0", "", "unknown"])
 def test_a_supported_or_unknown_version_passes(version: str) -> None:
     assert release.why_too_old("it", version) == ""
 
 
 def test_an_older_version_gets_the_step_to_take() -> None:
-    assert release.why_too_old("machine a", "v0.3.0+gae7da7db") == (
-        "machine a runs holdfast 0.3.0+gae7da7db, which is no longer supported: "
-        "upgrade it to 0.4.0 first"
+    assert release.why_too_old("machine a", "v0.4.0+g49499a5d") == (
+        "machine a runs holdfast 0.4.0+g49499a5d, which is no longer supported: "
+        "upgrade it to 0.5.0 first"
     )
 
 
 def test_an_upgrade_starts_from_the_oldest_release_and_its_format() -> None:
-    assert plan.why_unsupported("0.4.0", 12) == ""
-    assert "upgrade it to 0.4.0 first" in plan.why_unsupported("0.3.0", 11)
-    assert "run `holdfast upgrade finish` first" in plan.why_unsupported("0.4.0", 11)
+    assert plan.why_unsupported("0.5.0", 13) == ""
+    assert "upgrade it to 0.5.0 first" in plan.why_unsupported("0.4.0", 12)
+    assert "run `holdfast upgrade finish` first" in plan.why_unsupported("0.5.0", 12)
 
 
 def test_incompatibility_message_names_both_data_formats() -> None:

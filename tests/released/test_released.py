@@ -132,7 +132,7 @@ async def test_a_member_with_peers_refuses_an_old_store_and_leaves_it_unchanged(
 ) -> None:
     for name in MEMBERS:
         before = (sample / name / directory.FILE).read_bytes()
-        step = f"has data format {FORMATS[commit]}, .*0.4.0.*`holdfast upgrade finish`$"
+        step = f"has data format {FORMATS[commit]}, .*0.5.0.*`holdfast upgrade finish`$"
         with pytest.raises(FatalStoreError, match=step):
             await RaftEngine(sample / name, randbelow).start()
         assert (sample / name / directory.FILE).read_bytes() == before

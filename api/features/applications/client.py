@@ -203,18 +203,9 @@ class ApplicationClient:
         return plan
 
     async def check_changeable(self) -> None:
-        """Raise ApiError if the cluster takes no releases yet, because its upgrade is not over."""
+        """Raise ApiError if the user may not read Applications, or they are being migrated."""
         client, namespace = self.client, self.namespace
-        try:
-            await client.list(APPLICATIONS, namespace, limit=1)
-        except ApiError as error:
-            if error.reason is not Reason.NOT_FOUND:
-                raise
-            message = (
-                "this cluster cannot change applications yet: upgrade all control nodes to this"
-                " release, and run `holdfast upgrade finish`"
-            )
-            raise ApiError(Reason.BAD_REQUEST, message) from None
+        await client.list(APPLICATIONS, namespace, limit=1)
         # Only the server knows whether its migration is over, and it says so to any request.
         if await backups_client.may_create(client, RELEASES, namespace):
             probe = ApplicationRelease()
@@ -358,8 +349,8 @@ def _among(
 
 
 async def _stored(client: Client, namespace: str) -> list[Application]:
-    """A control node may lack the kind until it is upgraded, and so may a custom role."""
-    with tolerating(Reason.NOT_FOUND, Reason.FORBIDDEN):
+    """Return a namespace's Applications, or none if the user's role may not list them."""
+    with tolerating(Reason.FORBIDDEN):
         return (await client.list(APPLICATIONS, namespace)).objects
     return []
 

@@ -48,6 +48,10 @@ TEAM_LABEL = "holdfast.dev/backup-of"
 """The label of a team's own Backups and schedule. Its value is the namespace."""
 RELEASE_LABEL = "holdfast.dev/backup-before-release"
 """The label of a team's Backups that were taken before a release command."""
+COPY_LABEL = "holdfast.dev/backup-for-copy"
+"""The label of a team's Backups that were taken for `holdfast app copy`."""
+GROUP_LABELS = frozenset((RELEASE_LABEL, COPY_LABEL))
+"""The labels whose Backups expire apart from the team's others."""
 TEAM_KEPT_MAX = 10
 """How many completed backups of a group without a schedule stay when a team begins another."""
 CONSISTENT_PAUSE_S = 30
@@ -62,8 +66,6 @@ On a namespace, it declares that its data needs no backups, and on kube-system t
 """
 FIRST_S = 86400.0
 """The age by which a cluster or a claim should have its first backup."""
-RELAY_FEATURE = "BackupRelay"
-"""The `status.declaredFeatures` entry without which a leader of 0.4 takes an agent for too old."""
 
 READY, HEALTHY, VERIFIED = "Ready", "Healthy", "Verified"
 """The condition types of a repository, a schedule and a backup."""
@@ -260,8 +262,8 @@ def team_of(message: Backup | BackupSchedule) -> str:
 
 
 def is_requested(backup: Backup) -> bool:
-    """Return whether a team took a backup by a command, and not by a schedule or a release."""
-    is_automatic = backup.spec.schedule or RELEASE_LABEL in backup.metadata.labels
+    """Return whether a team took a backup on request, and not for a schedule, release or copy."""
+    is_automatic = backup.spec.schedule or not GROUP_LABELS.isdisjoint(backup.metadata.labels)
     return bool(team_of(backup)) and not is_automatic
 
 

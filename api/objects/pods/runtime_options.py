@@ -25,8 +25,6 @@ if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.api.objects.field_errors import FieldErrors
 
-FEATURE = "RuntimeOptions"
-"""The `status.declaredFeatures` entry of nodes that apply these annotations."""
 ULIMITS = "ulimits.holdfast.dev/"
 """Followed by a container's name. The value is a list such as "nofile=1024:4096,memlock=-1"."""
 PIDS_LIMIT = "pids-limit.holdfast.dev/"

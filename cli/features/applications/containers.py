@@ -73,7 +73,7 @@ async def execute(
         tuple(arguments or one_off.SHELL),
     )
     options = {"container": service.container.name, **process_flags.attachment(no_tty=no_tty)}
-    overrides = await process_flags.overrides(application, **flags)
+    overrides = process_flags.overrides(**flags)
     code = await run_in_pod(application.client, pod, command, options, overrides)
     click.get_current_context().exit(code)
 

@@ -12,7 +12,6 @@ from holdfast.cli import session
 from holdfast.cli.features.applications import targets
 
 if TYPE_CHECKING:
-    from holdfast.api.features.applications.client import ApplicationClient
     from holdfast.api.rpc.v1.sessions_pb2 import ExecOverrides
     from holdfast.cli.session import ClusterTarget
 
@@ -85,21 +84,16 @@ def variables(words: Iterable[str]) -> dict[str, str]:
     return found
 
 
-async def overrides(
-    application: ApplicationClient,
+def overrides(
     env: Iterable[str],
     user: str,
     workdir: str,
     *,
     detach: bool = False,
 ) -> ExecOverrides | None:
-    """Return what the flags of `exec` change, or None if nothing. Raises ApiError."""
+    """Return what the flags of `exec` change, or None if nothing."""
     from holdfast.api.rpc.v1.sessions_pb2 import ExecOverrides
 
     entries = map("=".join, variables(env).items())
     wanted = ExecOverrides(user=user, env=entries, working_dir=workdir, detach=detach)
-    if not wanted.ByteSize():
-        return None
-    if application.stored is None:  # A control node that has not been upgraded would ignore them.
-        await application.check_changeable()
-    return wanted
+    return wanted if wanted.ByteSize() else None

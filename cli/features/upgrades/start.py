@@ -15,7 +15,7 @@ from holdfast.api.features.upgrades import plan, upgrades
 from holdfast.api.features.upgrades.upgrades import RESOURCE, UpgradeAction
 from holdfast.api.upgrades.v1.upgrades_pb2 import ClusterUpgrade, ClusterUpgradeSpec
 from holdfast.cli import quorum
-from holdfast.cli.features.upgrades import output, packages, release_hold
+from holdfast.cli.features.upgrades import output, packages
 from holdfast.cli.progress import StatusLine
 
 if TYPE_CHECKING:
@@ -89,8 +89,6 @@ async def start(
     if dry_run or not (pending or upgrade.spec.attempt):
         return None
     await _distribute(target, cluster.members, files)
-    if release_hold.is_needed(cluster.version):
-        await release_hold.hold(client, upgrade.metadata.name)
     upgrade = await write(RESOURCE, upgrade)
     click.echo(f"{upgrade.metadata.name} has started, and goes on if you close this terminal")
     return upgrade

@@ -15,7 +15,6 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.features.nodepools import pools
 from holdfast.api.messages import copy_of, remove_where
 from holdfast.api.objects import conditions, cost, requests
-from holdfast.api.objects.pods import runtime_options
 from holdfast.api.objects.storage import csi
 from holdfast.api.objects.template_namespaces import is_template
 from holdfast.api.storage.v1.storage_pb2 import CSINode
@@ -167,8 +166,6 @@ class CapacityForecast:
         apply_claim(node, claim)
         labels.update({"kubernetes.io/os": "linux", ARCHITECTURE: "amd64", **labels})
         conditions.set_condition(node.status.conditions, "Ready", "True", self.now)
-        features = model.status.declaredFeatures if model else [runtime_options.FEATURE]
-        node.status.declaredFeatures.extend(features)
         if model:
             _add_missing(node, model.status.allocatable)
         if model and not self._is_new(model):

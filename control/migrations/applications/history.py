@@ -34,7 +34,7 @@ Reconstruction = Callable[["LiveTrees"], ReleaseRecord]
 
 SUMMARY = "migration"
 """The summary of a release that stands for objects which no kept release has made."""
-INTERRUPTED = "an upgrade of Holdfast interrupted it, and what it had written is still there"
+INTERRUPTED = "it was unfinished at an upgrade or a backup, and what it had written is still there"
 _RELEASES_MAX = 2 * records.KEPT_MAX
 _MESSAGE_BYTES_MAX = 2000
 

@@ -114,14 +114,6 @@ def history(secrets: Iterable[Secret]) -> list[OldRelease]:
     return [found[number] for number in sorted(found)]
 
 
-def interrupted_state(release: OldRelease, message: str) -> str:
-    """Return the value of `STATE` that ends an unfinished release, also for a leader of 0.4.0."""
-    state = {"phase": ReleasePhase.FAILED, "is_interrupted": True, "message": message}
-    return json.dumps(
-        state | {"step": release.step, "since": release.since, "backup": release.backup}
-    )
-
-
 def taken_back(plan: OldPlan, state: LiveTrees) -> LiveTrees:
     """Return the objects as they would be without a plan, and with the edits since."""
     changes = records.lasting_changes(plan.steps)

@@ -28,7 +28,6 @@ from holdfast.control.registry.addresses.ranges import (
     static_addresses,
 )
 from holdfast.control.registry.drafts import RequestContext
-from holdfast.control.store import formats
 from holdfast.control.store.commands import ATOMIC_WRITES_MAX, StoreWrite
 
 if TYPE_CHECKING:
@@ -182,9 +181,6 @@ def _allocate_stable_addresses(
     annotations.pop(stable_addresses.ALLOCATED_ANNOTATION, None)
     if not (stable_addresses.is_requested(new) and spec.clusterIP == HEADLESS and spec.selector):
         return _free_stable_addresses(old, (), context)
-    if formats.in_view(context.view) < formats.APPLICATIONS:
-        detail = f"is unavailable {formats.until(formats.APPLICATIONS)}"
-        raise _invalid(new, stable_addresses.PATH, detail)
     held = {ip_families.family_of(address): address for address in _held_addresses(old, context)}
     addresses, writes = [], []
     for family in spec.ipFamilies:

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from holdfast.api.features.backups import backups
 from holdfast.node.extensions import NodeHooks
 from holdfast.node.volumedata.context import TaskRelay
 
 
 def register(hooks: NodeHooks) -> None:
     """Add the VolumeTasks that run restic."""
-    hooks.declared_features.append(backups.RELAY_FEATURE)
     hooks.volume_actions["backup"] = f"{__package__}.backup:back_up"
     hooks.volume_actions["restore"] = f"{__package__}.restore:restore"
     hooks.volume_cleanups.append(_remove_credentials)

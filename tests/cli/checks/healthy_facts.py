@@ -23,11 +23,11 @@ from holdfast.cli.features.users.checks import UsersFact
 CHECKS = check_registry().checks
 GIB, DAY_S, NOW = 1 << 30, 86400.0, 1_800_000_000.0
 MEMBERS = tuple(
-    facts.MemberFact(f"control-{n}", is_leader=n == 1, version="0.5.0", matched=1.0, ahead_s=0.1)
+    facts.MemberFact(f"control-{n}", is_leader=n == 1, version="0.6.0", matched=1.0, ahead_s=0.1)
     for n in (1, 2, 3)
 )
-NODE = facts.NodeFact("node-1", agent="v0.5.0", runtime="1.6.20~ds1", ahead_s=-1)
-CLUSTER = facts.ClusterFact(MEMBERS, (NODE,), client_version="0.5.0")
+NODE = facts.NodeFact("node-1", agent="v0.6.0", runtime="1.6.20~ds1", ahead_s=-1)
+CLUSTER = facts.ClusterFact(MEMBERS, (NODE,), client_version="0.6.0")
 DISK = facts.DiskFact("/var", 100 * GIB, 50 * GIB)
 RUNTIME = facts.RuntimeFact("/run/c.sock", "1.6.20", networks=("00-holdfast.conflist", "10-x.conf"))
 KEY = facts.FileFact("/d/ca.key", 0o600, 0o600)

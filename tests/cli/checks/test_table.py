@@ -322,10 +322,10 @@ PROBLEMS = [
     ),
     Problem(
         "versions",
-        _with_member(replace(MEMBERS[1], version="0.4.0")),
+        _with_member(replace(MEMBERS[1], version="0.5.0")),
         WARNING,
-        "control-2 has 0.4.0",
-        "to 0.5.0",
+        "control-2 has 0.5.0",
+        "to 0.6.0",
     ),
     Problem(
         "versions",
@@ -335,14 +335,14 @@ PROBLEMS = [
         "one release at",
     ),
     Problem(
-        "versions", replace(CLUSTER, client_version="0.7.0"), WARNING, "this command is", "install"
+        "versions", replace(CLUSTER, client_version="0.8.0"), WARNING, "this command is", "install"
     ),
     Problem(
         "versions",
-        replace(CLUSTER, nodes=(replace(NODE, agent="v0.4.9"),)),
+        replace(CLUSTER, nodes=(replace(NODE, agent="v0.5.9"),)),
         WARNING,
         "node-1",
-        "0.5.0",
+        "0.6.0",
     ),
     Problem(
         "versions",
@@ -546,7 +546,7 @@ def test_cni_plugins_that_containerd_will_not_find(
 
 
 def test_the_previous_release_beside_this_one_is_only_a_warning():
-    members = replace(MEMBERS[0], version=BASE_VERSION), replace(MEMBERS[1], version="0.4.0")
+    members = replace(MEMBERS[0], version=BASE_VERSION), replace(MEMBERS[1], version="0.5.0")
     results = versions(replace(CLUSTER, members=members))
     assert {result.status for result in results} == {WARNING}
 

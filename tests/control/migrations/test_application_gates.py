@@ -1,4 +1,4 @@
-"""What a cluster refuses before format 13, and what it tells a client of 0.4.0."""
+"""What a cluster refuses during the migration of applications, and tells a client of 0.4.0."""
 
 from __future__ import annotations
 
@@ -9,9 +9,7 @@ import pytest
 from holdfast.api import codec
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.applications import kinds
-from holdfast.api.features.backups.restore.objects import RESTORED_FROM
-from holdfast.api.objects import old_releases, stable_addresses, template_namespaces
-from holdfast.control.migrations.applications import stored_plans
+from holdfast.api.objects import stable_addresses, template_namespaces
 from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.store import formats
 from holdfast.control.store.commands import Key
@@ -30,16 +28,14 @@ def unfinished_release() -> Any:
     return secret
 
 
-@pytest.mark.parametrize("is_migrating", [False, True])
-async def test_no_application_changes_until_the_upgrade_is_finished(is_migrating: bool) -> None:
+async def test_no_application_changes_until_the_migration_is_over() -> None:
     shop = await OldShop.of("inline")
-    if is_migrating:
-        await shop.write_row(formats.pending_key(formats.APPLICATIONS), b"pending")
-        await shop.world.registry.raise_format(formats.APPLICATIONS)
-    with pytest.raises(ApiError, match="`holdfast upgrade finish`") as refused:
+    await shop.write_row(formats.pending_key(formats.APPLICATIONS), b"pending")
+    await shop.world.registry.raise_format(formats.APPLICATIONS)
+    with pytest.raises(ApiError, match="being migrated") as refused:
         await shop.deploy(services())
     assert refused.value.reason is Reason.FORBIDDEN
-    with pytest.raises(ApiError, match="`holdfast upgrade finish`"):
+    with pytest.raises(ApiError, match="being migrated"):
         await shop.world.create(kinds.APPLICATIONS, APPLICATION)
 
 
@@ -50,24 +46,6 @@ async def test_an_old_client_is_told_to_upgrade(dry_run: bool, is_migrated: bool
     intent = Intent(IntentVerb.CREATE, "secrets", "", "", unfinished_release())
     (result,) = await shop.world.registry.commit([intent], ADMIN, dry_run=dry_run)
     assert isinstance(result, ApiError) and "too old to change an application" in result.message
-
-
-async def test_no_leader_of_an_earlier_release_would_carry_out_a_restored_or_edited_release() -> (
-    None
-):
-    shop, secret = await OldShop.of("down"), unfinished_release()
-    state = secret.metadata.annotations[stored_plans.STATE]
-    secret.metadata.annotations[RESTORED_FROM] = "nightly"
-    await shop.world.do(Intent(IntentVerb.CREATE, "secrets", "", "", secret))
-
-    def revive(stored: Any) -> None:
-        stored.metadata.annotations[stored_plans.STATE] = state
-        stored.metadata.labels[old_releases.UNFINISHED] = "true"
-
-    await shop.world.change("secrets", UNFINISHED, revive)
-    metadata = shop.world.get("secrets", UNFINISHED).metadata
-    assert '"phase": "Failed"' in metadata.annotations[stored_plans.STATE]
-    assert old_releases.UNFINISHED not in metadata.labels
 
 
 async def test_a_template_namespace_gets_no_application() -> None:

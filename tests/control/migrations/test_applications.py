@@ -307,7 +307,7 @@ async def test_an_interrupted_release_fails_and_its_command_runs_to_its_end() ->
     shop = await OldShop.of("interrupted")
     await shop.finish_upgrade()
     assert shop.phases == ["Succeeded", "Failed"]
-    assert "an upgrade of Holdfast interrupted it" in shop.history[1].status.message
+    assert "it was unfinished at an upgrade" in shop.history[1].status.message
     assert shop.running == ["app:1 red"] * 3
     assert "waits for its command" in left(shop)
 

@@ -5,7 +5,6 @@ import contextlib
 import pytest
 
 from holdfast.api.errors import ApiError
-from holdfast.api.objects.pods import runtime_options
 from holdfast.api.objects.pods.runtime_options import (
     DEVICES,
     HOST_GATEWAY,
@@ -13,7 +12,7 @@ from holdfast.api.objects.pods.runtime_options import (
     SYSCTLS,
     ULIMITS,
 )
-from tests.support.registry import deployment, node, pod
+from tests.support.registry import deployment, pod
 
 
 def annotated(annotations, name="p", **options):
@@ -82,14 +81,3 @@ async def test_baseline_allows_only_what_stays_inside_the_pod(env):
     with contextlib.suppress(ApiError):
         await env.update("pods", changed, "status")
     assert dict(env.get("pods", "p").metadata.annotations) == usual
-
-
-async def test_a_pod_cannot_name_a_node_that_would_ignore_its_options(env):
-    await env.create("nodes", node("n1"))
-    limited = annotated({PIDS_LIMIT + "main": "5"}, node="n1")
-    with pytest.raises(ApiError, match=r"spec\.nodeName.*too old"):
-        await env.create("pods", limited)
-    upgraded = env.copy("nodes", "n1", "")
-    upgraded.status.declaredFeatures.append(runtime_options.FEATURE)
-    await env.update("nodes", upgraded, "status")
-    await env.create("pods", limited)

@@ -11,8 +11,6 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
 from holdfast.api.ip_families import family_of
 from holdfast.api.objects.stable_addresses import ALLOCATED_ANNOTATION, ANNOTATION, allocated
-from holdfast.control.store import formats
-from holdfast.control.store.commands import ANY, Commit, StoreWrite
 from tests.support.registry import DUAL, RegistryLab, registry_lab, service
 
 
@@ -92,9 +90,3 @@ async def test_unsupported_requests_are_rejected(
 ) -> None:
     with pytest.raises(ApiError, match=message):
         await env.create("services", headless(**spec))
-
-
-async def test_it_needs_format_13(env: RegistryLab) -> None:
-    await env.engine.commit(Commit(b"", (StoreWrite(formats.KEY, b"12", ANY),)))
-    with pytest.raises(ApiError, match=r"stable-address.*upgrade finish"):
-        await env.create("services", headless())

@@ -162,8 +162,8 @@ def request(token: str = "", **changes: object) -> wire.JoinControlRequest:
         endpoints=["h:1"],
         service_cidr=str(AddressRanges().services),
         pod_cidr=str(AddressRanges().pods),
-        version="0.4.0",
-        format=12,
+        version="0.5.0",
+        format=13,
     )
     for name, value in changes.items():
         if isinstance(value, list):
@@ -276,13 +276,13 @@ async def test_join_on_etcd_needs_no_peer_address(tmp_path: Path) -> None:
 async def test_a_release_that_does_not_know_the_format_cannot_join(tmp_path: Path) -> None:
     async with access_server(tmp_path, Clock()) as auth:
         group, join_token = three_member_group(), await token(auth)
-        with pytest.raises(ApiError, match=r"format 13 is written here, and holdfast 0.4.0 knows"):
-            await join_handler(auth, group, storage_format=13).join(request(join_token))
-        with pytest.raises(ApiError, match=r"runs holdfast 0.3.0, which is no longer supported"):
-            await join_handler(auth, group).join(request(join_token, version="0.3.0", format=11))
+        with pytest.raises(ApiError, match=r"format 14 is written here, and holdfast 0.5.0 knows"):
+            await join_handler(auth, group, storage_format=14).join(request(join_token))
+        with pytest.raises(ApiError, match=r"runs holdfast 0.4.0, which is no longer supported"):
+            await join_handler(auth, group).join(request(join_token, version="0.4.0", format=12))
         assert group.story == []
-        join_request = request(join_token, version="0.5.0", format=13)
-        await join_handler(auth, group, storage_format=13).join(join_request)
+        join_request = request(join_token, version="0.6.0", format=14)
+        await join_handler(auth, group, storage_format=14).join(join_request)
         assert group.story == ["add control-9"]
 
 

@@ -13,7 +13,6 @@ from typing import Any
 import pytest
 
 from holdfast.api.objects import readiness
-from holdfast.api.objects.pods import runtime_options
 from holdfast.control import informer
 from holdfast.control.cache import CacheUpdate
 from holdfast.control.registry import Intent, IntentVerb
@@ -153,29 +152,6 @@ async def test_a_pod_waits_for_its_gates() -> None:
         await world.delete("pods", "free", grace_period_s=0)
         await world.change("pods", "held", lambda pod: pod.spec.schedulingGates.pop())
         await advance_until(world, lambda: node_of(world, "held") == "n1")
-
-
-async def test_a_pod_with_runtime_options_waits_for_an_agent_that_applies_them() -> None:
-    world = await World().boot()
-    await create_node(world, "n1")
-    limited = pod_requesting("a", "100m")
-    container = limited["spec"]["containers"][0]["name"]
-    limited["metadata"]["annotations"] = {runtime_options.PIDS_LIMIT + container: "5"}
-    async with run_scheduler(world):
-        await world.create("pods", limited)
-        await world.create("pods", pod_requesting("plain", "100m"))
-        await advance_until(world, lambda: node_of(world, "plain") == "n1")
-        await advance_until(world, lambda: world.get("pods", "a").status.conditions)
-        assert (
-            "1 node(s) had an agent too old" in world.get("pods", "a").status.conditions[0].message
-        )
-        await world.change(
-            "nodes",
-            "n1",
-            lambda n: n.status.declaredFeatures.append(runtime_options.FEATURE),
-            "status",
-        )
-        await advance_until(world, lambda: node_of(world, "a") == "n1")
 
 
 async def test_rejected_binding_releases_the_reserved_resources() -> None:

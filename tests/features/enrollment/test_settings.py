@@ -204,18 +204,18 @@ def test_bad_changes_are_rejected(assignment: str, problem: str) -> None:
     ("facts", "problems"),
     [
         ({}, {}),
-        ({"clock_ms": 990_000, "version": "0.5.1"}, {"clocks": "warning", "versions": "warning"}),
+        ({"clock_ms": 990_000, "version": "0.6.1"}, {"clocks": "warning", "versions": "warning"}),
         ({"clock_ms": 2_000_000, "has_node": True}, {"clocks": "failure", "name": "failure"}),
-        ({"version": "0.6.0", "format": 14}, {"versions": "failure"}),
-        ({"version": "0.4.0", "format": 11}, {"versions": "failure"}),
-        ({"version": "0.3.0"}, {"versions": "failure"}),
-        ({"version": "0.7.0"}, {"versions": "failure"}),
+        ({"version": "0.7.0", "format": 14}, {"versions": "failure"}),
+        ({"version": "0.5.0", "format": 12}, {"versions": "failure"}),
+        ({"version": "0.4.0"}, {"versions": "failure"}),
+        ({"version": "0.8.0"}, {"versions": "failure"}),
     ],
 )
 def test_a_machine_is_compared_with_the_cluster(facts: dict, problems: dict[str, str]) -> None:
-    usual = {"clock_ms": 1_000_000, "version": "0.5.0", "format": 12}
+    usual = {"clock_ms": 1_000_000, "version": "0.6.0", "format": 13}
     cluster = EnrollmentDescription(**usual | facts)
-    results = preflight.check_cluster(cluster, "a", list(MachineRole), Release("0.5.0", 13), 1000)
+    results = preflight.check_cluster(cluster, "a", list(MachineRole), Release("0.6.0", 13), 1000)
     assert {name: result.status for name, result in results if result.fix} == problems
 
 

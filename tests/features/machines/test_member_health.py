@@ -72,8 +72,8 @@ async def test_elections(terms: int, apart_s: int, later_s: int, is_reported: bo
     ("agent", "runtime", "is_reported"),
     [
         ("", "", False),
-        ("v0.4.0", "containerd://1.6.20", False),
-        ("v0.3.0", "", True),
+        ("v0.5.0", "containerd://1.6.20", False),
+        ("v0.4.0", "", True),
         ("v9.0.0", "", True),
         ("", "containerd://1.5.9", True),
     ],

@@ -26,7 +26,6 @@ from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.errors import Reason, tolerating
 from holdfast.api.features.nodepools.pools import CLAIMS, POOLS
 from holdfast.api.objects import cost, readiness, taints
-from holdfast.api.objects.pods import features
 from holdfast.control.access.join_tokens import JoinTokens
 from holdfast.control.cache import Cache
 from holdfast.control.features.nodepools.autoscaler import NodeAutoscaler
@@ -254,7 +253,6 @@ class PoolCluster(World):
         status = {
             "allocatable": {"cpu": cpu, "memory": "4Gi", "pods": "110"},
             "conditions": [{"type": "Ready", "status": "True"}],
-            "declaredFeatures": sorted(features.DECLARED),
         }
         with tolerating(Reason.UNAUTHORIZED):
             await self.tokens.redeem(*re.findall(r"hf1\.(\w+)\.(\w+)", user_data)[0])

@@ -16,7 +16,7 @@ from holdfast.api.storagepools.v1.storagepools_pb2 import StoragePool
 from holdfast.api.upgrades.v1.upgrades_pb2 import ClusterUpgrade
 from holdfast.control.features.upgrades.steps import UpgradeFacts, next_step
 
-OLDER, OLD, NEW = "0.4.0+a", "0.4.0+b", "0.5.0+c"
+OLDER, OLD, NEW = "0.5.0+a", "0.5.0+b", "0.6.0+c"
 
 
 @dataclass

@@ -36,7 +36,7 @@ async def env(tmp_path: Path) -> AsyncIterator[RegistryLab]:
 
 
 def upgrade(number: int = 1, **changes: object) -> ClusterUpgrade:
-    spec = {"clusterID": "ours", "release": "0.5.0", "dataFormat": release.KNOWN + 1}
+    spec = {"clusterID": "ours", "release": "0.6.0", "dataFormat": release.KNOWN + 1}
     spec["packages"] = [{"architecture": "amd64", "sha256": "a" * 64}]
     return ClusterUpgrade(metadata={"name": f"upgrade-{number}"}, spec=spec | changes)
 
@@ -55,7 +55,7 @@ async def add_control_node(env: RegistryLab, running: str) -> None:
 
 async def test_finishing_needs_the_release_on_all_control_nodes(env: RegistryLab) -> None:
     await in_phase(env, "Upgraded")
-    await add_control_node(env, "0.4.0")
+    await add_control_node(env, "0.5.0")
     with pytest.raises(ApiError, match="control node a does not run"):
         await env.update(RESOURCE, upgrade(action="Finish"))
 
@@ -90,7 +90,7 @@ async def test_an_upgrade_must_be_valid_and_alone(env: RegistryLab) -> None:
     for write, expected in (
         (env.create(RESOURCE, upgrade(2)), "is in progress"),
         (env.delete(RESOURCE, "upgrade-1", ""), "is in progress"),
-        (env.update(RESOURCE, upgrade(release="0.5.1")), "is immutable"),
+        (env.update(RESOURCE, upgrade(release="0.6.1")), "is immutable"),
         (env.update(RESOURCE, upgrade(action="Finish")), "has not upgraded every machine"),
     ):
         with pytest.raises(ApiError, match=expected):
@@ -109,7 +109,7 @@ async def test_an_upgrade_must_be_valid_and_alone(env: RegistryLab) -> None:
 async def test_health(
     env: RegistryLab, phase: str, at_once: list[str], after_a_month: list[str]
 ) -> None:
-    await add_control_node(env, "0.5.0")
+    await add_control_node(env, "0.6.0")
     entry = await in_phase(env, phase)
     for age_s, expected in ((60, at_once), (30 * 86400, after_a_month)):
         diagnosis = health.diagnose(DiagnosisContext(env.cache, env.now + age_s), entry, ())
@@ -121,7 +121,7 @@ async def test_the_leader_writes_each_step_and_retires_the_previous_upgrade(
 ) -> None:
     monkeypatch.setattr(runner, "ACTIVE_INTERVAL_S", 0.01)
     status = {"roles": ["Control"], "managed": True, "architecture": "amd64"}
-    machine = Machine(metadata={"name": "a"}, status={**status, "currentRelease": "0.4.0"})
+    machine = Machine(metadata={"name": "a"}, status={**status, "currentRelease": "0.5.0"})
     set_condition(machine.status.conditions, "Ready", "True", env.now, "Reporting", "it reports")
     await env.create(machines.RESOURCE, Machine(metadata=machine.metadata))
     await env.update(machines.RESOURCE, machine, "status")
@@ -134,8 +134,8 @@ async def test_the_leader_writes_each_step_and_retires_the_previous_upgrade(
         request = env.get(machines.RESOURCE, "a", "").spec.request
         assert request.action == task
         machine.status.result.id, machine.status.result.phase = request.id, "Succeeded"
-        machine.status.installedReleases[:] = ["0.5.0"]
-        machine.status.currentRelease = "0.5.0" if request.disruptive else "0.4.0"
+        machine.status.installedReleases[:] = ["0.6.0"]
+        machine.status.currentRelease = "0.6.0" if request.disruptive else "0.5.0"
         await env.update(machines.RESOURCE, machine, "status")
     async with in_background(runner.run_upgrades(manager, 0)):
         await until(lambda: env.get(RESOURCE, "upgrade-2", "").status.phase == "Upgraded")

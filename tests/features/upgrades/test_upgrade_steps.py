@@ -100,11 +100,11 @@ def test_a_later_upgrade_by_other_means_is_left_alone() -> None:
     world = UpgradeSimulation(1)
     world.settle()
     for host in world.hosts.values():
-        host.run("0.6.0")
+        host.run("0.7.0")
         world.settle()
     assert world.upgrade.status.phase == UpgradePhase.ABANDONED
-    assert not upgrades.holds_format([world.upgrade], {"0.6.0"})
-    assert {host.actual.currentRelease for host in world.hosts.values()} == {"0.6.0"}
+    assert not upgrades.holds_format([world.upgrade], {"0.7.0"})
+    assert {host.actual.currentRelease for host in world.hosts.values()} == {"0.7.0"}
 
 
 @pytest.mark.parametrize(
@@ -113,7 +113,7 @@ def test_a_later_upgrade_by_other_means_is_left_alone() -> None:
         ({"managed": False}, "cannot upgrade itself"),
         ({"architecture": "arm64"}, "needs the package for arm64"),
         ({"currentRelease": "0.9.0"}, "one minor release at a time"),
-        ({"nodeRelease": "0.3.0"}, "no longer supported: upgrade it to 0.4.0 first"),
+        ({"nodeRelease": "0.4.0"}, "no longer supported: upgrade it to 0.5.0 first"),
     ],
 )
 def test_one_unable_machine_keeps_all_from_changing(

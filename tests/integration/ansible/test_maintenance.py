@@ -46,7 +46,7 @@ def test_upgrade_rotate_remove_and_restore(tmp_path: Path) -> None:
             upgraded = run_playbook(machines, "upgrade", "-e", f"holdfast_bundle={new}")
         assert not upgraded.broken, upgraded.output
         _assert_no_client_failed(machines, report)
-        assert holdfast(machines, "get", "nodes").count(" v0.4.0") == 0
+        assert holdfast(machines, "get", "nodes").count(" v0.5.0") == 0
 
         _check_rotation(machines)
         _check_lost_store(machines)

@@ -17,7 +17,6 @@ from pathlib import Path
 import pytest
 
 from holdfast.api import package_files, release
-from holdfast.api.features.network.cluster_network import CLOSE_COMMAND
 from tests.integration.lifecycle import applications
 from tests.integration.lifecycle.applications import ApplicationUsers, under_load
 from tests.machines import packages, sets
@@ -235,8 +234,6 @@ def test_the_last_release_is_upgraded_rolled_back_and_upgraded_for_good() -> Non
             cluster.holdfast(*upgrade)
             assert f"data format {release.KNOWN}" in cluster.holdfast("upgrade", "finish")
             assert releases(cluster) == {package_files.read(new).release}
-            assert CLOSE_COMMAND in cluster.attempt(FIRST, "holdfast", "why", "-A").stdout
-            cluster.holdfast(*CLOSE_COMMAND.split()[1:])
 
         version, before = ("app", "exec", "web", "env"), cluster.containers()
         assert "VERSION=second" in cluster.holdfast(*version).split()

@@ -1,4 +1,4 @@
-"""A project that the last release has deployed is upgraded and migrated under steady visits.
+"""A project that the last release has deployed is upgraded under steady visits.
 
 nginx resolves the names of the two services behind it only once. One shows a variable and a word of
 its command, and the other a file of its volume. So a visit fails if any of that is lost.
@@ -99,7 +99,7 @@ def browser(lab: UpgradableCluster, ca_file: Path) -> StackBrowser:
     return StackBrowser(lab.home, address, HOST, ca_file)
 
 
-def test_a_migrated_application_loses_no_request_and_is_changed_and_undone(
+def test_an_upgraded_application_loses_no_request_and_is_changed_and_undone(
     lab: UpgradableCluster, tmp_path: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     def holdfast(*arguments: str) -> str:
@@ -113,8 +113,6 @@ def test_a_migrated_application_loses_no_request_and_is_changed_and_undone(
     holdfast("deploy", write_project(tmp_path, "first"))
     holdfast("deploy", write_project(tmp_path, "second"))
     holdfast("app", "set", "COLOR=blue", "--service=code")
-    holdfast("rollout", "restart", "deployment/web")  # It has the address of an earlier pod.
-    holdfast("rollout", "status", "deployment/web")
     until(lambda: len(lab.items("pods")) == 3, "the earlier pods are gone", 120, 1)
 
     with browser(lab, tmp_path / "ca.crt") as visitor:
@@ -147,8 +145,6 @@ def test_a_migrated_application_loses_no_request_and_is_changed_and_undone(
                 for program in ("node", "netproxy", "gateway"):
                     if lab.runs(program, node):
                         restart(program, node)
-            assert "upgrade finish" in lab.refused("app", "set", "COLOR=green", "--service=code")
-            holdfast("upgrade", "finish")
             expect("second blue")
             assert containers(lab) == before
             assert holdfast("app", "releases").count("Succeeded") == 3

@@ -17,7 +17,7 @@ pytestmark = pytest.mark.integration
 SECRET = "{apiVersion: v1, kind: Secret, metadata: {name: password}, data: {value: aG9yc2U=}}"
 
 
-@pytest.mark.parametrize("commit", ["a09a1d2", "ae7da7db"], ids=["format 1", "format 11"])
+@pytest.mark.parametrize("commit", ["a09a1d2", builds.UNSUPPORTED], ids=["format 1", "format 12"])
 def test_a_sole_control_node_raises_an_old_store(tmp_path: Path, commit: str) -> None:
     (tree := tmp_path / "tree").mkdir()
     old = builds.released(tree, commit)

@@ -18,6 +18,8 @@ from tests.released import commits
 ROOT = Path(__file__).parents[3]
 RELEASED = commits.RELEASES[-1]
 """The commit of the latest release, whose programs must work with this tree's."""
+UNSUPPORTED = "49499a5d"
+"""The commit of release 0.4.0, whose programs are refused, and whose data still opens."""
 GENERATE = "import hatch_build; hatch_build.generate()"
 
 

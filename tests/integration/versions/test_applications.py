@@ -1,31 +1,40 @@
-"""Applications in a cluster that is upgraded from the last release, with both clients."""
+"""Applications that an earlier release has deployed, in a cluster that now runs this checkout."""
 
 from __future__ import annotations
 
-import asyncio
+import base64
 import json
+import shutil
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from holdfast.api import kubeconfig
+from holdfast.api import kubeconfig, release
 from holdfast.api.client import Client
 from holdfast.api.features.applications.kinds import APPLICATIONS, RELEASES
 from holdfast.api.features.backups.restore import plan
 from holdfast.api.features.backups.restore.objects import BackupContents, RestoreScope
 from holdfast.api.features.backups.restore.runner import RestoreRunner
-from holdfast.api.features.upgrades import upgrades
 from holdfast.api.objects import old_releases
-from holdfast.api.upgrades.v1.upgrades_pb2 import ClusterUpgrade
-from holdfast.cli.features.upgrades import release_hold
+from holdfast.control import restore
+from holdfast.control.store.replicated.loader import InitialState
 from tests.control.migrations.old_applications import backup_of
 from tests.integration.versions import builds
 from tests.integration.versions.builds import CURRENT, Build
 from tests.integration.versions.cluster import MixedVersionCluster, cluster
+from tests.support import waiting
 from tests.support.async_waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+
+ENV_FILE = "SECRET_KEY=production\nDB_PASSWORD=hunter2\n"
+VARIABLES = {
+    "web": {"SECRET_KEY": "production", "DB_PASSWORD": "hunter2"},
+    "db": {"PASSWORD": "hunter2"},
+}
+"""What each service gets from `ENV_FILE`."""
 
 
 @pytest.fixture
@@ -34,62 +43,129 @@ def lab() -> Iterator[MixedVersionCluster]:
         yield running
 
 
-def write_project(path: Path, image: str) -> str:
-    web = {"image": image, "restart": "always", "deploy": {"update_config": {"monitor": "2s"}}}
-    path.write_text(json.dumps({"name": "shop", "services": {"web": web}}))
-    return f"--file={path}"
+class DeployedProject:
+    """A Git clone with a Compose project and an untracked `.env`, and its pods in a cluster."""
+
+    def __init__(self, lab: MixedVersionCluster, folder: Path) -> None:
+        self._lab = lab
+        self._folder = folder
+        (folder / ".gitignore").write_text(".env\n")
+        (folder / ".env").write_text(ENV_FILE)
+        self._git("init")
+
+    def commit(self, image: str) -> None:
+        """Commit a Compose file in which the service "web" has this image."""
+        usual = {"restart": "always", "deploy": {"update_config": {"monitor": "1s"}}}
+        web = {"image": image, "env_file": ".env"}
+        password = {"PASSWORD": "${DB_PASSWORD}"}
+        db = {"image": "db:1", "environment": password, "volumes": ["data:/data"]}
+        services = {"web": usual | web, "db": usual | db}
+        project = {"name": "shop", "services": services, "volumes": {"data": {}}}
+        (self._folder / "compose.yaml").write_text(json.dumps(project))
+        self._git("add", ".")
+        self._git("-c", "user.name=a", "-c", "user.email=a@example.com", "commit", "-m", image)
+
+    def deploy(self, build: Build) -> None:
+        self._lab.holdfast("deploy", f"--file={self._folder / 'compose.yaml'}", build=build)
+
+    def pods(self) -> dict[str, tuple[str, str]]:
+        """Wait until each service has one pod, and return its UID and its image."""
+        waiting.until(lambda: len(self._lab.items("pods")) == 2, "one pod each", 120, 1)
+        return {
+            container["name"]: (pod["metadata"]["uid"], container["image"].partition("@")[0])
+            for pod in self._lab.items("pods")
+            for container in pod["spec"]["containers"]
+        }
+
+    def variables(self) -> dict[str, dict[str, str]]:
+        """Return the variables that each service's container takes from Secrets."""
+        secrets = {
+            secret["metadata"]["name"]: secret.get("data", {})
+            for secret in self._lab.items("secrets")
+        }
+        found = {}
+        for pod in self._lab.items("pods"):
+            (container,), encoded = pod["spec"]["containers"], {}
+            for source in container.get("envFrom", ()):
+                encoded |= secrets[source["secretRef"]["name"]]
+            for entry in container.get("env", ()):
+                if source := entry.get("valueFrom", {}).get("secretKeyRef"):
+                    encoded[entry["name"]] = secrets[source["name"]][source["key"]]
+            found[container["name"]] = {
+                name: base64.b64decode(value).decode() for name, value in encoded.items()
+            }
+        return found
+
+    def assert_undo_replaces_only_web(self) -> None:
+        before = self.pods()
+        self._lab.holdfast("app", "undo")
+        after = self.pods()
+        assert (before["web"][1], after["web"][1]) == ("app:2", "app:1")
+        assert after["db"] == before["db"]
+        assert self.variables() == VARIABLES
+
+    def _git(self, *arguments: str) -> None:
+        subprocess.run(["git", *arguments], cwd=self._folder, check=True, capture_output=True)
 
 
-def refusal(lab: MixedVersionCluster, build: Build, *words: str) -> str:
-    with pytest.raises(AssertionError) as failed:
-        lab.holdfast(*words, build=build)
-    return str(failed.value)
+def deployed_twice(lab: MixedVersionCluster, build: Build, folder: Path) -> DeployedProject:
+    """Start a cluster of one release, whose own client deploys "app:1" and then "app:2"."""
+    lab.member(build)
+    lab.agent(build)
+    project = DeployedProject(lab, folder)
+    for image in ("app:1", "app:2"):
+        project.commit(image)
+        project.deploy(build)
+    return project
 
 
-async def test_releases_pause_from_the_upgrade_until_it_is_finished(
+def test_a_project_of_the_last_release_is_deployed_unchanged_and_undone(
     lab: MixedVersionCluster, tmp_path: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
-    old, path = builds.released(tmp_path_factory.mktemp("released")), tmp_path / "compose.yaml"
-    member = lab.member(old)
-    agent = lab.agent(old)
-    lab.holdfast("deploy", write_project(path, "app:1"), build=old)
-    async with Client.connect(kubeconfig.load((lab.kubeconfig,))) as client:
+    old = builds.released(tmp_path_factory.mktemp("released"))
+    project = deployed_twice(lab, old, tmp_path)
+    pods = project.pods()
+    assert project.variables() == VARIABLES
 
-        async def unfinished() -> bool:
-            return bool((await client.list("secrets", "", labels=old_releases.UNFINISHED)).objects)
+    for program, name in ((lab.members["c1"], "control"), (lab.agents[0], "node")):
+        program.stop()
+        program.start(CURRENT, name)
+    for client in (CURRENT, old, CURRENT):
+        project.deploy(client)
+        assert project.pods() == pods, f"after a deploy with the {client.name} client"
+    assert project.variables() == VARIABLES
+    project.assert_undo_replaces_only_web()
 
-        file = write_project(path, "app:2")
-        deploy = asyncio.create_task(asyncio.to_thread(lab.holdfast, "deploy", file, build=old))
-        await until(unfinished, "the second release has begun", 60)
-        status, upgrade = await client.status(), ClusterUpgrade()
-        assert release_hold.is_needed(status.version)
-        upgrade.metadata.name = upgrades.name_after(None)
-        await release_hold.hold(client, upgrade.metadata.name)
-        assert not await unfinished()
-        await deploy
-        upgrade.spec.clusterID, upgrade.spec.release = status.cluster_id, "0.5.0"
-        upgrade.spec.dataFormat = status.format + 1
-        upgrade.spec.packages.add(architecture="amd64", sha256="0" * 64)
-        await client.create(upgrades.RESOURCE, upgrade)
-    change = "app", "set", "COLOR=blue"
-    assert "the cluster is being upgraded" in refusal(lab, old, *change)
-    lab.holdfast("upgrade", "rollback")
 
-    member.stop()
-    member.start(CURRENT)
+@pytest.mark.parametrize("source", ["data directory", "backup file"])
+def test_a_sole_control_node_migrates_the_applications_of_format_12(
+    lab: MixedVersionCluster, tmp_path: Path, tmp_path_factory: pytest.TempPathFactory, source: str
+) -> None:
+    old = builds.released(tmp_path_factory.mktemp("released"), builds.UNSUPPORTED)
+    project = deployed_twice(lab, old, tmp_path)
+    pods, backup = project.pods(), tmp_path_factory.mktemp("backup") / "cluster.hfb"
+    lab.holdfast("backup", "save", str(backup), build=old)
+    member, agent = lab.members["c1"], lab.agents[0]
     agent.stop()
+    member.stop()
+    if source == "backup file":
+        shutil.rmtree(lab.data_dir("c1"))
+        restore.restore(backup, backup.parent, InitialState("new", 7, (7,)))
+        shutil.move(backup.parent / restore.CONTROL, lab.data_dir("c1"))
+
+    member.start(CURRENT)
     agent.start(CURRENT, "node")
-    assert "`holdfast upgrade finish`" in refusal(lab, CURRENT, *change)
-    for words in (change, ("compose", write_project(path, "app:3"), "up", "--detach")):
-        assert "too old to change an application" in refusal(lab, old, *words)
-    lab.holdfast("upgrade", "finish")
-    assert old_releases.HOLD not in lab.holdfast("get", *old_releases.HOLD_RESOURCES[:1])
-    lab.holdfast("app", "undo")
-    image = "--output=jsonpath={.spec.template.spec.containers[0].image}"
-    assert lab.holdfast("get", "deployment/web", image).startswith("app:1")
+    assert f"(format {release.OLDEST_FORMAT})" in lab.holdfast("cluster", "status")
+    old_secrets = "secrets", f"--field-selector=type={old_releases.TYPE}"
+    waiting.until(lambda: not lab.items(*old_secrets), "the migration", 120, 1)
+    assert lab.holdfast("app", "releases").count("Succeeded") == 2
+    assert project.pods() == pods
+    change = "app", "set", "COLOR=blue", "--service=web"
+    assert "too old to change an application" in lab.refused(*change, build=old)
+    project.assert_undo_replaces_only_web()
 
 
-async def test_the_leader_migrates_a_restored_backup_of_the_last_release(
+async def test_the_leader_migrates_a_restored_namespace_of_format_12(
     lab: MixedVersionCluster,
 ) -> None:
     lab.member(CURRENT)

@@ -35,8 +35,6 @@ from tests.support.async_waiting import until
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 
 SETS, DEPLOYMENTS = "replicasets.apps", "deployments.apps"
-UNSUPPORTED = "ae7da7db"
-"""The last commit that was released as 0.3.0."""
 
 
 @pytest.fixture(scope="module")
@@ -188,14 +186,14 @@ async def test_format_is_raised_and_older_releases_are_rejected(
 def test_an_unsupported_agent_is_told_what_to_do(
     old: Build, local_cluster: MixedVersionCluster, tmp_path: Path
 ) -> None:
-    unsupported = builds.released(tmp_path, UNSUPPORTED)
+    unsupported = builds.released(tmp_path, builds.UNSUPPORTED)
     local_cluster.member(CURRENT)
     local_cluster.agent(old)
     refused = local_cluster.new_agent("refused")
     refused.launch(unsupported, "node")
     sentence = re.compile(
-        r"refused-0\S* runs holdfast 0\.3\.0\S*, which is no longer supported: "
-        r"upgrade it to 0\.4\.0 first"
+        r"refused-0\S* runs holdfast 0\.4\.0\S*, which is no longer supported: "
+        r"upgrade it to 0\.5\.0 first"
     )
     waiting.until(lambda: sentence.search(refused.log.read_text()), "the agent logs the refusal")
     local_cluster.holdfast("wait", "node/old0-0", "--for=condition=Ready", "--timeout=60s")
@@ -203,5 +201,5 @@ def test_an_unsupported_agent_is_told_what_to_do(
     refused.kill()
     refused.start(old, "node")
     local_cluster.holdfast("wait", "node/refused-0", "--for=condition=Ready", "--timeout=60s")
-    with pytest.raises(AssertionError, match=r"this control node runs holdfast 0\.3\.0.* first"):
+    with pytest.raises(AssertionError, match=r"this control node runs holdfast 0\.4\.0.* first"):
         local_cluster.newcomer().start(unsupported)

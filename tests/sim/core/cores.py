@@ -7,7 +7,6 @@ ones. Each message between the cores is encoded by one's codec, and decoded by t
 
 from __future__ import annotations
 
-import dataclasses
 import functools
 import importlib
 import io
@@ -15,7 +14,6 @@ import re
 import subprocess
 import sys
 import tarfile
-from contextlib import suppress
 from importlib.abc import MetaPathFinder, SourceLoader
 from importlib.machinery import ModuleSpec
 from pathlib import Path
@@ -23,14 +21,12 @@ from typing import Any
 
 from holdfast.control.raft import errors
 from holdfast.control.raft.core.effects import ApplyEntries, ReadConfirmed, ShellEffect, WriteLog
-from holdfast.control.raft.core.limits import RaftLimits
 from holdfast.control.raft.core.role import RaftRole
-from holdfast.control.raft.messages import HardState, RaftMessage
-from holdfast.control.raft.shell.interfaces import Randomness
-from holdfast.control.raft.storage import LogStorage
+from holdfast.control.raft.messages import RaftMessage
 from holdfast.control.raft.wire import codec
+from tests.released.commits import RELEASES
 
-RELEASE = "49499a5d"
+RELEASE = RELEASES[-1]
 """The release from which a running cluster can be upgraded."""
 ROOT = Path(__file__).parents[3]
 _PACKAGE = "released_raft"
@@ -79,67 +75,37 @@ def released(module: str) -> Any:
     return importlib.import_module(f"{_PACKAGE}.{module}")
 
 
-def released_node(
-    member: int, storage: LogStorage, applied: int, limits: RaftLimits, randomness: Randomness
-) -> Any:
-    """Return the release's `RawNode`, in the one configuration that its control nodes use."""
-    interfaces = released("shell.interfaces")
-    tuning = interfaces.RaftTuning(**dataclasses.asdict(limits))
-    if tuning.inflight_bytes < tuning.bytes_per_message:  # The release rejects that.
-        tuning = dataclasses.replace(tuning, inflight_bytes=tuning.bytes_per_message)
-    setup = interfaces.DriverConfig(member, randomness, tuning)
-    return released("node").RawNode(
-        released("shell.settings").build_config(setup, storage, applied)
-    )
-
-
 class ReleasedRaft:
-    """The release's core behind the interface of `Raft`, whose arguments it takes."""
+    """The release's `Raft`, which takes and returns the current types. It takes their arguments."""
 
     def __init__(self, *arguments: Any) -> None:
-        self._node = node = released_node(*arguments)
-        self.state, self.log = node.raft.state, node.raft.log
-        self.tick, self.campaign, self.forget_leader = node.tick, node.campaign, node.forget_leader
-        self.propose, self.propose_change = node.propose, node.propose_conf_change
-        self.read_index, self.transfer_leader = node.read_index, node.transfer_leader
-        self.apply_floor, self.apply_change = node.apply_floor, node.apply_conf_change
-        self.on_written, self.on_applied = node.raft.on_written, node.raft.on_applied
-        self.on_unreachable, self.on_snapshot_ended = node.report_unreachable, node.report_snapshot
-        self.has_effects = node.has_ready
+        self._raft = released("core.raft").Raft(*arguments)
 
-    @property
-    def current(self) -> Any:
-        return self._node.raft.current
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._raft, name)
 
     @property
     def role(self) -> RaftRole:
-        return RaftRole(self.current.name)
-
-    @property
-    def term(self) -> int:
-        return self.state.term
+        return RaftRole(self._raft.role)
 
     def receive(self, message: RaftMessage) -> None:
-        with suppress(released("errors").StepPeerNotFoundError):
-            self._node.step(*released("wire.codec").decode(codec.encode([message])))
+        self._raft.receive(*released("wire.codec").decode(codec.encode([message])))
 
     def take_effects(self) -> list[ShellEffect]:
-        ready = self._node.ready()
-        reads = [ReadConfirmed(*read) for read in ready.read_states]
-        return [*map(_effect_of, ready.messages), *reads]
+        return [*map(_effect_of, self._raft.take_effects())]
 
 
-def _effect_of(message: Any) -> ShellEffect:
-    """Translate a message of the release, which also requests writes and applies with messages."""
-    if message.type == "storage_apply":
-        return ApplyEntries(message.entries)
-    if message.type != "storage_append":
-        return _transmitted([message])[0]
-    replies = [*message.responses]
-    number = replies.pop().index if replies and replies[-1].type == "storage_append_resp" else 0
-    state = HardState(message.term, message.vote, message.commit)
-    hard_state = state if any(state) else None
-    return WriteLog(number, hard_state, message.snapshot, message.entries, _transmitted(replies))
+def _effect_of(effect: Any) -> ShellEffect:
+    """Translate an effect of the release."""
+    effects = released("core.effects")
+    if isinstance(effect, effects.ApplyEntries):
+        return ApplyEntries(effect.entries)
+    if isinstance(effect, effects.ReadConfirmed):
+        return ReadConfirmed(effect.index, effect.context)
+    if isinstance(effect, effects.WriteLog):
+        replies = _transmitted(effect.replies)
+        return WriteLog(effect.number, effect.hard_state, effect.snapshot, effect.entries, replies)
+    return _transmitted([effect])[0]
 
 
 def _transmitted(messages: list[Any]) -> list[RaftMessage]:

@@ -5,7 +5,7 @@
 Three members run with the production settings on a simulated clock, network and disk. Failovers
 are measured in simulated time, from the fault until a new leader has applied an entry of its term.
 Both cores get the same election timeouts. Commits and reads are measured in CPU time, which
-includes this module's share. Each core is driven through its own interface.
+includes this module's share.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ from heapq import heappop, heappush
 from itertools import count
 from typing import Any
 
-from holdfast.control.raft.core.effects import ApplyEntries, WriteLog
+from holdfast.control.raft.core import effects
 from holdfast.control.raft.core.raft import Raft
 from holdfast.control.raft.core.role import RaftRole
 from holdfast.control.raft.messages import ConfState, RaftMessage, RaftSnapshot
 from holdfast.control.raft.shell.interfaces import RaftTuning
 from holdfast.control.raft.shell.timers import EARLY_CAMPAIGNS_MAX
 from holdfast.control.raft.storage import MemoryStorage
-from tests.sim.core.cores import RELEASE, released, released_node
+from tests.sim.core.cores import RELEASE, released
 
 FAULTS = ("power cut", "process exit", "deaf leader", "transfer")
 MEMBERS = (1, 2, 3)
@@ -41,6 +41,7 @@ class TimedGroup:
     """A group that member 1 leads, and a queue of events by simulated time."""
 
     _new_node: Callable[..., Any] = Raft
+    _effects: Any = effects
 
     def __init__(self, seed: int) -> None:
         self.now = 0.0
@@ -57,13 +58,9 @@ class TimedGroup:
         self.after(0, 1, self.nodes[1].campaign)
         self.settle()
 
-    def core(self, member: int) -> Raft:
-        """Return what has a member's term, role and log."""
-        return self.nodes[member]
-
     def _draw(self, member: int, limit: int) -> int:
         """Return a number that does not depend on how often a core asks."""
-        term = self.core(member).term if member in self.nodes else 0
+        term = self.nodes[member].term if member in self.nodes else 0
         return random.Random(f"{self._seed}/{member}/{term}").randrange(limit)
 
     def after(
@@ -93,18 +90,18 @@ class TimedGroup:
         node = self.nodes[member]
         while node.has_effects():
             for effect in node.take_effects():
-                if isinstance(effect, RaftMessage):
+                if isinstance(effect, self._effects.RaftMessage):
                     self._send(effect)
-                elif isinstance(effect, WriteLog):
+                elif isinstance(effect, self._effects.WriteLog):
                     self.after(DISK_S, member, self._write, member, effect)
-                elif isinstance(effect, ApplyEntries):
+                elif isinstance(effect, self._effects.ApplyEntries):
                     self.after(0, member, node.on_applied, effect.entries[-1].index)
 
     def _send(self, message: RaftMessage) -> None:
         if message.to not in self.deaf:
             self.after(NETWORK_S, message.to, self.nodes[message.to].receive, message)
 
-    def _write(self, member: int, write: WriteLog) -> None:
+    def _write(self, member: int, write: effects.WriteLog) -> None:
         self._logs[member].append(write.entries)
         for reply in write.replies:
             self._send(reply)
@@ -113,37 +110,11 @@ class TimedGroup:
 
 
 class ReleasedGroup(TimedGroup):
-    """A group of the release's nodes, which request writes and applies with messages."""
-
-    _new_node = staticmethod(released_node)
+    """A group of the release's nodes, whose effects have that release's classes."""
 
     def __init__(self, seed: int) -> None:
-        self._writer = released("messages").LOCAL_APPEND
-        self._machine = released("messages").LOCAL_APPLY
+        self._new_node, self._effects = released("core.raft").Raft, released("core.effects")
         super().__init__(seed)
-
-    def core(self, member: int) -> Raft:
-        return self.nodes[member].raft
-
-    def _drain(self, member: int) -> None:
-        node = self.nodes[member]
-        while node.has_ready():
-            self._route(member, node.ready().messages)
-
-    def _route(self, member: int, messages: Sequence[Any]) -> None:
-        for message in messages:
-            if message.to == self._writer:
-                self.after(DISK_S, member, self._write, member, message)
-            elif message.to == self._machine:
-                self.after(0, member, self._route, member, message.responses)
-            elif message.to == member:
-                self.nodes[member].step(message)
-            elif message.to not in self.deaf:
-                self.after(NETWORK_S, message.to, self.nodes[message.to].step, message)
-
-    def _write(self, member: int, write: Any) -> None:
-        self._logs[member].append(write.entries)
-        self._route(member, write.responses)
 
 
 Core = type[TimedGroup]
@@ -170,12 +141,12 @@ def failover_s(core: Core, fault: str, seed: int) -> float:
         for _ in range(EARLY_CAMPAIGNS_MAX):
             delay_s += rng.random() * TUNING.early_election_delay_s
             group.after(delay_s, member, _campaign_early, group, member)
-    group.run_until(lambda: _leads(group.core(2)) or _leads(group.core(3)))
+    group.run_until(lambda: _leads(group.nodes[2]) or _leads(group.nodes[3]))
     return group.now - fault_at
 
 
 def _campaign_early(group: TimedGroup, member: int) -> None:
-    raft = group.core(member)
+    raft = group.nodes[member]
     if not raft.leader and raft.role != RaftRole.CANDIDATE:
         group.nodes[member].campaign()
 

@@ -48,8 +48,8 @@ def command(
     async def work(cluster: ApplicationClient) -> None:
         process_flags.announce(target, cluster.namespace, cluster.title)
         container = (await service_selection.find_running(cluster, service, index))[0]
-        overrides = await process_flags.overrides(
-            cluster, flags["env"], flags["user"], flags["workdir"], detach=detach
+        overrides = process_flags.overrides(
+            flags["env"], flags["user"], flags["workdir"], detach=detach
         )
         pod, name = service_selection.pod_of(container), {"container": container.spec.name}
         code = await run_in_pod(cluster.client, pod, arguments, name | options, overrides)

@@ -40,8 +40,7 @@ pytestmark = [
         reason="needs both the machine's HAProxy and the one from bin/update-haproxy",
     ),
 ]
-RELEASE = "ae7da7db"
-"""The last release whose package has HAProxy 2.6."""
+RELEASE = commits.RELEASES[-1]
 RELEASED_AGENT = """
 import asyncio, pathlib, sys, holdfast
 holdfast.__path__.insert(0, sys.argv[1])
@@ -167,7 +166,7 @@ async def test_upgrade_and_rollback(
         switch(packaged.parent, OWN.parent)
         shop.items += frontend("causes-a-reload", free_port())
         await shop.run_released_agent(released, OWN if has_own else packaged)
-        assert await shop.runs(INCLUDED)
+        assert await shop.runs(OWN)
     await until(lambda: old not in haproxy_pids(shop.directory))
     assert process.master_pid(shop.directory) in haproxy_pids(shop.directory)
 
