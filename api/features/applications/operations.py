@@ -53,7 +53,11 @@ def describing(
     """Return the request to release a description. The leader carries the overrides over."""
     summary = UP_SUMMARY if options.unwatched else DEPLOY_SUMMARY
     spec = ApplicationReleaseSpec(
-        summary=summary, commit=commit, description=description.spec, options=options
+        summary=summary,
+        commit=commit,
+        description=description.spec,
+        options=options,
+        storedVariables=description.values.update.names,
     )
     return ReleaseRequest(spec, description.values)
 
@@ -80,6 +84,7 @@ async def latest_description(application: ApplicationClient) -> Description | No
     found = await application.secrets(request.valueSecrets)
     with tolerating(Reason.NOT_FOUND, Reason.INVALID):
         values = await asyncio.to_thread(records.read_values, request, found)
+        values.ClearField("update")  # Only that request stores them.
         return Description(request.description, values, ApplicationOverrides())
     return current
 

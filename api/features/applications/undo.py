@@ -120,7 +120,7 @@ def _with_present_variables(
     target: Description, current: Description, successors: Mapping[str, str]
 ) -> Description:
     """Return an undo's target with the present stored variables and overrides of variables."""
-    result = overrides.editable(target)
+    result = _with_stored_files(target, current)
     for override in target.overrides.variables:
         if override.service in successors:
             overrides.clear_variable(result, override.service, override.name)
@@ -135,6 +135,18 @@ def _with_present_variables(
             value = descriptions.values_of(current, override.service).overrides.get(override.name)
             for service in {former.get(override.service, override.service), override.service}:
                 overrides.set_variable(result, service, override.name, value)
+    return result
+
+
+def _with_stored_files(target: Description, current: Description) -> Description:
+    """Return a copy of an undo's target with the present record of which env file stored what."""
+    result = overrides.editable(target)
+    files = {each.path: each for each in target.values.envFiles}
+    files |= {each.path: each for each in current.values.envFiles if each.storedAs}
+    result.values.ClearField("envFiles")
+    result.values.envFiles.extend(files.values())
+    result.values.ClearField("interpolationFiles")
+    result.values.interpolationFiles.extend(current.values.interpolationFiles)
     return result
 
 
@@ -177,6 +189,7 @@ def _keep_secrets(
     if changed:  # Otherwise a deploy without .env would bring the earlier ones back.
         values, newer = target.values, current.values
         values.references.update({n: newer.references[n] for n in changed & {*newer.references}})
+        values.shell.update({n: newer.shell[n] for n in changed & {*newer.shell}})
         files = {each.path: each for each in newer.envFiles}
         for each in values.envFiles:
             if each.path in files:
