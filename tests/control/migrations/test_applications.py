@@ -81,6 +81,10 @@ def process(trees: Any, key: names.ObjectName) -> Any:
             _rename_volume(spec, volume, repr([(i, files[i["key"]]) for i in source["items"]]))
     for container in [*spec.get("initContainers", ()), *spec["containers"]]:
         _fill_in_words(container, data_of(trees.get(("Secret", f"{container['name']}-words"))))
+        if names.PROCESS_ANNOTATION in template["metadata"]["annotations"]:
+            # A plain line of a Procfile runs without its shell.
+            line = " ".join(container["args"]).removeprefix("/bin/sh -c exec ")
+            container["args"] = line.replace("$(PORT)", "$PORT")
     # A check or a hook with a hidden word gets busybox.
     if not any("compose-volumes" in each["name"] for each in spec.get("initContainers", ())):
         spec["initContainers"] = [
@@ -179,7 +183,8 @@ async def test_a_description_compiles_to_the_objects_that_it_was_read_from(scena
             assert data_of(compiled[key]) == data_of(tree), key
         else:
             assert key in compiled or key[0] == "ConfigMap"
-    assert {key for key in compiled if key[0] != "Secret"} <= live.keys()
+    added = {name for kind, name in compiled.keys() - live.keys() if kind != "Secret"}
+    assert all(name.endswith("-one-off") for name in added)
 
 
 @pytest.mark.parametrize("scenario", ["project", "failed", "inline", "site"])
