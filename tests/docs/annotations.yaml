@@ -274,7 +274,7 @@ others: >
   holdfast.dev/operation holdfast.dev/operation-result holdfast.dev/placed-from
   holdfast.dev/placed-revision holdfast.dev/pod-priority holdfast.dev/pod-routing
   holdfast.dev/pre-stop-command holdfast.dev/restart holdfast.dev/signal
-  holdfast.dev/volume-variables
+  holdfast.dev/volume-variables holdfast.dev/backup-for-copy
   holdfast.dev/standby-objects holdfast.dev/templates-for holdfast.dev/tunnel
   holdfast.dev/volume-being-made holdfast.dev/volume-move hollow.holdfast.dev/
   ipaddress.kubernetes.io/* k8s.io/initial-events-end kube-aggregator.kubernetes.io/automanaged

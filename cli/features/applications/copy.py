@@ -128,7 +128,7 @@ async def _choose_backup(original: ApplicationClient, target: ApplicationClient)
     removal = f"holdfast app remove --delete-data {target.flags}"
     if not (existing or is_used):
         await operations.check_idle(original)
-        return await team_backups.take(original.client, original.namespace)
+        return await team_backups.take(original.client, original.namespace, is_for_copy=True)
     if copy_plans.original_of(existing) != original.namespace:
         message = (
             f'the namespace "{target.namespace}" has a {target.name} that is not a copy of this one'

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 WAIT_S_MAX = 3600
 """How long to wait for the team's earlier backup."""
 _POLL_S = 1.0
-_METHOD = "/holdfast.api.rpc.v1.Backups/CreateForTeam"
+_SERVICE = "/holdfast.api.rpc.v1.Backups"
 
 
 async def require_offer(client: Client, namespace: str) -> None:
@@ -38,11 +38,11 @@ async def find(client: Client, name: str) -> Backup | None:
     return next(iter(await list_backups(client, name)), None)
 
 
-async def take(client: Client, namespace: str) -> Backup:
-    """Return a new, completed backup. Raises ApiError."""
+async def take(client: Client, namespace: str, *, is_for_copy: bool = False) -> Backup:
+    """Return a new, completed backup. Those for copies expire apart. Raises ApiError."""
     spec = BackupSpec(namespaces=[namespace])
     try:
-        backup = await _begin(client, spec)
+        backup = await _begin(client, "CreateForCopy" if is_for_copy else "CreateForTeam", spec)
     except ApiError as error:
         if error.reason is not Reason.FORBIDDEN or not await may_create(
             client, backups.BACKUPS, ""
@@ -55,10 +55,12 @@ async def take(client: Client, namespace: str) -> Backup:
     return await following.until_finished(client, backup)
 
 
-async def _begin(client: Client, spec: BackupSpec) -> Backup:
+async def _begin(client: Client, method: str, spec: BackupSpec) -> Backup:
     async with StatusLine("waiting for the namespace's earlier backup"):
         for _ in range(int(WAIT_S_MAX / _POLL_S)):
             with tolerating(Reason.CONFLICT):
-                return await session.call(client, _METHOD, spec, Backup, "backup create -n")
+                return await session.call(
+                    client, f"{_SERVICE}/{method}", spec, Backup, "backup create -n"
+                )
             await asyncio.sleep(_POLL_S)
     raise ApiError(Reason.TIMEOUT, "the namespace's earlier backup is still running")

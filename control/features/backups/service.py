@@ -86,6 +86,7 @@ class RepositoryBackupsService:
         teams = self._teams
         methods = {
             "CreateForTeam": for_team("CreateForTeam", BackupSpec, teams.create),
+            "CreateForCopy": for_team("CreateForCopy", BackupSpec, teams.create_for_copy),
             "SetTeamSchedule": for_team(
                 "SetTeamSchedule", wire.TeamScheduleChange, teams.set_schedule
             ),

@@ -35,9 +35,17 @@ class TeamBackups:
 
     async def create(self, spec: BackupSpec, caller: identity.Identity) -> Backup:
         """Begin a backup, and delete the team's oldest and failed ones."""
+        return await self._begin(team_rules.offered_backup(self._cache, spec, caller), caller)
+
+    async def create_for_copy(self, spec: BackupSpec, caller: identity.Identity) -> Backup:
+        """Like `create`, for a backup that displaces only those of earlier copies."""
         backup = team_rules.offered_backup(self._cache, spec, caller)
+        backup.metadata.labels[backups.COPY_LABEL] = "true"
+        return await self._begin(backup, caller)
+
+    async def _begin(self, backup: Backup, caller: identity.Identity) -> Backup:
         async with self._lock:
-            if running := team_rules.unfinished_backup(self._cache, spec.namespaces[0]):
+            if running := team_rules.unfinished_backup(self._cache, backups.team_of(backup)):
                 raise ApiError(Reason.CONFLICT, f'the backup "{running}" is still running')
             expired = [*map(Intent.deletion_of, team_rules.displaced_by(self._cache, backup))]
             intent = Intent(IntentVerb.CREATE, backups.BACKUPS, "", "", backup)

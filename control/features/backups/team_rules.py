@@ -1,8 +1,8 @@
 """Decides what a team may back up, when and for how long, without a role for Backups.
 
 An administrator offers a repository with an annotation of the Namespace, which a team cannot write.
-A team's backups expire in three groups, so that none displaces those of another: the ones taken on
-request, the ones before release commands, and the scheduled ones.
+A team's backups expire in four groups, so that none displaces those of another: the ones taken on
+request, the ones before release commands, the ones for copies, and the scheduled ones.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -53,13 +53,13 @@ def displaced_by(view: ClusterView, new: Backup) -> list[CacheEntry[Backup]]:
 
     Only good backups displace a good one.
     """
-    is_for_release = backups.RELEASE_LABEL in new.metadata.labels
+    labels = backups.GROUP_LABELS.intersection(new.metadata.labels)
     group = [
         entry
         for entry in sorted(view.list(backups.BACKUPS), key=lambda entry: entry.created)
         if backups.team_of(entry.message) == backups.team_of(new)
         and not (entry.is_deleting or entry.message.spec.schedule)
-        and (backups.RELEASE_LABEL in entry.labels) == is_for_release
+        and backups.GROUP_LABELS.intersection(entry.labels) == labels
         and backups.is_finished(entry.message)
     ]
     readable = [entry for entry in group if not backups.unreadable_reason(entry.message)]

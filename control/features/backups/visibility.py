@@ -24,7 +24,7 @@ def reduce(backup: Backup, may_read: Callable[[str], bool]) -> Backup | None:
     reduced.metadata.creationTimestamp.CopyFrom(meta.creationTimestamp)
     if backups.is_deleted(backup):
         reduced.metadata.deletionTimestamp.CopyFrom(meta.deletionTimestamp)
-    labels = (backups.TEAM_LABEL, backups.RELEASE_LABEL)
+    labels = (backups.TEAM_LABEL, *backups.GROUP_LABELS)
     reduced.metadata.labels.update({k: v for k, v in meta.labels.items() if k in labels})
     reduced.spec.repository = spec.repository
     reduced.spec.namespaces.extend(namespaces)

@@ -103,6 +103,18 @@ async def test_it_expires_only_its_own_backups() -> None:
     assert sorted(gone) == ["", "team-default"]
 
 
+async def test_the_backups_of_copies_displace_only_each_other() -> None:
+    world = await team_world()
+    teams = TeamBackups(world.cache, world.registry)
+    manual = await teams.create(BackupSpec(**OWN), JANE)
+    for _ in range(backups.TEAM_KEPT_MAX + 2):
+        await finish(world)
+        copied = await teams.create_for_copy(BackupSpec(**OWN), JANE)
+    gone = [item.metadata.name for item in world.all(BACKUPS, "") if backups.is_deleted(item)]
+    assert len(gone) == 1 and manual.metadata.name not in gone
+    assert backups.is_requested(manual) and not backups.is_requested(copied)
+
+
 async def test_it_leaves_an_administrators_schedule_alone() -> None:
     world, template = await team_world(), OWN | {"repository": "main"}
     await write(world, SCHEDULES, {"schedule": "@daily", "template": template}, name="team-default")
