@@ -81,7 +81,7 @@ def test_a_value_that_only_staging_has_is_missing():
 
 
 def test_folders_come_from_staging_whatever_the_clone_has(tmp_path):
-    mounts = ["./large:/large:ro", "./small:/small:ro", "./uploads:/uploads", "./a.key:/key:ro"]
+    mounts = ["./large:/large:ro", "./small:/small:ro", "./uploads:/uploads:rw", "./a.key:/key:ro"]
     for place, files in {
         "staging": {"large/a": "x" * 200_000, "small/a": "1", "uploads/a": "1", "a.key": "1"},
         "clone": {"small/a": "2", "uploads/a": "2", "a.key": "2", "other/a": "2"},
