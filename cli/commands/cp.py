@@ -50,6 +50,7 @@ def command(
     """Copy the file or directory SOURCE to DESTINATION. Exactly one of them must be in a pod.
 
     For example, `cp FILE POD:FILE` or `cp NAMESPACE/POD:FILE FILE`. The container must have `tar`.
+    SOURCE/. stands for the contents of a directory.
     """
     source_spec, destination_spec = file_specs.parse(source), file_specs.parse(destination)
     if bool(source_spec.pod) is bool(destination_spec.pod):
@@ -73,7 +74,7 @@ async def copy(
     if source.pod:
         await _download(runner, source, Path(destination.path))
     else:
-        await _upload(runner, Path(source.path), destination, preserve=preserve)
+        await _upload(runner, source.path, destination, preserve=preserve)
 
 
 class ContainerCommandRunner:
@@ -140,17 +141,23 @@ async def _frames(read: Callable[[], Awaitable[bytes]] | None) -> AsyncIterator[
 
 
 async def _upload(
-    runner: ContainerCommandRunner, source: Path, remote: FileSpec, *, preserve: bool
+    runner: ContainerCommandRunner, local: str, remote: FileSpec, *, preserve: bool
 ) -> None:
+    source = Path(local)
     if not source.exists():
         raise click.UsageError(f"{source} does not exist on this machine")
     path = remote.path.rstrip("/") or "/"
     test_exit_code, _ = await runner.run("test", "-d", path)
-    if test_exit_code == 0:
-        path = posixpath.join(path, source.resolve().name)
-    folder, name = posixpath.split(path)
+    if test_exit_code != 0:
+        folder, entries = posixpath.dirname(path), {posixpath.basename(path): source}
+    elif file_specs.means_contents(local) and source.is_dir():
+        # Without an entry of its own, the destination keeps its owner and mode.
+        folder, entries = path, {each.name: each for each in source.iterdir()}
+    else:
+        folder, entries = path, {source.resolve().name: source}
     argv = ("tar", "-xmf", "-", *(("-C", folder) if folder else ()))
-    await send(runner, argv, lambda stream: archives.pack(source, name, stream, preserve=preserve))
+    if entries:
+        await send(runner, argv, partial(archives.pack, entries, preserve=preserve))
 
 
 async def _download(runner: ContainerCommandRunner, remote: FileSpec, target: Path) -> None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import shutil
 import stat
 import tarfile
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import IO
 
@@ -18,8 +18,8 @@ from holdfast.cli.cp import file_specs
 Warn = Callable[[str], None]
 
 
-def pack(source: Path, name: str, stream: IO[bytes], *, preserve: bool) -> None:
-    """Write a file or directory to a tar stream under `name`. Raises OSError.
+def pack(entries: Mapping[str, Path], stream: IO[bytes], *, preserve: bool) -> None:
+    """Write files and directories to a tar stream, under their keys. Raises OSError.
 
     With `preserve`, the archive keeps owners and modes.
     """
@@ -33,7 +33,8 @@ def pack(source: Path, name: str, stream: IO[bytes], *, preserve: bool) -> None:
 
     # The GNU format supports long names, and busybox can read it.
     with tarfile.open(fileobj=stream, mode="w|", format=tarfile.GNU_FORMAT) as archive:
-        archive.add(source, name, filter=adjust_member)
+        for name, source in entries.items():
+            archive.add(source, name, filter=adjust_member)
 
 
 def unpack(stream: IO[bytes], root: str, target: Path, warn: Warn) -> int:

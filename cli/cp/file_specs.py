@@ -34,6 +34,11 @@ def parse(text: str) -> FileSpec:
     return FileSpec(path, pod, namespace)
 
 
+def means_contents(path: str) -> bool:
+    """Return whether a source such as `uploads/.` stands for what is in a directory."""
+    return posixpath.basename(path.rstrip("/")) in ("", ".", "..")
+
+
 def relative_path(member: str, root: str) -> str | None:
     """Return an archive member's path relative to `root`, or None if it lies outside.
 

@@ -114,7 +114,7 @@ def test_directory_tree_round_trips(tmp_path: Path) -> None:
     (source / "link").symlink_to("a/run")
     for preserve, mode in ((True, 0o750), (False, 0o755)):
         packed = io.BytesIO()
-        archives.pack(source, "new", packed, preserve=preserve)
+        archives.pack({"new": source}, packed, preserve=preserve)
         target = tmp_path / str(preserve)
         assert archives.unpack(io.BytesIO(packed.getvalue()), "new", target, pytest.fail) == 4
         assert (target / "link").read_text() == "#!/bin/sh"

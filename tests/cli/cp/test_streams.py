@@ -46,3 +46,15 @@ async def test_the_end_that_fails_first_is_reported(tmp_path: Path) -> None:
         await copy(f"{tmp_path}/a", f"pod:{tmp_path}/absent/b")
     with pytest.raises(ApiError, match="File exists"):
         await copy(f"pod:{tmp_path}/a", f"{tmp_path}/a/b")
+
+
+@pytest.mark.parametrize(("source", "copied"), [("uploads/.", "a"), ("uploads", "uploads/a")])
+async def test_a_final_dot_stands_for_the_contents(
+    tmp_path: Path, source: str, copied: str
+) -> None:
+    (tmp_path / "uploads").mkdir(0o755)
+    (tmp_path / "uploads/a").write_text("photo")
+    (tmp_path / "data").mkdir(0o700)
+    await copy(f"{tmp_path}/{source}", f"pod:{tmp_path}/data")
+    assert (tmp_path / "data" / copied).read_text() == "photo"
+    assert (tmp_path / "data").stat().st_mode & 0o777 == 0o700

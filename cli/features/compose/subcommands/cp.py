@@ -20,7 +20,7 @@ import click
 from holdfast.cli import session
 from holdfast.cli.commands import cp
 from holdfast.cli.commands.cp import ContainerCommandRunner
-from holdfast.cli.cp import archives
+from holdfast.cli.cp import archives, file_specs
 from holdfast.cli.cp.file_specs import FileSpec
 from holdfast.cli.features.applications.containers import copy_arguments, service_of
 from holdfast.cli.features.compose import (
@@ -92,10 +92,6 @@ async def _is_directory(runner: ContainerCommandRunner, path: str) -> bool:
     return (await runner.run("test", "-d", path))[0] == 0
 
 
-def _means_contents(path: str) -> bool:
-    return posixpath.basename(path.rstrip("/")) in ("", ".", "..")
-
-
 def _absolute(remote: str) -> str:
     return posixpath.normpath("/" + remote.lstrip("/"))
 
@@ -115,7 +111,7 @@ async def _upload(
     keeps_owners: bool,
 ) -> None:
     local, remote = Path(source), _absolute(destination)
-    name, is_contents = local.name, _means_contents(source)
+    name, is_contents = local.name, file_specs.means_contents(source)
     if follows or is_contents or source.endswith("/"):
         local = Path(os.path.realpath(local))
     if not os.path.lexists(local):
@@ -148,7 +144,11 @@ def _pack(entries: Mapping[str, Path], stream: IO[bytes], *, keeps_owners: bool)
 async def _download(
     runner: ContainerCommandRunner, source: str, destination: str, *, follows: bool
 ) -> None:
-    remote, local, is_contents = _absolute(source), Path(destination), _means_contents(source)
+    remote, local, is_contents = (
+        _absolute(source),
+        Path(destination),
+        file_specs.means_contents(source),
+    )
     name = posixpath.basename(remote)
     tar: tuple[str, ...]
     if (follows or is_contents or source.endswith("/")) and await _is_directory(runner, remote):
