@@ -7,6 +7,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+import base64
 import json
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -81,11 +82,20 @@ def rebase(
     """Merge the result of `parse_edit` with the stored object. Raises ApiError."""
     before, current = editable_json(kind, original), editable_json(kind, stored)
     # These change by themselves, so it is no conflict if the user has deleted them from the text.
-    edited = _part(before, "status") | edited
+    edited = _part(before, "status") | _with_string_data_moved(kind, edited)
     edited["metadata"] = edited["metadata"] | _part(before["metadata"], *_COUNTERS)
     conflicts: list[ValueConflict] = []
     merged = merge_edit(ValueVersions(before, edited, current), schema_of(kind.message), conflicts)
     return MergedEdit(current, merged, conflicts, three_way(current, merged, current, kind.message))
+
+
+def _with_string_data_moved(kind: Kind, tree: dict[str, Any]) -> dict[str, Any]:
+    """Return a Secret as the server stores it, so that both ways to write a key conflict."""
+    if kind.resource != "secrets" or not (texts := tree.get("stringData")):
+        return tree
+    moved = {key: base64.b64encode((text or "").encode()).decode() for key, text in texts.items()}
+    others = {field: value for field, value in tree.items() if field != "stringData"}
+    return others | {"data": (tree.get("data") or {}) | moved}
 
 
 def _part(tree: dict[str, Any], *keys: str) -> dict[str, Any]:

@@ -94,3 +94,12 @@ def test_a_file_conflicts_and_its_text_is_not_in_the_message():
 def test_entries_of_a_map_are_merged_also_if_one_side_has_emptied_it():
     edit, patched = rebased(CONFIG, "data: {a: x}", "", "data: {a: x, b: z}")
     assert (edit.conflicts, patched["data"]) == ([], {"b": "z"})
+
+
+@pytest.mark.parametrize(("key", "conflicts"), [("a", ["data.a"]), ("b", [])])
+def test_a_key_in_string_data_is_that_key_of_data(key, conflicts):
+    edited = f"data: {{a: MQ==}}\nstringData: {{{key}: '3'}}"
+    secret = CONFIG.replace("ConfigMap", "Secret")
+    edit, patched = rebased(secret, "data: {a: MQ==}", edited, "data: {a: Mg==}")
+    assert [conflict.path for conflict in edit.conflicts] == conflicts
+    assert patched["data"] == {key: "Mw=="} | {"a": "Mg=="} and "stringData" not in patched
