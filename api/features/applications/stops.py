@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from holdfast.api.apps.v1.apps_pb2 import Deployment
 from holdfast.api.features.applications import objects
 from holdfast.api.features.applications.names import WORKLOADS
-from holdfast.api.objects import completion
+from holdfast.api.objects import completion, release_marks
 from holdfast.api.objects.dependencies import DEPENDS_ON
 from holdfast.api.objects.release_marks import RELEASE
 
@@ -25,8 +25,7 @@ if TYPE_CHECKING:
     from holdfast.api.features.applications.names import ObjectName
     from holdfast.api.messages import RollingWorkload
 
-STOPPED = "holdfast.dev/stopped"
-"""On a workload: the number of pods that it gets when the application starts."""
+STOPPED = release_marks.STOPPED
 NEVER_STARTED = "holdfast.dev/never-started"
 """On a workload that was created in the stopped state, until it is started."""
 MARKS = STOPPED, NEVER_STARTED

@@ -13,6 +13,8 @@ from holdfast.api.features.gateway import exposure, gateway
 from holdfast.api.features.gateway.describe import describe_ingress
 from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.api.objects import network_policy
+from holdfast.api.objects.labels import COMPOSE_PROJECT
+from holdfast.api.objects.release_marks import STOPPED
 from holdfast.api.rpc.v1.gateways_pb2 import BackendEndpoint, BackendReference, RouteOwner
 from holdfast.api.rpc.v1.overview_pb2 import TreeRequest
 from holdfast.api.rpc.v1.traffic_pb2 import TrafficReport
@@ -198,6 +200,17 @@ async def test_requests_that_find_no_pod_concern_the_workload(shop: MeasuredWorl
     await shop.change(DEPLOYMENTS, "web", lambda web: setattr(web.spec, "replicas", 0))
     shop.report(0, 3, controller="", unreached=3)
     await shop.assert_all_say("service/web had no ready endpoint")
+
+
+async def test_a_stopped_service_is_the_cause(shop: MeasuredWorld) -> None:
+    def stop(web: Any) -> None:
+        web.spec.replicas, web.metadata.annotations[STOPPED] = 0, "1"
+        web.metadata.labels[COMPOSE_PROJECT] = "shop"
+
+    await shop.change(DEPLOYMENTS, "web", stop)
+    shop.report(0, 3, controller="", unreached=3)
+    await shop.assert_all_say(": deployment/web is stopped")
+    assert "holdfast app start web -a shop -n default" in await shop.why(INGRESSES, "shop")
 
 
 async def test_a_route_has_only_its_own_failures_and_takes_them_along(shop: MeasuredWorld) -> None:

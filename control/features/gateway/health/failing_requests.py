@@ -17,7 +17,9 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.api.objects import owners, readiness
+from holdfast.api.objects.application_labels import application_in
 from holdfast.api.objects.references import selects
+from holdfast.api.objects.release_marks import STOPPED
 from holdfast.api.objects.stalled_requests import STALLED_MS
 from holdfast.api.phrases import format_count
 from holdfast.control.cache.indexes import OWNER
@@ -272,7 +274,7 @@ class FailingRequests:
         if cause.problems:
             return cause
         if failure.symptom is RequestSymptom.UNREACHED and not failure.controllers[0]:
-            cause.note("NoEndpoints", f"service/{name} had no ready endpoint for the gateway")
+            _explain_no_endpoints(context, service, cause)
             return cause
         symptom, hint = _SYMPTOMS[failure.symptom], ""
         # The gateways count a failed handshake as one of the other symptoms.
@@ -301,6 +303,19 @@ class FailingRequests:
         owner = self._workload(namespace, controller)
         pods = self._context.by_index("pods", OWNER, owner.message.metadata.uid) if owner else ()
         return next((pod for pod in pods if readiness.pod_ready(pod.message)), None)
+
+
+def _explain_no_endpoints(context: DiagnosisContext, service: CacheEntry, cause: Diagnosis) -> None:
+    _, namespace, name = service.key
+    selector = dict(service.message.spec.selector)
+    for entry in context.selected_workloads(namespace, selector) if selector else ():
+        is_idle = entry.key.resource == workloads.DEPLOYMENTS and not entry.message.spec.replicas
+        is_stopped = is_idle and STOPPED in entry.message.metadata.annotations
+        if is_stopped and (owner := application_in(entry.labels)):
+            command = f"holdfast app start {entry.key.name} -a {owner[1]} -n {namespace}"
+            cause.note("Stopped", f"deployment/{entry.key.name} is stopped", "start it", command)
+            return
+    cause.note("NoEndpoints", f"service/{name} had no ready endpoint for the gateway")
 
 
 def _add_failures(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
