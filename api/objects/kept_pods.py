@@ -29,6 +29,8 @@ CHANGED_CONTAINERS = "holdfast.dev/changed-containers"
 """On such a pod: the containers that begin with their image's files nonetheless, with commas."""
 CONFIG_HASH = "holdfast.dev/config-hash"
 """On the pod template of a service's Job: a hash that also covers the values of its variables."""
+RESTARTED_AT = "holdfast.dev/restartedAt"
+"""On a pod template: the time of a restart that replaces the pods, and changes no container."""
 STOPPED = "Stopped"
 """The status reason of a pod that has finished because of `STOP`."""
 
@@ -47,6 +49,11 @@ def keeps_pods(deployment: Deployment) -> bool:
 def is_stopped(pod: Pod) -> bool:
     """Return whether a pod has been told to stop. It may still be running."""
     return pod.metadata.annotations.get(STOP) == "true"
+
+
+def mark_stopped(pod: Pod) -> None:
+    """Change a replica so that its node stops it, and its replacement gets its files."""
+    pod.metadata.annotations.update({STOP: "true", completion.COMPLETED: "true"})
 
 
 def was_shut_down(pod: Pod) -> bool:

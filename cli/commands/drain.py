@@ -11,9 +11,10 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api import drain
+from holdfast.api import drain, phrases
 from holdfast.api.errors import ApiError, Reason
-from holdfast.cli import completers, session
+from holdfast.api.objects import kept_pods
+from holdfast.cli import completers, confirmation, session
 from holdfast.cli.commands import cordon
 from holdfast.cli.extensions import ExtensibleCommand
 from holdfast.cli.input import node_args
@@ -24,6 +25,8 @@ from holdfast.cli.waits import duration_option
 if TYPE_CHECKING:
     from holdfast.api.client import Client
     from holdfast.api.core.v1.core_pb2 import Node, Pod
+
+_NAMED_MAX = 5
 
 
 @click.command("drain", cls=ExtensibleCommand)
@@ -37,7 +40,8 @@ if TYPE_CHECKING:
 @click.option(
     "--delete-emptydir-data",
     is_flag=True,
-    help="Also evict pods with emptyDir volumes, whose data is lost.",
+    help="Also evict pods with emptyDir volumes, whose data is lost, and do not ask about the files"
+    " that Compose services have outside their volumes.",
 )
 @click.option(
     "--ignore-daemonsets", is_flag=True, help="Ignore pods that are managed by a DaemonSet."
@@ -98,6 +102,8 @@ class NodeDrainer:
             is_dry = self._opts["dry_run"] != "none"
             for text in await drain.gate_warnings(client, chosen, self.options, is_dry_run=is_dry):
                 session.warn(text)
+            if not self.options.delete_emptydir_data:
+                await self._confirm_loss_of_files(client, chosen, is_dry=is_dry)
             if is_dry:
                 await self._dry_run(client, chosen)
             else:
@@ -136,6 +142,28 @@ class NodeDrainer:
     async def preview(self, client: Client, by_node: dict[str, list[Pod]]) -> None:
         """Print what a dry run shows before it lists the pods."""
         await self.warn(client, by_node)
+
+    async def _confirm_loss_of_files(
+        self, client: Client, nodes: list[str], *, is_dry: bool
+    ) -> None:
+        """Ask in a terminal. A script is only warned, because a drain exists to remove pods."""
+        names = []
+        for node in nodes:
+            fields, labels = f"spec.nodeName={node}", self.options.pod_selector
+            pods = (await client.list("pods", fields=fields, labels=labels)).objects
+            names += [
+                f"{pod.metadata.namespace}/{pod.metadata.name}"
+                for pod in filter(kept_pods.keeps_files, pods)
+                if kept_pods.has_run(pod)
+            ]
+        if not names:
+            return
+        session.warn(
+            f"these pods of Compose services lose the files outside their volumes:"
+            f" {phrases.join_first(names, _NAMED_MAX)}. With `holdfast reboot`, those that cannot"
+            " move keep them"
+        )
+        confirmation.confirm("Drain?", yes=is_dry or not confirmation.can_ask(), action="drain")
 
     async def _dry_run(self, client: Client, nodes: list[str]) -> None:
         by_node = {node: await drain.pods_to_evict(client, node, self.options) for node in nodes}

@@ -143,15 +143,10 @@ def stop_pods(view: ClusterView, replica_set: ReplicaSet) -> list[WriteAction] |
         if not readiness.pod_active(pod.message):
             continue
         if pod.message.spec.nodeName:
-            actions += update_object(pod, _mark_stopped).actions
+            actions += update_object(pod, kept_pods.mark_stopped).actions
         else:
             actions.append(WriteAction(Intent.deletion_of(pod)))
     return actions
-
-
-def _mark_stopped(pod: Pod) -> None:
-    pod.metadata.annotations[kept_pods.STOP] = "true"
-    _mark_completed(pod)
 
 
 class EndedReplicaController:

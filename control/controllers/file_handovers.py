@@ -11,17 +11,20 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from holdfast.api.kinds.columns.storage import node_of
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import (
     affinity,
     config_hashes,
     intorstring,
     kept_pods,
+    owners,
     readiness,
     rollouts,
     taints,
 )
 from holdfast.api.objects.replica_settings import STABLE_HOSTNAMES
+from holdfast.api.objects.storage import claims
 from holdfast.control.cache.indexes import OWNER
 from holdfast.control.controllers.supervision import effective_workload
 
@@ -106,10 +109,35 @@ def take_over(
         affinity.require_node(template.spec, pod.spec.nodeName)
 
 
+def untied(view: ClusterView, pod: Pod) -> Pod:
+    """Return a pod without the tie of `take_over`, to find out where its replacement can run."""
+    owner = owners.controller_of(pod.metadata)
+    if owner is None or kept_pods.FILES_FROM not in pod.metadata.annotations:
+        return pod
+    resource = "jobs.batch" if owner.kind == "Job" else "replicasets.apps"
+    if (entry := view.get(resource, pod.metadata.namespace, owner.name)) is None:
+        return pod
+    pod = copy_of(pod)
+    pod.spec.affinity.nodeAffinity.CopyFrom(entry.message.spec.template.spec.affinity.nodeAffinity)
+    return pod
+
+
+def _has_moved_volume(view: ClusterView, pod: Pod) -> bool:
+    """Return whether one of a pod's volumes is on another node, or a move is taking it there."""
+    for name in claims.used_by(pod):
+        claim = view.get(claims.CLAIMS, pod.metadata.namespace, name)
+        entry = claim and view.get(claims.VOLUMES, "", claim.message.spec.volumeName)
+        if entry and claims.holding_move(entry.message):
+            return True
+        if entry and node_of(entry.message) not in ("", pod.spec.nodeName):
+            return True
+    return False
+
+
 def _accepts_successor(view: ClusterView, pod: Pod) -> bool:
-    """A service must not wait for a node that has failed, shuts down or is being drained."""
+    """A service must not wait for a node that has failed, is drained or has lost its volume."""
     entry = view.get("nodes", "", pod.spec.nodeName)
-    if entry is None or kept_pods.was_shut_down(pod):
+    if entry is None or kept_pods.was_shut_down(pod) or _has_moved_volume(view, pod):
         return False
     node = entry.message
     is_open = readiness.node_ready(node) and not node.spec.unschedulable

@@ -14,6 +14,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.messages import remove_where
 from holdfast.api.objects import readiness
 from holdfast.api.rpc.v1 import planning_pb2 as wire
+from holdfast.control.controllers import file_handovers
 from holdfast.control.planning import snippets
 from holdfast.control.planning.trials import copy_table
 from holdfast.control.scheduler import intents
@@ -53,7 +54,7 @@ async def find_stranded(
         view.table.forget(key)
         entry = cache.get("pods", *key)
         if entry is not None and _is_replaced(entry):
-            replaced.append((_replacement(view, entry), entry))
+            replaced.append((_replacement(cache, view, entry), entry))
     stranded: Counter[tuple[str, str, str, str]] = Counter()
     for pending, entry in sorted(replaced, key=lambda pair: -pair[0].shape.priority):
         await slices.pause()
@@ -74,8 +75,10 @@ def _is_replaced(entry: CacheEntry) -> bool:
     return bool(entry.owner) and readiness.pod_active(pod) and not intents.skip_reason(pod)
 
 
-def _replacement(view: PlacementView, entry: CacheEntry) -> PendingPod:
+def _replacement(cache: Cache, view: PlacementView, entry: CacheEntry) -> PendingPod:
     """Return the pod's replacement. It gets new ephemeral volumes, so they do not constrain it."""
-    pod = core.Pod(metadata=entry.message.metadata, spec=entry.message.spec)
+    pod = core.Pod(
+        metadata=entry.message.metadata, spec=file_handovers.untied(cache, entry.message).spec
+    )
     remove_where(pod.spec.volumes, lambda volume: volume.volumeSource.HasField("ephemeral"))
     return PendingPod(entry.key[1:], "", view.shapes.of(pod, entry.owner), traits_of(pod))

@@ -11,11 +11,14 @@ from typing import TYPE_CHECKING
 from holdfast.api.errors import ApiError
 from holdfast.api.kinds.columns.storage import node_of
 from holdfast.api.machines.v1.machines_pb2 import DisruptedWorkload
-from holdfast.api.objects import affinity, eviction, owners, readiness, taints
+from holdfast.api.objects import affinity, eviction, kept_pods, owners, readiness, taints
 from holdfast.api.objects.pods import mirrors
+from holdfast.api.objects.replica_settings import STABLE_HOSTNAMES
 from holdfast.api.objects.storage import claims
 from holdfast.api.phrases import join_first
 from holdfast.control.cache.indexes import NODE, OWNER
+from holdfast.control.controllers import ended_replicas, file_handovers
+from holdfast.control.registry.intents import Intent
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Node, Pod
@@ -56,11 +59,31 @@ def can_move(view: ClusterView, pod: Pod, others: Sequence[Node]) -> bool:
         volume = claim and view.get(claims.VOLUMES, "", claim.message.spec.volumeName)
         if volume and node_of(volume.message):
             return False
+    pod = file_handovers.untied(view, pod)
     return len(others) > _COMPARED_NODES_MAX or any(
         affinity.matches_node(pod.spec, dict(node.metadata.labels), node.metadata.name)
         and taints.find_untolerated(node.spec.taints, pod.spec.tolerations) is None
         for node in others
     )
+
+
+def hands_files_on(view: ClusterView, pod: Pod) -> bool:
+    """Return whether a pod's replacement gets its files, if it is stopped and not evicted."""
+    owner = owners.controller_of(pod.metadata)
+    if owner is None or owner.kind != "ReplicaSet" or not readiness.pod_active(pod):
+        return False
+    replica_set = view.get(_RESOURCES[owner.kind], pod.metadata.namespace, owner.name)
+    deployment = replica_set and ended_replicas.deployment_of(view, replica_set.message)
+    return deployment is not None and STABLE_HOSTNAMES in deployment.message.metadata.annotations
+
+
+def stop_intent(view: ClusterView, pod: Pod) -> Intent:
+    """Return the write that stops a stored pod, and keeps it."""
+    entry = view.get("pods", pod.metadata.namespace, pod.metadata.name)
+    assert entry is not None, "the pod comes from this view"
+    stopped = entry.copy_message()
+    kept_pods.mark_stopped(stopped)
+    return Intent.update_of(entry, stopped)
 
 
 def format_pods(pods: Iterable[Pod]) -> str:

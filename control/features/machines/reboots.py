@@ -29,7 +29,7 @@ from holdfast.api.features.machines.machines import MachineRequestPhase, RebootP
 from holdfast.api.features.storagepool import pools
 from holdfast.api.features.storagepool.disruption import stop_obstacle
 from holdfast.api.machines.v1.machines_pb2 import Machine, MachineRequest, RebootSpec
-from holdfast.api.objects import readiness
+from holdfast.api.objects import kept_pods, readiness
 from holdfast.api.objects.labels import EXCLUDED_FOR_REBOOT, EXCLUDED_FROM_LOAD_BALANCERS
 from holdfast.control.features.machines import pods
 from holdfast.control.registry.intents import Intent
@@ -200,11 +200,20 @@ class RebootPlanner:
         return self._step(entry, RebootPhase.STOPPING, "Traffic", "traffic leaves the machine")
 
     def _stop(self, entry: CacheEntry[Machine], elapsed_s: float) -> RebootStep:
+        """Stop what cannot move. A Compose service's pod stays, for the files outside volumes."""
         if elapsed_s < TRAFFIC_S:
             return RebootStep()
-        if remaining := self._pods_to_stop(entry.message):
-            return self._evict(entry, remaining, ignores_budgets=entry.message.spec.reboot.force)
-        return self._step(entry, RebootPhase.REBOOTING, "Requested", "the machine reboots")
+        view, phase, force = self._view, RebootPhase.STOPPING, entry.message.spec.reboot.force
+        if not (remaining := self._pods_to_stop(entry.message)):
+            return self._step(entry, RebootPhase.REBOOTING, "Requested", "the machine reboots")
+        running = [pod for pod in remaining if not kept_pods.is_stopped(pod)]
+        if kept := [pod for pod in running if pods.hands_files_on(view, pod)]:
+            if not force and (denial := pods.budget_denial(view, kept, self._now)):
+                return self._step(entry, phase, "DisruptionBudget", denial)
+            return RebootStep([pods.stop_intent(view, pod) for pod in kept[:_WRITES_MAX]])
+        if running:
+            return self._evict(entry, running, ignores_budgets=force)
+        return self._step(entry, phase, "Stopping", f"it stops {pods.format_pods(remaining)}")
 
     def _evict(
         self, entry: CacheEntry[Machine], leaving: Sequence[Pod], *, ignores_budgets: bool

@@ -16,6 +16,7 @@ import pytest
 
 from holdfast.api import kubeconfig
 from holdfast.api.client import Client
+from holdfast.api.objects.labels import COMPOSE_PROJECT
 from holdfast.cli.commands import taint
 from tests.cli import objects
 from tests.support.hollow_cluster import NODES, HollowCluster
@@ -54,6 +55,16 @@ def test_drain_respects_disruption_budgets(local_cluster: HollowCluster) -> None
     assert "waiting: cannot evict pod" in out
     assert "the disruption budget guarded needs 3 healthy pods and has 3" in out
     assert out.splitlines()[-1] == f"node/{node} drained"
+
+
+@pytest.mark.usefixtures("uncordoned")
+def test_drain_names_the_pods_that_lose_their_files(local_cluster: HollowCluster) -> None:
+    drain = (*_single_replica(local_cluster, "files"), "--dry-run=server")
+    assert "lose the files" not in local_cluster.attempt(*drain).err
+    local_cluster.run("label", "pods", "-lapp=files", f"{COMPOSE_PROJECT}=shop")
+    assert "lose the files outside their volumes" in local_cluster.attempt(*drain).err
+    assert "lose the files" not in local_cluster.attempt(*drain, "--delete-emptydir-data").err
+    local_cluster.run("delete", "deployment/files")
 
 
 def _single_replica(cluster: HollowCluster, name: str) -> tuple[str, ...]:

@@ -7,8 +7,10 @@ from holdfast.api.objects import affinity, dependencies
 from holdfast.api.objects.kept_pods import FILES_FROM, KEEP_PODS, is_stopped
 from holdfast.api.objects.labels import COMPOSE_PROJECT
 from holdfast.api.objects.replica_settings import RUN_ONCE, STABLE_HOSTNAMES
+from holdfast.api.objects.storage import claims
 from holdfast.control.controllers import create_controllers
 from holdfast.control.features.dependencies.lookup import CachedNamespace
+from holdfast.control.features.machines import pods as machine_pods
 from tests.support.objects import deployment
 from tests.support.world import World
 
@@ -119,6 +121,40 @@ async def test_a_service_does_not_wait_for_a_cordoned_node(stopped):
     await stopped.change("nodes", "n1", lambda copy: setattr(copy.spec, "unschedulable", True))
     (new,) = await start(stopped, 1)
     assert affinity.matches_node(new.spec, {}, "n2")
+
+
+@pytest.mark.parametrize(
+    ("node", "annotations", "is_tied"),
+    [("n1", {}, True), ("n2", {}, False), ("n1", {claims.HELD_BY_MOVE: "default/move"}, False)],
+)
+async def test_a_service_follows_its_volume_to_another_node(node, annotations, is_tied):
+    def mount(copy):
+        copy.spec.replicas = 1
+        source = copy.spec.template.spec.volumes.add(name="data").volumeSource
+        source.persistentVolumeClaim.claimName = "data"
+
+    world = await started(1, mount)
+    await world.change(DEPLOYMENTS, "web", stop)
+    await world.settle()
+    term = {"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node]}]}
+    size, modes = {"storage": "1Gi"}, {"accessModes": ["ReadWriteOnce"]}
+    volume = {"capacity": size, "local": {"path": "/data"}, **modes}
+    volume["nodeAffinity"] = {"required": {"nodeSelectorTerms": [term]}}
+    metadata = {"name": "data", "annotations": annotations}
+    await world.create(claims.VOLUMES, {"metadata": metadata, "spec": volume})
+    claim = {"volumeName": "data", "resources": {"requests": size}, **modes}
+    metadata = {"name": "data", "namespace": "default"}
+    await world.create(claims.CLAIMS, {"metadata": metadata, "spec": claim})
+    (new,) = await start(world, 1)
+    assert FILES_FROM in new.metadata.annotations
+    assert affinity.matches_node(new.spec, {}, "n2") is not is_tied
+
+
+async def test_the_tie_to_the_files_does_not_hold_for_a_replacement(stopped):
+    (new,) = await start(stopped, 1)
+    await stopped.node("n2")
+    assert not affinity.matches_node(new.spec, {}, "n2")
+    assert machine_pods.can_move(stopped.cache, new, [stopped.get("nodes", "n2")])
 
 
 async def test_after_a_shutdown_the_files_wait_for_a_pod_that_may_run_anywhere(running):

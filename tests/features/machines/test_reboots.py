@@ -9,13 +9,16 @@ import pytest
 from holdfast.api.features.machines import machines
 from holdfast.api.features.machines.machines import RESOURCE, WINDOWS
 from holdfast.api.machines.v1.machines_pb2 import Machine
+from holdfast.api.objects import kept_pods, readiness
 from holdfast.api.objects.address_holder import takes_traffic
+from holdfast.api.objects.replica_settings import STABLE_HOSTNAMES
 from holdfast.control.cache import CacheUpdate
+from holdfast.control.controllers import create_controllers
 from holdfast.control.features.gateway.controllers.inventory import GatewayInventory
 from holdfast.control.features.machines.reboots import DRAIN_S
 from tests.features.machines.fleet import TICK_S, Fleet
 from tests.features.machines.reboots import advance_to
-from tests.support.objects import pod
+from tests.support.objects import deployment, pod
 
 DONE = ("Succeeded", "Rebooted")
 HOUR_S, DAY_S = 3600, 86400
@@ -119,6 +122,20 @@ async def test_nothing_stops_that_cannot_move_while_a_budget_blocks(names: tuple
     await fleet.ask("c1", force=True)
     await advance_to(fleet, "c1", "Succeeded")
     assert fleet.serving("db") and fleet.serving("guarded")
+
+
+async def test_a_compose_service_that_cannot_move_keeps_its_files() -> None:
+    fleet = await Fleet("c1").boot()
+    fleet.start(*create_controllers())
+    tree = deployment(2)
+    tree["metadata"]["annotations"] = {STABLE_HOSTNAMES: "true"}
+    await fleet.create("deployments.apps", tree)
+    await fleet.tick(4)
+    before = {each.metadata.uid for each in fleet.all("pods")}
+    await fleet.ask("c1")
+    await advance_to(fleet, "c1", "Succeeded")
+    running = filter(readiness.pod_active, fleet.all("pods"))
+    assert {each.metadata.annotations.get(kept_pods.FILES_FROM) for each in running} == before
 
 
 async def test_pods_that_no_other_node_accepts_stop_last() -> None:

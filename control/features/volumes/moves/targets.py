@@ -8,6 +8,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import readiness
 from holdfast.api.objects.storage import claims
+from holdfast.control.controllers import file_handovers
 from holdfast.control.features.volumes.moves import move_rules
 from holdfast.control.features.volumes.moves.move_rules import MoveGroup, UnmovableError
 from holdfast.control.scheduler.affinity_terms import traits_of
@@ -44,6 +45,7 @@ async def choose(cache: Cache, table: NodeTable, rng: np.random.Generator, move:
         raise ApiError(Reason.UNAVAILABLE, f'node "{wanted}" is not ready')
     view = await _view_without_group(cache, table, group, wanted, move.spec.targetStorageClassName)
     pods = [pod for pod in group.pods if readiness.pod_active(pod)] or group.pods
+    pods = [file_handovers.untied(cache, pod) for pod in pods]
     # Without a pod, the best node is the one that an unconstrained pod would get.
     pending = [_replacement(view, pod, group) for pod in pods or [core.Pod()]]
     if not wanted:
