@@ -2,7 +2,7 @@
 
 Compose recreates a container only if the hash of its configuration changes, and otherwise the
 container keeps its files. Holdfast replaces a pod for further causes: the text of a mounted file,
-a dependency that restarts it, another service in the pod, or the way in which a volume is filled.
+a restart, also with a dependency, another service in the pod, or the way a volume is filled.
 The hashes here ignore those, so a new container with the old one's hash takes over its files.
 
 A revision reads immutable copies of its variables, so their names stand for their values.
@@ -16,7 +16,13 @@ import hashlib
 from typing import TYPE_CHECKING
 
 from holdfast.api.messages import copy_of, remove_where
-from holdfast.api.objects import application_helpers, application_labels, labels, templates
+from holdfast.api.objects import (
+    application_helpers,
+    application_labels,
+    kept_pods,
+    labels,
+    templates,
+)
 from holdfast.api.objects.release_marks import RECREATED_BY
 from holdfast.api.objects.requests import is_sidecar
 
@@ -50,6 +56,7 @@ def _without_ignored_parts(template: PodTemplateSpec) -> PodTemplateSpec:
     spec = template.spec
     template.metadata.labels.pop(templates.HASH_LABEL, None)
     template.metadata.annotations.pop(application_labels.DIGEST_ANNOTATION, None)
+    template.metadata.annotations.pop(kept_pods.RESTARTED_AT, None)
     remove_where(spec.initContainers, lambda each: application_helpers.is_container(each.name))
     copied = {v.name for v in spec.volumes if _has_copied_files(v.volumeSource)}
     remove_where(spec.volumes, lambda volume: volume.name in copied)

@@ -75,11 +75,11 @@ async def roll_back(
     return number, True
 
 
-def restart_patch(workload: Any, now: datetime) -> dict[str, Any]:
+def restart_patch(workload: Any, now: datetime, mark: str = RESTARTED_AT) -> dict[str, Any]:
     """Return the patch that replaces all pods. Raises ApiError if the workload is paused."""
     _check_not_paused(workload)
     timestamp = now.isoformat(timespec="seconds")
-    return {"spec": {"template": {"metadata": {"annotations": {RESTARTED_AT: timestamp}}}}}
+    return {"spec": {"template": {"metadata": {"annotations": {mark: timestamp}}}}}
 
 
 def pause_patch(kind: Kind, deployment: Any, *, paused: bool) -> dict[str, Any]:

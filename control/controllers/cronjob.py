@@ -18,7 +18,7 @@ from zoneinfo import ZoneInfo
 from holdfast.api import cron, kinds
 from holdfast.api.batch.v1 import batch_pb2 as batch
 from holdfast.api.messages import copy_of
-from holdfast.api.objects import events, owners, readiness
+from holdfast.api.objects import cron_jobs, events, owners, readiness
 from holdfast.control.controllers.ownership import OrphanIndex, PodOwner, controller_keys
 from holdfast.control.controllers.reconcile import (
     NOTHING,
@@ -81,11 +81,7 @@ class CronJobController:
         if not cron_job.spec.suspend:
             schedule = cron.parse(cron_job.spec.schedule)
             zone = cron.zone(cron_job.spec.timeZone)
-            last_scheduled = float(
-                cron_job.status.lastScheduleTime.seconds
-                or cron_job.metadata.creationTimestamp.seconds
-            )
-            last_scheduled = cron.counted_from(last_scheduled, now)
+            last_scheduled = cron.counted_from(cron_jobs.due_after(cron_job), now)
             due = schedule.latest(last_scheduled, now, zone)
             requeue_at = schedule.after((due or last_scheduled) if schedule.every_s else now, zone)
             if due and _is_in_time(cron_job, due, now) and accepts_new_objects(view, key.namespace):

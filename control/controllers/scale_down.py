@@ -22,7 +22,7 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
 from holdfast.api.objects import kept_pods
-from holdfast.api.objects.labels import LEAVING
+from holdfast.api.objects.labels import DELETION_COST, LEAVING
 from holdfast.control.controllers.pod_tally import ReplicaGroup, ReplicaState, ready_since
 
 if TYPE_CHECKING:
@@ -33,7 +33,6 @@ Groups = Mapping[ReplicaGroup, Mapping[str, None]]
 
 RANKED_MAX = 2000
 """How many candidates are ranked, unless more pods than this must be deleted."""
-DELETION_COST = "controller.kubernetes.io/pod-deletion-cost"
 
 
 def split_off_replaced(groups: Groups) -> tuple[Groups, list[str]]:

@@ -40,7 +40,10 @@ class AdmissionPlugin:
     admit_template: Callable[[str, Any, RequestContext], None] = lambda *_: None
     """Takes the resource, `new` and `context`, and runs instead of `mutate` for a template."""
     validate: Callable[[Any, Any, RequestContext], None] = lambda *_: None
-    """Takes `new`, `old` and `context`, and checks a valid object before `Strategy.admit` does."""
+    """Takes `new`, `old` and `context`, and checks a valid object before `Strategy.admit` does.
+
+    It also checks the result of a write to the subresource `scale`.
+    """
     annotate: Callable[[str, Any, Any, RequestContext], tuple[str, ...]] = lambda *_: ()
     """Takes the resource, `new`, `old` and `context`, maintains annotations, and returns warnings.
 

@@ -7,11 +7,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Sequence
+import math
+from collections.abc import Coroutine, Iterable, Sequence
 from typing import TYPE_CHECKING
 
 from holdfast.api.bulk.object_watch import follow_created
 from holdfast.api.concurrency import cancel_and_wait, in_background
+from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.applications import services
 from holdfast.api.features.operations import operations
 from holdfast.api.objects import grace_periods, readiness
@@ -41,7 +43,23 @@ async def restart(
 
     It has not if its node cannot run Operations, for example. Raises ApiError.
     """
-    tasks = [asyncio.create_task(_restart(application, *target)) for target in targets]
+    return await _gather(_restart(application, *target) for target in targets)
+
+
+async def restart_in_turn(
+    application: ApplicationClient,
+    targets: Sequence[tuple[DeployedService, Sequence[Pod]]],
+    timeout_s: float | None,
+) -> list[bool]:
+    """Like `restart`, but each pod must be ready within `timeout_s` before the next one restarts.
+
+    Raises ApiError if one is not.
+    """
+    return await _gather(_restart_in_turn(application, *target, timeout_s) for target in targets)
+
+
+async def _gather(restarts: Iterable[Coroutine[None, None, bool]]) -> list[bool]:
+    tasks = [*map(asyncio.create_task, restarts)]
     try:
         return await asyncio.gather(*tasks)
     finally:
@@ -52,26 +70,56 @@ async def _restart(
     application: ApplicationClient, service: DeployedService, pods: Sequence[Pod]
 ) -> bool:
     """The Operation ends only once the pods are ready, for which Compose does not wait."""
+    created = await _create(application, service, pods, len(pods), _START_S)
+    async with (
+        in_background(_until_started(application, service, pods)) as started,
+        in_background(_until_succeeded(application, created)) as ended,
+    ):
+        return await next(iter(asyncio.as_completed((started, ended))))
+
+
+async def _restart_in_turn(
+    application: ApplicationClient,
+    service: DeployedService,
+    pods: Sequence[Pod],
+    timeout_s: float | None,
+) -> bool:
+    created = await _create(application, service, pods, 1, timeout_s or _LIMIT_S_MAX)
+    if await _until_succeeded(application, created):
+        return True
+    counts = {pod.metadata.uid: _restarts(service, pod) for pod in pods}
+    present = (pod for pod in await services.list_pods(application) if pod.metadata.uid in counts)
+    restarted = [pod for pod in present if _restarts(service, pod) > counts[pod.metadata.uid]]
+    if not restarted:
+        return False
+    advice = f"To see why: holdfast app logs {service.name} {application.flags}"
+    raise ApiError(Reason.NOT_READY, f"{service.name} is not ready after its restart. {advice}")
+
+
+async def _create(
+    application: ApplicationClient,
+    service: DeployedService,
+    pods: Sequence[Pod],
+    parallelism: int,
+    start_s: float,
+) -> Operation:
     grace_s = grace_periods.requested_s(pods[0]) or pods[0].spec.terminationGracePeriodSeconds
-    limit_s = min(grace_s + _START_S, _LIMIT_S_MAX)
+    limit_s, is_at_once = math.ceil(grace_s + start_s), parallelism == len(pods)
     spec = OperationSpec(
         podNames=[pod.metadata.name for pod in pods],
         container=service.container.name,
         restart=True,
-        parallelism=min(len(pods), _PARALLELISM_MAX),
-        failurePolicy="Continue",
-        timeoutSeconds=limit_s,
-        activeDeadlineSeconds=limit_s,
+        parallelism=min(parallelism, _PARALLELISM_MAX),
+        failurePolicy="Continue" if is_at_once else "Stop",
+        timeoutSeconds=min(limit_s, _LIMIT_S_MAX),
+        activeDeadlineSeconds=min(limit_s * (len(pods) // parallelism), _LIMIT_S_MAX),
         ttlSecondsAfterFinished=_KEPT_S,
     )
     operation = Operation(spec=spec)
     operation.metadata.generateName = "restart-"
-    created = await application.client.create(operations.RESOURCE, operation, application.namespace)
-    async with (
-        in_background(_until_started(application, service, pods)) as started,
-        in_background(_until_ended(application, created)) as ended,
-    ):
-        return await next(iter(asyncio.as_completed((started, ended))))
+    client, namespace = application.client, application.namespace
+    created: Operation = await client.create(operations.RESOURCE, operation, namespace)
+    return created
 
 
 async def _until_started(
@@ -91,7 +139,7 @@ def _restarts(service: DeployedService, pod: Pod) -> int:
     return status.restartCount if status else 0
 
 
-async def _until_ended(application: ApplicationClient, created: Operation) -> bool:
+async def _until_succeeded(application: ApplicationClient, created: Operation) -> bool:
     client = application.client
     ended = await follow_created(client, operations.RESOURCE, created, operations.is_finished)
     results = {each.result for each in ended.status.pods} if ended else set()

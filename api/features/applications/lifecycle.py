@@ -1,7 +1,8 @@
 """Restart, stop, start and scale the services of an application.
 
 These are no releases. They edit the workloads, and releases keep the edits (I20). None of them
-gives a volume a second writer, or discards files that only a running pod has.
+gives a volume a second writer, or discards files that only a running pod has. A project's services
+find the files outside their volumes again after a restart or a stop, as they do in Docker.
 
 With a `LifecycleObserver`, a function waits for what is in its way, and takes the services in the
 order of their dependencies. Without one, it returns after its writes, or refuses if it would have
@@ -28,15 +29,17 @@ from holdfast.api.features.applications import (
     names,
     objects,
     operations,
-    overrides,
     records,
     services,
+    sole_writers,
+    stand_ins,
     stops,
 )
 from holdfast.api.features.applications.records import ReleasePhase, StepPurpose
 from holdfast.api.features.applications.removal import STOP_MARGIN_S, wait_until_gone
 from holdfast.api.features.applications.service_workloads import has_ended
 from holdfast.api.objects import completion, grace_periods, kept_pods, readiness
+from holdfast.api.objects.labels import RESTARTED_AT
 from holdfast.api.rollout import history
 
 if TYPE_CHECKING:
@@ -66,8 +69,8 @@ class LifecycleOptions(NamedTuple):
     """How `holdfast compose` departs from the defaults."""
 
     like_docker: bool = False
-    """Whether jobs are stopped and run again too. A stop then keeps the pods. A restart starts what
-    does not run, and keeps the pods of what does."""
+    """Whether jobs are stopped and run again too. A restart then starts what does not run,
+    and restarts all other containers at once, inside their pods."""
     grace_s: int | None = None
     """How long the pods may take to stop, instead of their own grace period. With 0, they are
     killed."""
@@ -137,6 +140,10 @@ class _Deployed(NamedTuple):
         described = self.described(service)
         return 0 if described is None else descriptions.replicas_of(described)
 
+    def has_finished(self, service: DeployedService) -> bool:
+        """Return whether all pods of a service have ended by themselves, with success."""
+        return service.is_lasting and completion.has_completed(service.workload.message)
+
     def usual_replicas(self, service: DeployedService) -> int:
         """Return the pods that a service has, or gets when the whole application starts."""
         tree, message = self.trees[service.key], service.workload.message
@@ -144,7 +151,7 @@ class _Deployed(NamedTuple):
             return count
         if not service.is_lasting:
             return int(not stops.is_idle(tree))
-        if completion.has_completed(message):
+        if self.has_finished(service):
             return 0
         return int(message.spec.replicas or self.described_replicas(service))
 
@@ -162,7 +169,10 @@ async def restart(
     observer: LifecycleObserver | None = None,
     options: LifecycleOptions = _DEFAULTS,
 ) -> None:
-    """Replace the pods of the named services, or of all that run, as a release would."""
+    """Restart the named services, or all that run. One that starts first keeps serving.
+
+    That one keeps its files only with an observer, because it takes several steps.
+    """
     deployed = await _load(application, observer, options)
     kinds = options.kinds("Deployment")
     chosen = _choose(deployed, wanted, "restart", kinds, needs_whole_pods=not options.like_docker)
@@ -187,14 +197,13 @@ async def restart(
     for group in reversed(deployed.in_stop_order(chosen)):
         deployed.report(LifecycleEvent.RESTARTING, group, counts)
         await set_grace_period(application, group, options.grace_s)
-        done = await _restart_in_place(deployed, [each for each in group if each in replaced])
-        deployed.report(LifecycleEvent.STARTED, done, counts)
+        in_place = _restart_at_once if options.like_docker else _restart_in_turn
+        done = await in_place(deployed, [each for each in group if each in replaced])
+        if options.like_docker:
+            deployed.report(LifecycleEvent.STARTED, done, counts)
         for key, service in {each.key: each for each in group if each not in done}.items():
             if service in replaced:
-                patch = history.restart_patch(service.workload.message, now)
-                if _must_not_overlap(deployed, service):
-                    patch["spec"]["strategy"] = {"type": "Recreate", "rollingUpdate": None}
-                await _patch(application, key, patch)
+                await _patch(application, key, _replacement_patch(deployed, service, now))
             elif service.is_lasting:
                 await _write(application, key, started[key])
             else:
@@ -204,12 +213,47 @@ async def restart(
         deployed.report(LifecycleEvent.RESTARTED, group, counts)
 
 
-async def _restart_in_place(
+def _replacement_patch(deployed: _Deployed, service: DeployedService, now: datetime) -> Tree:
+    """Return the patch that replaces the pods. Those that stop first hand their files on."""
+    mark = RESTARTED_AT if deployed.application.is_site else kept_pods.RESTARTED_AT
+    patch = history.restart_patch(service.workload.message, now, mark)
+    if sole_writers.must_not_overlap(deployed.spec, service.key, deployed.trees):
+        patch["spec"]["strategy"] = {"type": "Recreate", "rollingUpdate": None}
+    return patch
+
+
+async def _restart_in_turn(
+    deployed: _Deployed, group: Sequence[DeployedService]
+) -> list[DeployedService]:
+    """Restart the services that start first, pod by pod, and return those that need no new pods."""
+    application, observer = deployed.application, deployed.observer
+    if observer is None or application.is_site:
+        return []
+    pods = await services.list_pods(application)
+    targets = [
+        (each, running)
+        for each in group
+        if not handovers.needs_sole_use(deployed.trees[each.key])
+        if not sole_writers.must_not_overlap(deployed.spec, each.key, deployed.trees)
+        if (running := container_restarts.running_pods(each, pods))
+    ]
+    tried = [each for each, _ in targets]
+    serving = [each for each, running in targets if all(map(readiness.pod_ready, running))]
+    async with stand_ins.added(application, serving):
+        await observer.until_ready(serving)
+        observer.waiting(f"restarting {', '.join(each.name for each in group)}")
+        results = await container_restarts.restart_in_turn(application, targets, observer.timeout_s)
+    restarted = [each for each, is_done in zip(tried, results, strict=True) if is_done]
+    broken = {each.key for each in group if each not in restarted}
+    return [each for each in restarted if each.key not in broken]
+
+
+async def _restart_at_once(
     deployed: _Deployed, group: Sequence[DeployedService]
 ) -> list[DeployedService]:
     """Restart services inside their pods, and return those that need no new ones."""
     application, grace_s = deployed.application, deployed.options.grace_s
-    if not (deployed.options.like_docker and group):
+    if not group:
         return []
     pods = await services.list_pods(application)
     running = {each.name: container_restarts.running_pods(each, pods) for each in group}
@@ -233,11 +277,18 @@ async def stop(
     observer: LifecycleObserver | None = None,
     options: LifecycleOptions = _DEFAULTS,
 ) -> None:
-    """Stop the named services, or all. A scheduled task is suspended, and its run is ended."""
+    """Stop the named services, or all. A scheduled task is suspended, and its run is ended.
+
+    A service that has finished is marked only if it is named, so the next release runs it as usual.
+    """
     deployed = await _load(application, observer, options, only_stops=True)
     chosen = _choose(deployed, wanted, "stop", options.kinds("Deployment", "CronJob"))
+    finished = [each for each in chosen if deployed.has_finished(each)]
+    chosen = [each for each in chosen if wanted or each not in finished]
     _check_files_are_saved(deployed, chosen)
-    await _stop(deployed, chosen, {each.key: deployed.usual_replicas(each) for each in chosen})
+    counts = {each.key: deployed.usual_replicas(each) for each in chosen}
+    counts |= {each.key: deployed.replicas_on_start(each) for each in finished}
+    await _stop(deployed, chosen, counts, keeps_files=not application.is_site)
 
 
 async def start(
@@ -272,7 +323,6 @@ async def scale(
         if counts.setdefault(service.key, count) != count:
             message = f"{name} shares its pods with a service that is given another number"
             raise ApiError(Reason.BAD_REQUEST, message)
-        _check_may_share(deployed, service, count)
     stopping = [each for each in chosen if not counts[each.key]]
     running = [each for each in chosen if counts[each.key]]
     _check_files_are_saved(deployed, stopping)
@@ -282,7 +332,9 @@ async def scale(
     after |= {each.key: stops.started(after[each.key], counts[each.key]) for each in running}
     growing = [each for each in running if counts[each.key] > each.workload.message.spec.replicas]
     _check_dependencies(deployed, growing, after)
-    await _stop(deployed, stopping, counts)
+    for key in dict.fromkeys(each.key for each in growing):  # A refusal must change nothing.
+        await _write(application, key, after[key], dry_run=True)
+    await _stop(deployed, stopping, counts, keeps_files=False)
     await _start(deployed, running, counts)
 
 
@@ -423,51 +475,6 @@ def _with_dependents(
     return [each for each in deployed.services if each.key in keys]
 
 
-def _must_not_overlap(deployed: _Deployed, service: DeployedService) -> bool:
-    """Return whether a Deployment would let two pods write to a volume that has one writer.
-
-    That is so if the volume was added by hand, or if an earlier version has made the Deployment.
-    """
-    tree, described = deployed.trees[service.key], deployed.described(service)
-    is_allowed = described is not None and described.update.order == descriptions.START_FIRST
-    replicas = max(service.workload.message.spec.replicas, deployed.described_replicas(service))
-    if is_allowed or replicas > 1 or handovers.needs_sole_use(tree):
-        return False
-    others = (
-        each
-        for key, each in deployed.trees.items()
-        if key[0] == "Deployment" and key != service.key
-    )
-    return bool(handovers.written_volumes(tree).difference(*map(handovers.written_volumes, others)))
-
-
-def _check_may_share(deployed: _Deployed, service: DeployedService, count: int) -> None:
-    """Refuse a second pod on a volume, unless the description shows that the program can share."""
-    tree, described = deployed.trees[service.key], deployed.described(service)
-    written, replicas = handovers.written_volumes(tree), service.workload.message.spec.replicas
-    if count <= 1 or not written or max(replicas, deployed.usual_replicas(service)) > 1:
-        return
-    if described is not None:
-        if (
-            descriptions.replicas_of(described) > 1
-            or described.update.order == descriptions.START_FIRST
-        ):
-            return
-        sole = descriptions.sole_writers(deployed.spec).values()
-        is_store = overrides.is_database(deployed.spec, described) and not described.http.hosts
-        is_sole = descriptions.pod_of(described) in sole or _must_not_overlap(deployed, service)
-        if not (is_store or is_sole):
-            return
-    way = f"deploy it with `deploy: {{replicas: {count}}}` in the Compose file"
-    if deployed.application.is_site:
-        way = "deploy it with --update-order start-first, and scale it then"
-    raise ApiError(
-        Reason.BAD_REQUEST,
-        f"a second pod of {service.name} would write to the volume {min(written)} too, which"
-        f" destroys a database. If its program can share those files, {way}",
-    )
-
-
 def _check_files_are_saved(deployed: _Deployed, chosen: Sequence[DeployedService]) -> None:
     spec = deployed.spec
     unsaved = image_volumes.assign(spec, spec, deployed.trees, (), allows_detach=False).unsaved
@@ -506,7 +513,11 @@ async def _check_no_autoscaler(
 
 
 async def _stop(
-    deployed: _Deployed, chosen: Sequence[DeployedService], counts: Mapping[ObjectName, int]
+    deployed: _Deployed,
+    chosen: Sequence[DeployedService],
+    counts: Mapping[ObjectName, int],
+    *,
+    keeps_files: bool,
 ) -> None:
     """Stop services, which remember `counts`. A node that is down does not spare the later ones."""
     application, unstopped = deployed.application, []
@@ -515,7 +526,7 @@ async def _stop(
         await set_grace_period(application, group, deployed.options.grace_s)
         for key, service in {each.key: each for each in group}.items():
             stopped_tree = stops.stopped(deployed.trees[key], counts[key])
-            keeps_pods = deployed.options.like_docker and service.is_lasting
+            keeps_pods = keeps_files and service.is_lasting
             await _write(application, key, stopped_tree, keeps_pods=keeps_pods)
             if key[0] == "CronJob":
                 await _end_runs(application, service)
@@ -615,16 +626,23 @@ def _still_stopping(application: ApplicationClient, unstopped: Sequence[str]) ->
 
 
 async def _write(
-    application: ApplicationClient, key: ObjectName, workload: Tree, *, keeps_pods: bool = False
+    application: ApplicationClient,
+    key: ObjectName,
+    workload: Tree,
+    *,
+    keeps_pods: bool = False,
+    dry_run: bool = False,
 ) -> None:
     """Write the fields of a workload that `stops` changes."""
     field = "replicas" if key[0] == "Deployment" else "suspend"
     marks = {name: objects.annotations_of(workload).get(name) for name in stops.MARKS}
     marks |= {kept_pods.KEEP_PODS: "true"} if keeps_pods else {}
     patch = {"metadata": {"annotations": marks}, "spec": {field: workload["spec"][field]}}
-    await _patch(application, key, patch)
+    await _patch(application, key, patch, dry_run=dry_run)
 
 
-async def _patch(application: ApplicationClient, key: ObjectName, patch: Tree) -> None:
-    resource, body = records.resource_of(key[0]), json.dumps(patch).encode()
-    await application.client.patch(resource, key[1], application.namespace, "merge", body)
+async def _patch(
+    application: ApplicationClient, key: ObjectName, patch: Tree, *, dry_run: bool = False
+) -> None:
+    where = records.resource_of(key[0]), key[1], application.namespace
+    await application.client.patch(*where, "merge", json.dumps(patch).encode(), dry_run=dry_run)

@@ -115,9 +115,10 @@ async def _progress(
 @_timeout
 @changing_application
 async def restart(application: ApplicationClient, wanted: Sequence[str], timeout: float) -> None:
-    """Replace the pods of the services, or of all that run, and wait until they are ready.
+    """Restart the services, or all that run, and wait until they are ready.
 
-    As in a release, a web service keeps serving, and the only writer of a volume stops first.
+    As in a release, a web service keeps serving, and the only writer of a volume stops first. The
+    services of a Compose project keep the files outside their volumes.
     """
     async with _progress(application, timeout) as progress:
         await lifecycle.restart(application, wanted, progress)
@@ -131,7 +132,8 @@ async def stop(application: ApplicationClient, wanted: Sequence[str], timeout: f
     """Stop the services, or all, until `app start`. Their data stays.
 
     Releases update a stopped service, but do not start it. A scheduled task is suspended, and a run
-    that is in progress is ended.
+    that is in progress is ended. The services of a Compose project also keep the files outside
+    their volumes.
     """
     async with _progress(application, timeout) as progress:
         await lifecycle.stop(application, wanted, progress)

@@ -18,7 +18,12 @@ from holdfast.api.features.applications import kinds, names, observation, record
 from holdfast.api.features.applications.records import ReleasePhase
 from holdfast.api.identity import ADMINS
 from holdfast.api.objects.field_errors import FieldErrors
-from holdfast.control.features.applications import application_status, authorship, retention
+from holdfast.control.features.applications import (
+    application_status,
+    authorship,
+    retention,
+    workload_admission,
+)
 from holdfast.control.features.applications.application_status import OPTION_FIELDS, OPTIONS
 from holdfast.control.features.applications.authorship import CONTROLLER, GENERATION, REPEATS
 from holdfast.control.features.applications.release_writes import with_phase
@@ -198,9 +203,10 @@ def _authorize_everything(namespace: str, context: RequestContext, *verbs: str) 
 
 
 def register(admission: AdmissionRegistry) -> None:
-    """Add the strategies of Applications and their releases."""
+    """Add the strategies of Applications and their releases, and the rules of their workloads."""
     admission.add_strategies(
         {kinds.APPLICATIONS: ApplicationStrategy(), kinds.RELEASES: ApplicationReleaseStrategy()}
     )
     admission.add_plugin((kinds.APPLICATIONS,), AdmissionPlugin(mutate=_record_author))
+    workload_admission.register(admission)
     migration.register(admission)

@@ -62,7 +62,7 @@ _BACKOFF_S, _JOB_BACKOFF_S = (1, 60), (10, 300)
 """The first and the longest delay before a crashed container is restarted."""
 _RESTARTS_MAX = 2000
 _TEMPLATE = re.compile(r"spec\.(jobTemplate\.spec\.)?template\.")
-_RESTART = "kubectl.kubernetes.io/restartedAt"
+_RESTART = "/restartedAt"
 _PLACEMENT = re.compile(
     r"\.(nodeSelector|affinity|tolerations|topologySpread|priorityClass|schedul|runtimeClass"
     r"|hostPort|persistentVolumeClaim|resources\.)"

@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from holdfast.api import cron
-from holdfast.api.objects import readiness
+from holdfast.api.objects import cron_jobs, readiness
 from holdfast.api.recovery_steps import RecoveryStep, shell_line
 from holdfast.control.cache.indexes import OWNER
 from holdfast.control.planning import event_history, workloads
@@ -80,7 +80,7 @@ def _check_schedule(
     diagnosis: Diagnosis,
 ) -> None:
     spec, status = entry.message.spec, entry.message.status
-    last_at = status.lastScheduleTime.seconds or entry.message.metadata.creationTimestamp.seconds
+    last_at = cron_jobs.due_after(entry.message)
     due = cron.parse(spec.schedule).latest(last_at, context.now - LATE_S, cron.zone(spec.timeZone))
     if not due:
         return

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from holdfast.api import cron
 from holdfast.api.errors import ApiError
 from holdfast.api.kinds.cells import duration
-from holdfast.api.objects import completion, readiness, terminations
+from holdfast.api.objects import completion, cron_jobs, readiness, terminations
 from holdfast.api.objects.rollouts import ROLLED_BACK
 from holdfast.api.phrases import format_count
 from holdfast.control.cache.indexes import OWNER
@@ -296,9 +296,7 @@ def cron_job(
     diagnosis.related = [job for job in finished[-1:] if _has_condition(job, "Failed")]
     diagnosis.related += [job for job in jobs if job not in finished]
     schedule, zone = cron.parse(spec.schedule), cron.zone(spec.timeZone)
-    last_run_at = (
-        status.lastScheduleTime.seconds or entry.message.metadata.creationTimestamp.seconds
-    )
+    last_run_at = cron_jobs.due_after(entry.message)
     due = schedule.latest(last_run_at, context.now - cron_runs.LATE_S, zone)
     upcoming = schedule.after((due or last_run_at) if schedule.every_s else context.now, zone)
     if upcoming is None:

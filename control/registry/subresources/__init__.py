@@ -98,6 +98,7 @@ def _update_scale(intent: Intent, kind: Kind, context: RequestContext) -> Draft:
         return unchanged(target.entry)
     new = target.copy()
     new.spec.replicas = replicas
+    plugins.validate(kind.resource, new, target.old, context)
     new.metadata.generation += not is_same
     managed_fields.update(new, target.old, intent, kind, context)
     return target.draft(new, kind, [])

@@ -5,9 +5,10 @@ from __future__ import annotations
 import pytest
 
 from holdfast.api.errors import ApiError
-from holdfast.api.features.applications import lifecycle, status
+from holdfast.api.features.applications import lifecycle, stand_ins, status
 from holdfast.api.features.applications import services as deployed
 from holdfast.api.objects import readiness
+from holdfast.api.objects.kept_pods import FILES_FROM
 from tests.features.applications.world_client import application_of
 from tests.support.releases import Shop, services
 
@@ -109,8 +110,8 @@ async def test_a_volume_never_has_two_writers(strategy: str) -> None:
 
     await lifecycle.restart(application, ["db"])
     await shop.world.settle(check=check)
-    (new,) = shop.pods("db")
-    assert new.metadata.uid != old.metadata.uid
+    (new,) = filter(readiness.pod_active, shop.pods("db"))
+    assert new.metadata.annotations.get(FILES_FROM) == old.metadata.uid
     with pytest.raises(ApiError, match="a second pod of db would write to the volume shop-data"):
         await lifecycle.scale(application, {"db": 2})
 
@@ -156,3 +157,53 @@ async def test_the_services_of_a_site_are_its_process_types() -> None:
     assert await _states(application) == {"web": "Stopped", "worker": "Running"}
     with pytest.raises(ApiError, match='has no service "db", only web, worker'):
         await lifecycle.restart(application, ["db"])
+
+
+async def test_a_service_has_its_files_again_after_a_stop() -> None:
+    shop, application = await _deployed()
+    (old,) = shop.pods("worker")
+    await lifecycle.stop(application)
+    await shop.world.wait(31)
+    assert (await _states(application))["worker"] == "Stopped"
+    await lifecycle.start(application)
+    await shop.world.settle()
+    (new,) = filter(readiness.pod_active, shop.pods("worker"))
+    assert new.metadata.annotations.get(FILES_FROM) == old.metadata.uid
+
+
+@pytest.mark.parametrize("wanted", [[], ["migrate"]])
+async def test_a_finished_service_runs_in_the_deploy_after_a_stop_and_a_start(wanted) -> None:
+    def described(image):
+        return services() | {"migrate": {"image": image, "restart": "no"}}
+
+    shop, application = await _deployed(described("app:1"))
+    (pod,) = shop.pods("migrate")
+    await shop.world.do(
+        shop.world.finished(shop.world.cache.get("pods", "default", pod.metadata.name))
+    )
+    await shop.world.wait(31)
+    assert _replicas(shop, "migrate") == 0
+    await lifecycle.stop(application, wanted)
+    await shop.world.wait(31)
+    await lifecycle.start(application)
+    assert _replicas(shop, "migrate") == len(wanted)
+    await shop.world.settle()
+    await shop.deploy(described("app:2"))
+    await shop.finish()
+    (pod,) = filter(readiness.pod_active, shop.pods("migrate"))
+    assert pod.spec.containers[0].image == "app:2"
+
+
+async def test_a_stand_in_leaves_although_its_host_name_is_the_first() -> None:
+    shop, application = await _deployed()
+    await lifecycle.scale(application, {"worker": 2})
+    await shop.world.settle()
+    first, original = sorted(shop.pods("worker"), key=lambda pod: pod.spec.hostname)
+    await shop.world.delete("pods", first.metadata.name)
+    await lifecycle.scale(application, {"worker": 1})
+    await shop.world.settle()
+    async with stand_ins.added(application, [await deployed.find(application, "worker")]):
+        await shop.world.settle()
+        assert len(shop.pods("worker")) == 2
+    await shop.world.settle()
+    assert [pod.metadata.uid for pod in shop.pods("worker")] == [original.metadata.uid]

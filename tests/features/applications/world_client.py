@@ -7,12 +7,12 @@ from types import SimpleNamespace
 from typing import Any
 
 from holdfast.api import codec, kinds, selectors
-from holdfast.api.errors import not_found
+from holdfast.api.errors import ApiError, not_found
 from holdfast.api.features.applications import client
 from holdfast.api.patches.merge import merge_patch
 from holdfast.control.registry.intents import Intent, IntentVerb
 from tests.support.releases import NAME, Shop
-from tests.support.world import World
+from tests.support.world import ADMIN, World
 
 
 class WorldClient:
@@ -33,12 +33,24 @@ class WorldClient:
             raise not_found(resource, name)
         return message
 
-    async def patch(self, resource: str, name: str, namespace: str, how: str, body: bytes) -> Any:
+    async def patch(
+        self,
+        resource: str,
+        name: str,
+        namespace: str,
+        how: str,
+        body: bytes,
+        *,
+        dry_run: bool = False,
+    ) -> Any:
         assert how == "merge"
         kind = kinds.by_resource(resource)
         tree = codec.to_json(await self.get(resource, name), kind)
         message = codec.decode_object(merge_patch(tree, json.loads(body)))[1]
-        await self._world.do(Intent(IntentVerb.UPDATE, resource, namespace, name, message))
+        intent = Intent(IntentVerb.UPDATE, resource, namespace, name, message)
+        (result,) = await self._world.registry.commit([intent], ADMIN, dry_run=dry_run)
+        if isinstance(result, ApiError):
+            raise result
         return await self.get(resource, name)
 
     async def delete(self, resource: str, name: str, _namespace: str, **options: Any) -> None:

@@ -70,7 +70,11 @@ def test_day_two(tmp_path):
         (volume,) = json.loads(run("app status -o json"))["volumes"]
         assert len(dump) <= volume["usedBytes"] < 2 * len(dump)
 
+        for service in ("db", "web"):
+            run(f"app exec {service} touch /upload")
         assert run("app restart") == "db restarted\nweb restarted\n"
+        for service in ("db", "web"):
+            run(f"app exec {service} test -e /upload")
         assert run("app exec db cat /data/log").split() == ["start", "end", "start"]
         lines = map(json.loads, run("app logs -o json").splitlines())
         assert [(line["service"], line["text"]) for line in lines] == [

@@ -13,7 +13,7 @@ import { ReplicasField, parseReplicas } from "./workloads.js";
 const VERBS = {
   Restart: {
     effect:
-      "New pods replace the present ones, as in a release. A service that is the only writer of a volume is down in between.",
+      "New pods replace the present ones, as in a release. A service that is the only writer of a volume is down in between. One that keeps serving loses the files outside its volumes.",
     result: "is restarting",
   },
   Stop: {
