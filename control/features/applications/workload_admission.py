@@ -56,7 +56,9 @@ def _check_second_pod(new: Deployment, old: Deployment | None, context: RequestC
 
 def _release_in_effect(view: RegistryView, workload: Deployment) -> ApplicationRelease | None:
     namespace, owner = workload.metadata.namespace, application_in(workload.metadata.labels)
-    for entry in view.list(kinds.APPLICATIONS, namespace) if owner else ():
+    if owner is None:
+        return None
+    for entry in view.list(kinds.APPLICATIONS, namespace):
         if observation.owner_of(entry.message.spec) == owner:
             index = f"{namespace}/{entry.key.name}"
             releases = view.by_index(kinds.RELEASES, kinds.APPLICATION_INDEX, index)

@@ -307,8 +307,10 @@ class FailingRequests:
 
 def _explain_no_endpoints(context: DiagnosisContext, service: CacheEntry, cause: Diagnosis) -> None:
     _, namespace, name = service.key
-    selector = dict(service.message.spec.selector)
-    for entry in context.selected_workloads(namespace, selector) if selector else ():
+    selected: list[CacheEntry] = []
+    if selector := dict(service.message.spec.selector):
+        selected += context.selected_workloads(namespace, selector)
+    for entry in selected:
         is_idle = entry.key.resource == workloads.DEPLOYMENTS and not entry.message.spec.replicas
         is_stopped = is_idle and STOPPED in entry.message.metadata.annotations
         if is_stopped and (owner := application_in(entry.labels)):
