@@ -146,8 +146,10 @@ sections:
       set-by: BackupSchedule | The user who last set a [team's own schedule](../guides/application-data.md#back-up-every-night).
       certificate-renewal: Secret | When its issuer wants the certificate [replaced](certificates.md#revoked-certificates).
       completed: Pod, Deployment | It has ended under `may-complete` or `max-restarts`, or the pod has `stop`.
-      keep-pods: Deployment | `compose stop` has taken its replicas away, so its pods [stay with their files](compose.md#files-outside-volumes).
+      keep-pods: Deployment | `app stop` or `compose stop` has taken its replicas away, so its pods [stay with their files](compose.md#files-outside-volumes).
       stop: Pod | Its node stops its containers, and it succeeds.
+      restartedAt: Pod template | When `app restart` or `compose restart` replaced its pods. Unlike `rollout restart`, that lets them hand their files on.
+      scheduled-since: CronJob | When an application's task was last resumed or given another schedule. No earlier run is due.
       files-from: Pod | The UID of the stopped pod whose files it takes over.
       changed-containers: Pod | Its containers that begin with their image's files nonetheless.
       config-hash: Pod of a Job | A service's next run takes over its files if it has the same value.
