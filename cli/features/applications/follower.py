@@ -22,6 +22,7 @@ from holdfast.api.features.applications.client import TRANSIENT
 from holdfast.api.features.applications.descriptions import ServiceMode
 from holdfast.api.features.applications.records import FAILING, ReleasePhase, StepPurpose
 from holdfast.api.features.applications.service_changes import ServiceAction
+from holdfast.api.objects import completion
 from holdfast.api.rpc.v1.log_search_pb2 import LogSearchRequest
 from holdfast.cli.apply import waiting
 from holdfast.cli.apply.waiting import AwaitedObject
@@ -30,6 +31,7 @@ from holdfast.cli.features.applications import data_offers, release_display, rel
 from holdfast.cli.features.applications.release_display import (
     DONE,
     READY,
+    STOPPED,
     CommandLog,
     ServiceLines,
 )
@@ -129,6 +131,7 @@ class ReleaseFollower:
         self._begun = self._ended = 0  # the numbers of steps that have been reported so
         self._noted: set[str] = set()
         self._pending: waiting.Results = {}
+        self._stopped: set[ObjectName] = set()  # the Deployments that the step leaves without pods
         self._log: CommandLog | None = None
 
     @property
@@ -282,6 +285,7 @@ class ReleaseFollower:
         if step.purpose == StepPurpose.BACKUP:
             self._progress.note(f"taking the backup {self.release.status.backup}")
         if step.purpose != StepPurpose.COMMAND:
+            await self._find_stopped(step)
             return
         job, namespace = step.objects[-1].name, self._application.namespace
         service = release_text.command_service(self.release, job)
@@ -297,6 +301,18 @@ class ReleaseFollower:
         if service is not None:
             request.container = descriptions.container_name(self.release.status.spec, service.name)
         self._log = CommandLog(self._client, request, self._progress)
+
+    async def _find_stopped(self, step: ReleaseStep) -> None:
+        """Note the Deployments whose wait ends at once, only because they have no pods."""
+        if not _awaited_in(step):
+            return
+        with tolerating(*TRANSIENT):
+            found = await self._application.objects(("Deployment",))
+            self._stopped = {
+                key
+                for key, each in found.items()
+                if not (each.spec.replicas or completion.has_completed(each))
+            }
 
     async def _end(self, step: ReleaseStep) -> None:
         if step.purpose == StepPurpose.COMMAND and self._log is not None:
@@ -323,7 +339,8 @@ class ReleaseFollower:
                 if result is not None:
                     states[service.name] = release_text.state_of(service, result, waited_s)
                 elif service.name not in same or self._lines.has_shown(service.name):
-                    states[service.name] = DONE if service.mode == ServiceMode.JOB else READY
+                    state = DONE if service.mode == ServiceMode.JOB else READY
+                    states[service.name] = STOPPED if key in self._stopped else state
         return dict(sorted(states.items()))
 
     async def _show_wait(self, waited_s: float, goal: FollowGoal) -> None:
@@ -408,6 +425,10 @@ class ReleaseFollower:
         staged = [name for name in status.stagedVariables if name not in status.rotatedVariables]
         if is_taken_back and staged:
             lines.append(escapes.printable(f"These variables stay staged: {', '.join(staged)}"))
+            lines.append(
+                "If a database already has a new password, release it now:"
+                f" holdfast app set --apply {application.flags}"
+            )
         if is_taken_back and data_offers.ran_after_backup(release):
             lines.append(
                 f"Its release command may have changed data, which the backup {status.backup} has"

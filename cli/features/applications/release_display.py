@@ -31,7 +31,7 @@ LASTING_S = 5.0
 """How long a state must last to get a line where there is no terminal."""
 LIVE_LINES_MAX = 15
 """The most services that a terminal shows at once. Those that are not ready come first."""
-READY, DONE = "ready", "done"
+READY, DONE, STOPPED = "ready", "done", "stopped"
 
 
 def plan_text(release: ApplicationRelease) -> str:
@@ -81,7 +81,7 @@ class ServiceLines:
 
 
 def _has_ended(state: str) -> bool:
-    return state in (READY, DONE)
+    return state in (READY, DONE, STOPPED)
 
 
 def _line(name: str, state: str) -> str:
