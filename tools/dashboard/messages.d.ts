@@ -253,6 +253,7 @@ interface ReleaseRow {
   number: number;
   status: string;
   isCurrent: boolean;
+  hasServed: boolean;
   isFinished: boolean;
   step: string;
   created: number;

@@ -117,6 +117,7 @@ def undoing(
     *,
     variables: str = "",
     allows_detach: bool = False,
+    allows_host_removal: bool = False,
 ) -> ReleaseRequest:
     """Return the request to go back to release `number`, or to the previous one.
 
@@ -141,7 +142,7 @@ def undoing(
         summary=f"undo to {undo.target}",
         commit=target.spec.commit if target else "",
         undo=undo,
-        options=ReleaseOptions(allowDetach=allows_detach),
+        options=ReleaseOptions(allowDetach=allows_detach, allowHostRemoval=allows_host_removal),
     )
     return ReleaseRequest(spec)
 

@@ -4,7 +4,8 @@ The leader calls `transitions.next_description`, resolves the images, and then c
 client calls `preview`, for a dry run and to refuse a mistake before it builds.
 
 A release may follow one that is in its last step. It then takes over that one's changes, so that a
-failure returns to the last good release (I20).
+failure returns to the last good release (I20). If that one was undone, and another has served
+since, a failure returns to the latter.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -28,6 +29,7 @@ from holdfast.api.features.applications import (
     image_volumes,
     names,
     objects,
+    orphans,
     records,
     restarts,
     rollbacks,
@@ -123,13 +125,13 @@ def plan(
             "the application's data is being restored. If that was interrupted, complete it:"
             f" holdfast app undo --restore-data -a {name} -n {observed.namespace}",
         )
-    result = _Planner(release, described.description, basis, observed).run(described.staged)
+    result = _Planner(release, described.description, basis, observed).run()
     return result._replace(
         warnings=[*described.warnings, *result.warnings],
         kept=described.kept,
         reused=described.reused,
         staged=described.staged,
-        services=service_changes.summarize(result, basis.previous),
+        services=service_changes.summarize(result, basis.previous, release.spec.options),
     )
 
 
@@ -185,12 +187,12 @@ class _Planner:
         self._scaled = self._workloads_of(self._options.scaledServices)
         self._replaced_variables = stored_variables.by_service(self._request, description)
 
-    def run(self, staged: Sequence[str]) -> ReleasePlan:
+    def run(self) -> ReleasePlan:
         """Return the plan. Raises ApiError."""
         described = self._describe()
         wanted = self._changes(described)
         is_first, fallback_number, reversal = self._find_fallback()
-        passwords = self._rotated_passwords(reversal, staged)
+        passwords = self._rotated_passwords(reversal)
         reversal = rollbacks.with_passwords(reversal, passwords, self._observed)
         salt = self._description.values.salt
         is_idle = (
@@ -301,7 +303,8 @@ class _Planner:
         has_served = last.phase in (ReleasePhase.SUCCEEDED, ReleasePhase.WATCHING)
         if previous.is_first and not has_served:
             return True, 0, rollbacks.Reversal(None, {})
-        if self._has_unfinished() and not previous.is_first:
+        is_preferred = has_served and last.fallback in records.undone_by(history)
+        if self._has_unfinished() and not (previous.is_first or is_preferred):
             taken_back = rollbacks.reversal_of(
                 previous, last.step, last.keptServices, self._observed
             )
@@ -311,25 +314,25 @@ class _Planner:
         )
         return False, current.status.number if current else 0, rollbacks.Reversal(record, {})
 
-    def _rotated_passwords(self, reversal: Reversal, staged: Sequence[str]) -> dict[str, bytes]:
+    def _rotated_passwords(self, reversal: Reversal) -> dict[str, bytes]:
         """Return the new passwords that a rollback keeps, because the old ones may no longer work.
 
-        A database's is staged in order to change it there first. Any other is kept once all pods
-        have been ready with it, if this release takes over from the one that has set it.
+        All pods have been ready with them, in the release from which this one takes over. They are
+        a database's, or any that an `app set` has changed. This release's own are never kept,
+        because they may be why it fails.
         """
         if reversal.record is None or self._previous is None:
             return {}
         earlier, last = reversal.record.description, self._basis.history[-1]
-        running, stored = self._previous.description.values.stored, self._description.values.stored
-        kept = {}
-        if last.status.phase == ReleasePhase.WATCHING and last.spec.HasField("overrides"):
-            kept = {
-                n: value for n, value in running.items() if stored_variables.is_secret(n, value)
-            }
-        if staged:
-            used = stored_variables.database_passwords(earlier)
-            kept |= {name: stored[name] for name in used.intersection(staged, stored)}
-        return {n: value for n, value in kept.items() if value != earlier.values.stored.get(n)}
+        if last.status.phase != ReleasePhase.WATCHING:
+            return {}
+        used, is_set = stored_variables.database_passwords(earlier), last.spec.HasField("overrides")
+        return {
+            name: value
+            for name, value in self._previous.description.values.stored.items()
+            if value != earlier.values.stored.get(name)
+            if name in used or (is_set and stored_variables.is_secret(name, value))
+        }
 
     def _changes(self, described: compilation.RecordedObjects) -> dict[ObjectName, ObjectChange]:
         wanted: dict[ObjectName, ObjectChange] = {}
@@ -538,18 +541,28 @@ class _Planner:
                 for claim in objects.claims_of(change.after) - objects.claims_of(change.before):
                     if (CLAIM, claim) not in {*result, *self._observed.others}:
                         yield f"the volume {claim} is gone: deploy the earlier version instead"
-        if not self._is_description:
-            return
+            if not options.allowHostRemoval:
+                yield from guards.dropped_hosts(self._live, result)
+        if self._is_description:
+            yield from self._description_problems(everything, result, has_served=has_served)
+
+    def _description_problems(
+        self, everything: Sequence[ObjectChange], result: changes.LiveTrees, *, has_served: bool
+    ) -> Iterator[str]:
+        options = self._options
         if has_served and not options.allowHostRemoval:
             yield from guards.dropped_hosts(self._live, result)
+        # `compose up` keeps orphans unless it is told not to.
+        if has_served and not (options.allowServiceRemoval or options.unwatched):
+            yield from orphans.problems(self._running, self._spec, self._live)
         known = transitions.known_services(self._request)
         names_known = {descriptions.container_name(self._spec, name) for name in known}
-        orphans = [
+        staying = [
             tree
             for key, tree in self._live.items()
             if key[0] == "Deployment" and key in result and key[1] not in names_known
         ]
-        yield from guards.shared_with_orphans(everything, orphans)
+        yield from guards.shared_with_orphans(everything, staying)
         previous = self._previous and self._previous.description
         yield from guards.blanked_values(
             self._description,

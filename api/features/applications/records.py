@@ -256,6 +256,30 @@ def has_served(release: ApplicationRelease) -> bool:
     return status.served or status.phase in (ReleasePhase.WATCHING, ReleasePhase.SUCCEEDED)
 
 
+def _not_rolled_back(history: Sequence[ApplicationRelease]) -> list[ApplicationRelease]:
+    """Leave out the releases that were rolled back, and those from which they had taken over."""
+    spans = [(r.status.fallback, r.status.number) for r in history if was_rolled_back(r)]
+    return [r for r in history if not any(low < r.status.number <= high for low, high in spans)]
+
+
+def undone_by(history: Sequence[ApplicationRelease]) -> dict[int, int]:
+    """Return the number of each release that was undone, with that of the first undo past it."""
+    standing = _not_rolled_back(history)
+    return {
+        each.status.number: undo.status.number
+        for undo in reversed(standing)
+        if undo.spec.HasField("undo")
+        for each in standing
+        if undo.spec.undo.target < each.status.number < undo.status.number
+    }
+
+
+def served_before(history: Sequence[ApplicationRelease], number: int) -> int:
+    """Return the last release before `number` that has served and was not taken back, or 0."""
+    served = {each.status.number for each in _not_rolled_back(history) if has_served(each)}
+    return max((each for each in served - undone_by(history).keys() if each < number), default=0)
+
+
 def undo_of(history: Sequence[ApplicationRelease], number: int = 0) -> ReleaseUndo:
     """Return the request to go back to release `number`, or to the previous one. Raises ApiError.
 
@@ -263,13 +287,13 @@ def undo_of(history: Sequence[ApplicationRelease], number: int = 0) -> ReleaseUn
     not take the undo back.
     """
     current = in_effect(history)
-    good = [each.status.number for each in history if each.status.phase == ReleasePhase.SUCCEEDED]
+    good = [each.status.number for each in history if has_served(each)]
     if number and number not in good:
         listed = ", ".join(map(str, good)) or "none"
-        message = f"release {number} is not among those that have succeeded: {listed}"
+        message = f"release {number} is not among those that have served: {listed}"
         raise ApiError(Reason.NOT_FOUND, message)
     if not number and current is not None:
-        number = max((each for each in good if each < current.status.number), default=0)
+        number = served_before(history, current.status.number)
         if current.spec.HasField("undo") and not is_finished(current):
             number = current.spec.undo.target
     if not number or current is None:

@@ -25,6 +25,7 @@ from holdfast.api.features.applications import (
 from holdfast.api.features.applications.records import ObjectChange, ReleaseRecord, StepPurpose
 
 if TYPE_CHECKING:
+    from holdfast.api.applications.v1.applications_pb2 import ReleaseOptions
     from holdfast.api.features.applications.merge import Tree
     from holdfast.api.features.applications.names import ObjectName
     from holdfast.api.features.applications.planner import ReleasePlan
@@ -62,10 +63,16 @@ class ServiceAction(StrEnum):
     UNCHANGED = "Unchanged"
 
 
-def summarize(plan: ReleasePlan, previous: ReleaseRecord | None) -> list[ServiceChange]:
+def summarize(
+    plan: ReleasePlan, previous: ReleaseRecord | None, options: ReleaseOptions
+) -> list[ServiceChange]:
     """Return the change of each service, in order of name. `previous` is what the plan follows."""
     planned = _PlannedServices(plan, previous)
-    return [planned.change_of(name) for name in sorted({*planned.old, *planned.new})]
+    found = [planned.change_of(name) for name in sorted({*planned.old, *planned.new})]
+    cause = "it is not selected" if options.unwatched else "no --profile enables it"
+    for change in (each for each in found if each.name in options.inactiveServices):
+        change.details.append(f"is not updated from the files, because {cause}")
+    return found
 
 
 class _PlannedServices:

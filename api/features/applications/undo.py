@@ -1,7 +1,8 @@
 """Decide which description an undo returns to.
 
-An undo takes back code. What was stored or set since stays, unless the request says otherwise, and
-no password returns unasked, because the earlier one may no longer work.
+An undo takes back code. What was stored or set since stays, and so do the hosts that were added,
+unless the request says otherwise. No password returns unasked, because the earlier one may no
+longer work.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -13,9 +14,14 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import phrases
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.applications import descriptions, overrides, records, stored_variables
+from holdfast.api.features.applications import (
+    descriptions,
+    kept_hosts,
+    overrides,
+    records,
+    stored_variables,
+)
 from holdfast.api.features.applications.descriptions import SITE, Description
-from holdfast.api.features.applications.records import ReleasePhase
 from holdfast.api.features.applications.stored_variables import is_secret
 
 if TYPE_CHECKING:
@@ -28,6 +34,10 @@ KEEP, RESTORE = "Keep", "Restore"
 """The values of `ReleaseUndo.variables`."""
 _CREDENTIALS_DIRECTORY = "/run/secrets/"
 _NAMED_MAX = 5
+_REMEDIES = {
+    "variables": "To return to their earlier values, add --variables restore.",
+    "hosts": "To stop serving them, add --allow-host-removal.",
+}
 
 
 class UndoneDescription(NamedTuple):
@@ -55,9 +65,12 @@ def undone(
     successors = {name: other for name, other in successors.items() if other in present}
     earlier = overrides.editable(earlier)
     _complete_sources(earlier, current)
+    hosts = [] if request.options.allowHostRemoval else kept_hosts.add(earlier, current, successors)
+    since = [r for r in history if r.status.number > number and not records.was_rolled_back(r)]
+    if hosts and all(map(_only_adds_hosts, since)) and not request.options.restoresData:
+        raise _nothing_to_undo(history, number, "hosts", hosts)
     if choice == RESTORE:
         return UndoneDescription(earlier)
-    since = [r for r in history if r.status.number > number and not records.was_rolled_back(r)]
     passwords = _keep_secrets(overrides.editable(earlier), current, successors)
     is_one_change = len(since) == 1 and since[0].spec.HasField("overrides")
     if is_one_change and not (choice or passwords or since[0].status.stagedVariables):
@@ -75,35 +88,35 @@ def undone(
             " earlier value may no longer work. Add --variables keep to keep the present values, or"
             " --variables restore to return to the earlier ones.",
         )
-    has_no_code = bool(since) and all(map(_changes_only_variables, since))
+    has_no_code = bool(since) and all(map(_is_kept, since))
     if kept and has_no_code and not request.options.restoresData:
-        raise _nothing_to_undo(history, number, kept)
+        raise _nothing_to_undo(history, number, "variables", kept)
     return UndoneDescription(description, kept)
 
 
-def _changes_only_variables(release: ApplicationRelease) -> bool:
-    return release.spec.HasField("overrides") and not release.spec.overrides.hosts
+def _is_kept(release: ApplicationRelease) -> bool:
+    """Return whether a release has only changed variables or added hosts."""
+    spec = release.spec
+    return spec.HasField("overrides") and not any(each.removed for each in spec.overrides.hosts)
+
+
+def _only_adds_hosts(release: ApplicationRelease) -> bool:
+    has_variables = release.spec.overrides.variables or release.status.stagedVariables
+    return _is_kept(release) and not has_variables
 
 
 def _nothing_to_undo(
-    history: Sequence[ApplicationRelease], target: int, kept: Sequence[str]
+    history: Sequence[ApplicationRelease], target: int, noun: str, kept: Sequence[str]
 ) -> ApiError:
     message = (
-        f"only variables have changed since release {target}, and an undo keeps them:"
-        f" {phrases.join_first(kept, _NAMED_MAX)}. To return to their earlier values, add"
-        " --variables restore."
+        f"only {noun} have changed since release {target}, and an undo keeps them:"
+        f" {phrases.join_first(kept, _NAMED_MAX)}. {_REMEDIES[noun]}"
     )
-    last_change = max(
-        (
-            each.status.number
-            for each in history
-            if not (_changes_only_variables(each) or records.was_rolled_back(each))
-        ),
-        default=0,
-    )
-    good = (each.status.number for each in history if each.status.phase == ReleasePhase.SUCCEEDED)
-    if before := max((each for each in good if each < last_change), default=0):
-        message += f" To take back release {last_change}, give the number {before}."
+    changing = [each for each in history if not (_is_kept(each) or records.was_rolled_back(each))]
+    if changing and not changing[-1].spec.HasField("undo"):
+        number = changing[-1].status.number
+        if before := records.served_before(history, number):
+            message += f" To take back release {number}, give the number {before}."
     return ApiError(Reason.BAD_REQUEST, message)
 
 

@@ -95,7 +95,7 @@ async def _releases(application: ApplicationClient) -> list[str]:
 async def _good_releases(application: ApplicationClient) -> list[str]:
     history = await application.history()
     current = records.in_effect(history)
-    good = (each for each in history if each.status.phase == records.ReleasePhase.SUCCEEDED)
+    good = (each for each in history if records.has_served(each))
     return [str(each.status.number) for each in good if each is not current]
 
 

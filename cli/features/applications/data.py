@@ -39,6 +39,7 @@ class UndoOptions(NamedTuple):
     backup: str
     volume: Sequence[str]
     allow_detach: bool
+    allow_host_removal: bool
     yes: bool
     timeout: float
 
@@ -89,10 +90,14 @@ async def _plan(application: ApplicationClient, request: UndoOptions) -> Restore
     """Check all that can be checked before the pods stop, and ask the user."""
     await operations.check_idle(application)
     history = await application.history()
-    offer = data_offers.offer_for(history, request.number)
-    if not (offer.releases or request.backup):
-        raise data_offers.missing_backup(history, application.flags)
-    backup = await _readable(application, request.backup or offer.releases[0].status.backup)
+    if request.backup:
+        backup = await _readable(application, request.backup)
+        number = request.number or data_offers.writer_of(history, backup, application.flags)
+        offer = data_offers.offer_after(history, number)
+    else:
+        if not (offer := data_offers.offer_for(history, request.number)).releases:
+            raise data_offers.missing_backup(history, application.flags)
+        backup = await _readable(application, offer.releases[0].status.backup)
     await _check_kept(application.client, backup)
     found = await application.objects()
     live = objects.trees_of(found)
@@ -109,7 +114,12 @@ async def _plan(application: ApplicationClient, request: UndoOptions) -> Restore
     await data_restore.check_replaceable(application, chosen)
     uids = {claim.metadata.name: claim.metadata.uid for claim in chosen}
     journal = RestoreJournal(
-        backup.metadata.name, offer.number, request.allow_detach, uids, request.variables
+        backup.metadata.name,
+        offer.number,
+        request.allow_detach,
+        uids,
+        request.variables,
+        allows_host_removal=request.allow_host_removal,
     )
     await data_restore.preview_undo(application, journal)
     _print_plan(offer, backup, volumes, live)
@@ -187,7 +197,7 @@ def _choose_volumes(
         for release in matching or with_backup[-1:]:
             volumes = data_offers.default_volumes(release, live, backup)
     if not volumes:
-        message = "the release command depends on no service with a volume, so give --volume"
+        message = "it is not clear which volumes to restore, so give --volume for each"
         raise ApiError(Reason.BAD_REQUEST, f"{message}: {listed}")
     for volume in backup.status.volumes:
         if volume.claim in volumes and volume.warning:

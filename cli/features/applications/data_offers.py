@@ -6,11 +6,12 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import takewhile
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import times
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.applications import objects, records
+from holdfast.api.features.applications import objects, operations, overrides, records
 from holdfast.api.features.applications.names import CLAIM
 from holdfast.api.features.applications.records import ReleasePhase, StepPurpose
 from holdfast.api.features.backups import backups
@@ -62,6 +63,30 @@ def offer_after(history: Sequence[ApplicationRelease], number: int = 0) -> DataO
     return DataOffer(number, [*first, *(release for release in later if release not in first)])
 
 
+def writer_of(history: Sequence[ApplicationRelease], backup: Backup, flags: str) -> int:
+    """Return the release that ran when a backup was taken. Raises ApiError if that is unknown."""
+    name, taken_at = backup.metadata.name, backups.taken_at(backup)
+    # A release's status has the time of its end. One that took the backup had changed no code yet.
+    begun = [
+        each
+        for each in takewhile(lambda each: each.status.backup != name, history)
+        if operations.time_of(each).seconds < taken_at or each.status.since.seconds <= taken_at
+    ]
+    is_own = any(each.status.backup == name for each in history)
+    if begun and (writer := records.in_effect(begun)) and records.has_served(writer):
+        last = begun[-1]
+        # Of the older releases, only the last good one is kept.
+        is_followed = last is history[-1] or records.find(history, last.status.number + 1)
+        if is_followed and (is_own or last.status.since.seconds <= taken_at):
+            return writer.status.number
+    raise ApiError(
+        Reason.BAD_REQUEST,
+        f'the backup "{name}" was taken at {times.time_text(taken_at)}, during a release or before'
+        " those that are kept. Give the number of the release that is to run on its data, from"
+        f" `holdfast app releases {flags}`",
+    )
+
+
 def undo_command(number: int, flags: str, *more: str) -> str:
     """Return the command that returns to a release and its data. `flags` select the application."""
     words = ("holdfast app undo", str(number or ""), "--restore-data", *more, flags)
@@ -72,27 +97,28 @@ def missing_backup(history: Sequence[ApplicationRelease], flags: str) -> ApiErro
     """Return the error for an undo that has no backup, with the newest one that there is."""
     message = "no release that this would undo has a backup"
     for release in reversed([*filter(ran_after_backup, history)]):
-        earlier = [
-            each.status.number
-            for each in history
-            if each.status.number < release.status.number
-            and each.status.phase == ReleasePhase.SUCCEEDED
-        ]
-        if earlier:
+        if earlier := records.served_before(history, release.status.number):
             hint = f"For the data from before release {release.status.number}"
-            return ApiError(
-                Reason.NOT_FOUND, f"{message}. {hint}: {undo_command(earlier[-1], flags)}"
-            )
+            return ApiError(Reason.NOT_FOUND, f"{message}. {hint}: {undo_command(earlier, flags)}")
     hint = "set x-holdfast.backup for the next time, or name one of `holdfast backup list`"
     return ApiError(Reason.NOT_FOUND, f"{message}: {hint} with --backup")
 
 
 def default_volumes(release: ApplicationRelease, live: LiveTrees, backup: Backup) -> list[str]:
-    """Return the saved claims of the services on which a release's commands depend."""
+    """Return the saved claims of the services on which a release's commands depend.
+
+    It returns none if a service with other code has a further one, because that may be the very
+    database that the commands have changed.
+    """
     steps = (step for step in release.status.steps if step.purpose == StepPurpose.BACKUP)
     stores = (live.get((item.kind, item.name)) for step in steps for item in step.objects)
     used = {name for store in stores for name in objects.claims_of(store)}
-    return [name for name in saved_volumes(live, backup) if name in used]
+    spec, saved = release.status.spec, saved_volumes(live, backup)
+    code = {overrides.code_of(spec, each) for each in spec.services if each.releaseCommand}
+    own = [each for each in spec.services if overrides.code_of(spec, each) in code]
+    written = {name for each in spec.services for name in overrides.written_volumes(each)}
+    others = written - used - {mount.volume for each in own for mount in each.mounts}
+    return [name for name in saved if name in used] if others.isdisjoint(saved) else []
 
 
 def saved_volumes(live: LiveTrees, backup: Backup) -> list[str]:

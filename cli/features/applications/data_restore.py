@@ -74,6 +74,7 @@ class RestoreJournal:
     """Whether the earlier code has been released, so that there is no more way back."""
     runs: int = 0
     """Each command counts itself, so that the next write of an earlier one fails."""
+    allows_host_removal: bool = False
 
 
 async def preview_undo(
@@ -82,7 +83,11 @@ async def preview_undo(
     """Return the undo of a restore, and the plan that it would have as a plain undo."""
     history, observed = await application.history(), await application.observe()
     request = operations.undoing(
-        history, journal.number, variables=journal.variables, allows_detach=journal.allows_detach
+        history,
+        journal.number,
+        variables=journal.variables,
+        allows_detach=journal.allows_detach,
+        allows_host_removal=journal.allows_host_removal,
     )
     basis = await application.basis(request.spec, history)
     claimed = {key: each for key, each in observed.others.items() if key[0] != "Secret"}

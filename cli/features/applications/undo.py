@@ -33,7 +33,14 @@ from holdfast.cli.features.applications.selection import (
     help="Volume to restore. Defaults to those of the services that the release command depends"
     " on. May be repeated.",
 )
-@click.option("--backup", default="", help="Backup to restore instead.")
+@click.option(
+    "--backup",
+    default="",
+    help="Backup to restore instead. Without NUMBER, the code that ran then returns too.",
+)
+@click.option(
+    "--allow-host-removal", is_flag=True, help="Stop serving the hosts that were added since."
+)
 @click.option(
     "--variables",
     "secret_variables",
@@ -55,8 +62,9 @@ async def undo(
     """Return to the images and configuration of the previous release, or of NUMBER.
 
     It keeps the variables that were set since, unless it takes back a single `set` that replaced no
-    secret. It runs no release command, and changes no data unless you give --restore-data. After a
-    release that has failed, that flag keeps the code that runs. If it is interrupted, run it again.
+    secret, and the hosts that were added. It runs no release command, and changes no data unless
+    you give --restore-data. After a release that has failed, that flag keeps the code that runs. If
+    it is interrupted, run it again.
     """
     from holdfast.cli.features.applications import data
 
@@ -72,7 +80,12 @@ async def undo(
         await data.restore(application, options)
         return
     history = await application.history()
-    request = operations.undoing(history, options.number, variables=options.variables)
+    request = operations.undoing(
+        history,
+        options.number,
+        variables=options.variables,
+        allows_host_removal=options.allow_host_removal,
+    )
     await following.change(application, request, change)
     for line in await data.describe_offer(application, history, request.spec.undo.target):
         click.echo(line, err=True)

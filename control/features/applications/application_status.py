@@ -79,6 +79,7 @@ def request_of(application: Application, releases: Sequence[ApplicationRelease])
     release.spec.application, release.spec.summary = meta.name, SUMMARY
     release.spec.author.CopyFrom(status.author)
     release.spec.description.CopyFrom(without_resolutions(application.spec))
+    release.spec.options.allowServiceRemoval = True  # Its author has taken them out of the spec.
     for word in OPTION_FIELDS.keys() & options_of(application):
         setattr(release.spec.options, OPTION_FIELDS[word], True)
     return Intent(IntentVerb.CREATE, kinds.RELEASES, meta.namespace, "", release, caller=CONTROLLER)

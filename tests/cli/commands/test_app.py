@@ -115,7 +115,7 @@ def test_releases_an_undo_and_the_removal_of_a_project(team):
         "to",
         "1",
     ]
-    assert "not among those that have succeeded: 1, 3, 4, 5" in team.refused("app", "undo", "2")
+    assert "not among those that have served: 1, 3, 4, 5" in team.refused("app", "undo", "2")
     assert team.run("app", "list").splitlines()[1].split()[:3] == ["shop", "2/2", "5"]
     assert team.cluster.run("compose", "ps", "-q", "db")
     assert "a second db must not run" in team.refused("compose", "run", "db", code=2)
@@ -303,3 +303,14 @@ def test_a_host_beside_a_dockerfile_is_for_the_project_once_that_has_one(team):
 def test_wrong_input_gets_one_sentence(team, arguments, message):
     result = team.attempt(*arguments)
     assert result.code and message in result.err
+
+
+def test_a_deploy_calls_no_stopped_service_ready_and_removes_none_unasked(team):
+    web = {"image": "app:1", "restart": "always", "deploy": WINDOW}
+    team.write({"web": web, "mailer": web})
+    assert team.deploy().code == 0
+    team.run("app", "stop", "web")
+    team.write({"web": web | {"image": "app:2"}})
+    assert "this would remove mailer" in team.deploy().err
+    result = team.deploy("--remove-orphans")
+    assert result.code == 0 and "web: stopped" in result.err and "web: ready" not in result.err

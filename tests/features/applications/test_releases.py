@@ -252,7 +252,7 @@ async def test_an_undo_takes_back_whole_releases_and_keeps_edits(shop):
     await shop.finish()
     assert shop.running == ["app:2 green"] * 3
     await scale(shop, "worker", 2)
-    for number, version in ((0, "app:2 blue"), (1, "app:1 red"), (0, "app:2 blue")):
+    for number, version in ((0, "app:2 blue"), (1, "app:1 red"), (2, "app:2 blue")):
         await shop.undo(number)
         assert (await shop.finish()).phase == SUCCEEDED and shop.running == [version] * 4
 

@@ -37,7 +37,7 @@ async def test_a_change_names_its_variables_and_has_no_value(shop):
     described["web"] |= {"environment": {"TOKEN": "hunter2"}, "command": "serve"}
     described["worker"] |= {"environment": {"COLOR": "hunter2"}, "scale": 2}
     del described["task"]
-    await shop.deploy(described, allowHostRemoval=True)
+    await shop.deploy(described, allowHostRemoval=True, allowServiceRemoval=True)
     assert plan_of(shop) == [
         "Plan of release 2:",
         "  task    removed",

@@ -66,14 +66,22 @@ export function UndoReleaseDialog({ target, summary, history, number, onClose })
   // The choice must not follow the list, or another user's release would change it unnoticed.
   const [chosen, setChosen] = useState(number ?? history.previous);
   const [allowDetach, setAllowDetach] = useState(false);
+  const [allowHostRemoval, setAllowHostRemoval] = useState(false);
   const [variables, setVariables] = useState("");
-  const choices = history.releases.filter((item) => item.isCurrent || item.status === "Succeeded");
+  const choices = history.releases.filter((item) => item.isCurrent || item.hasServed);
   const hasVolumes = summary.volumes.length > 0;
   const run = async () =>
     released(
       target,
       await request({
-        action: { verb: "undo-release", ...target, number: chosen, allowDetach, variables },
+        action: {
+          verb: "undo-release",
+          ...target,
+          number: chosen,
+          allowDetach,
+          allowHostRemoval,
+          variables,
+        },
       }),
     );
   return html`
@@ -104,6 +112,15 @@ export function UndoReleaseDialog({ target, summary, history, number, onClose })
         chosen !== null &&
         html`<${Field} label="Variables that have changed since" value=${variables} onChange=${setVariables} options=${CHANGED_VARIABLES}
           hint="A database may no longer accept an earlier password. This is the choice of --variables." />`
+      }
+      ${
+        summary.hosts.length > 0 &&
+        chosen !== null &&
+        html`
+        <${Checkbox} checked=${allowHostRemoval} onChange=${setAllowHostRemoval}>
+          Stop serving the hosts that were added since.<code class="muted">--allow-host-removal</code>
+        <//>
+      `
       }
       ${
         hasVolumes &&

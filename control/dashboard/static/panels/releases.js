@@ -113,7 +113,7 @@ export function ReleaseTable({ target, releases, onReturn }) {
     hasLog({ target, release })
       ? html`<a class="button" aria-label="Log of release ${release.number}" href=${logHref({ target, release })}><${Icon} name="logs" />Log</a>`
       : onReturn &&
-        release.status === "Succeeded" &&
+        release.hasServed &&
         !release.isCurrent &&
         html`<${Button} icon="undo" aria-label="Return to release ${release.number}" onClick=${() => onReturn(release.number)}>Return<//>`,
   ];

@@ -205,8 +205,7 @@ def _describe_releases(releases: Sequence[ApplicationRelease]) -> dict[str, Any]
         previous = operations.undoing(history).spec.undo.target
     changing = (each for each in releases if each.status.phase != ReleasePhase.UNCHANGED)
     newest = max(changing, key=_recency, default=None)
-    undos = (each for each in history if each.status.phase not in records.FAILING)
-    undone_by = {each.spec.undo.current: each.status.number for each in undos}
+    undone_by = records.undone_by(history)
     return {
         "releases": [
             _row_of(each, current) | {"undoneBy": undone_by.get(each.status.number, 0)}
@@ -244,6 +243,7 @@ def _row_of(release: ApplicationRelease, current: ApplicationRelease | None) -> 
         "number": status.number,
         "status": status.phase or ReleasePhase.QUEUED,
         "isCurrent": release is current,
+        "hasServed": records.has_served(release),
         "isFinished": records.is_finished(release),
         "step": _step_of(release),
         "created": release.metadata.creationTimestamp.seconds,

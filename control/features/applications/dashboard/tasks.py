@@ -26,6 +26,7 @@ async def undo(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
         number,
         variables=fields.text("variables"),
         allows_detach=allows_detach,
+        allows_host_removal=fields.flag("allowHostRemoval"),
     )
     await send(await requests.release(viewer, application, request))
 
