@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import Any, Self
 
 from holdfast.api.applications.v1.applications_pb2 import (
@@ -35,6 +36,8 @@ from holdfast.api.features.compose.description import (
     describe_site,
 )
 from holdfast.api.features.compose.known_values import KnownValues
+from holdfast.api.features.compose.projects import ComposeProject
+from holdfast.api.features.compose.value_rule import ValueAnswer
 from holdfast.api.identity import Identity
 from holdfast.api.objects import readiness
 from holdfast.api.objects.application_labels import application_in
@@ -66,6 +69,12 @@ class OneFile:
     def is_file(self, _path: str) -> bool:
         return False
 
+    def is_tracked(self, _path: str) -> bool:
+        return False
+
+    def untracked(self, _path: str) -> Sequence[str]:
+        return ()
+
     def read(self, _path: str) -> bytes:
         return self._data
 
@@ -74,14 +83,24 @@ class OneFile:
 
 
 class WithEnvFiles(OneFile):
-    """The same, with env files by their names."""
+    """The same, with env files by their names. Git tracks those that are named in `tracked`."""
 
-    def __init__(self, services: Services, env_files: Mapping[str, str], **sections: Any) -> None:
+    def __init__(
+        self,
+        services: Services,
+        env_files: Mapping[str, str],
+        tracked: Sequence[str] = (),
+        **sections: Any,
+    ) -> None:
         super().__init__(services, **sections)
+        self._tracked = {f"/{NAME}/{name}" for name in tracked}
         self._env_files = {f"/{NAME}/{name}": text for name, text in env_files.items()}
 
     def is_file(self, path: str) -> bool:
         return path in self._env_files
+
+    def is_tracked(self, path: str) -> bool:
+        return path in self._tracked
 
     def read(self, path: str) -> bytes:
         if path.endswith(".yaml"):
@@ -113,6 +132,17 @@ def describe(
     options = loader.LoadOptions(f"/{NAME}", environment or {}, ["compose.yaml"])
     project = loader.load(options, files, lambda _: None)
     return describe_project(project, files, DescribeOptions(rolls_back=True))[0]
+
+
+def load_answering(
+    options: loader.LoadOptions, files: OneFile, answer: ValueAnswer | None
+) -> ComposeProject:
+    """Load a project as a command does that has the flag for an answer, or has none."""
+    project = loader.load(options, files, lambda _: None)
+    while answer and (ledger := project.remarks.values).disagreements:
+        known = ledger.answered(answer)
+        project = loader.load(replace(options, known=known), files, lambda _: None)
+    return project
 
 
 class Shop:
@@ -185,19 +215,34 @@ class Shop:
         """Release the services of a Compose file. `options` are fields of `ReleaseOptions`."""
         description = described if isinstance(described, Description) else describe(described)
         spec = ApplicationReleaseSpec(
-            summary="deploy", description=description.spec, options=ReleaseOptions(**options)
+            summary="deploy",
+            description=description.spec,
+            options=ReleaseOptions(**options),
+            storedVariables=description.values.update.names,
         )
         return await self.request(spec, description.values, author, settles=settles)
 
     def describe(
-        self, described: Services, env_files: Mapping[str, str] | None = None, **sections: Any
+        self,
+        described: Services,
+        env_files: Mapping[str, str] | None = None,
+        *,
+        shell: Mapping[str, str] | None = None,
+        answer: ValueAnswer | None = None,
+        target: str = "",
+        is_deploy: bool = True,
+        **sections: Any,
     ) -> Description:
-        """Return the description that `deploy` makes with the cluster's values. Raises ApiError."""
+        """Return the description that `deploy` makes with the cluster's values. Raises ApiError.
+
+        Without `is_deploy`, it is that of `compose up`. `sections` go to `WithEnvFiles`.
+        """
         previous = self.record and self.record.description.values
-        known = KnownValues(self.stored, previous, reuses=True, advice="holdfast app set")
+        is_first = all(each.spec.options.unwatched for each in self.history)
+        known = KnownValues(self.stored, previous, is_deploy, is_first, advice="holdfast app set")
         files = WithEnvFiles(described, env_files or {}, **sections)
-        options = loader.LoadOptions(f"/{NAME}", {}, ["compose.yaml"], known=known)
-        project = loader.load(options, files, lambda _: None)
+        options = loader.LoadOptions(f"/{NAME}", shell or {}, ["compose.yaml"], target=target)
+        project = load_answering(replace(options, known=known), files, answer)
         return describe_project(project, files, DescribeOptions(rolls_back=True))[0]
 
     @property

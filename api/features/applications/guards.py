@@ -152,15 +152,17 @@ def blanked_values(
     *,
     is_deploy: bool,
 ) -> Iterator[str]:
-    """A fresh clone has no `.env`, and Compose then uses empty values and defaults.
+    """Name the values that are missing, for which Compose would use empty ones and defaults.
 
     A value that was not set in the previous release either changes nothing, and is not reported.
-    A deploy refuses any other reference without a value, and the first one those to secrets.
+    A deploy refuses any other reference without a value, and the first one those to secrets. If
+    both releases have compared their values with the cluster's, a default is what was meant.
     """
     spec = description.spec
     renamed = transitions.predecessors(previous.spec, spec) if previous else {}
     known = {service.name for service in previous.spec.services} if previous else set()
     accepted = _empty_names(previous) if previous else set()
+    is_meant = previous is not None and previous.values.compared and description.values.compared
     reported: set[str] = set()  # One value serves all the services that refer to it.
     for name in (service.name for service in spec.services if service.name in selected):
         former = renamed.get(name, name)
@@ -175,7 +177,7 @@ def blanked_values(
             if value not in reported and (previous is not None or templates.is_private(value)):
                 reported.add(value)
                 yield f"services.{name}.{key}: {value} is not set here. {_advice(value)}"
-        for unset in descriptions.unset_references(description, name):
+        for unset in () if is_meant else descriptions.unset_references(description, name):
             if previous is not None and unset.missing in missing:
                 continue
             if unset.key != "command":

@@ -4,9 +4,10 @@ One Secret has them, so they can be set before the first release. Each descripti
 it was made with, and the rest of the Secret is staged. A release writes only the names that it
 changes itself, so a rollback leaves what is staged.
 
-A stored variable fills `${NAME}` in all services. It also becomes an override of the services that
-have it from an env file, and of those with the application's own code, unless it only serves to
-fill references. Functions raise ApiError, which never quotes a value.
+A stored variable fills `${NAME}` in all services, and the variable of the env file that has stored
+it. It becomes an override of the services that have its name from any other env file. If nothing
+refers to it, the services with the application's own code get it. Functions raise ApiError, which
+never quotes a value.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -25,10 +26,13 @@ from holdfast.api.features.applications import descriptions, names, objects, ove
 from holdfast.api.features.applications.descriptions import SITE, Description
 from holdfast.api.features.applications.records import ObjectChange
 from holdfast.api.features.applications.templates import to_bytes, to_text
+from holdfast.api.features.applications.value_updates import still_stored
+from holdfast.api.messages import remove_where
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import (
         ApplicationReleaseSpec,
+        ApplicationService,
         ApplicationSpec,
         ServiceValues,
     )
@@ -63,13 +67,14 @@ def present(spec: ApplicationSpec, observed: ObservedApplication, released: Stor
 
 def named_in(request: ApplicationReleaseSpec) -> set[str]:
     """Return the stored variables that a request sets or removes."""
-    return {each.name for each in request.overrides.variables if not each.service}
+    named = {each.name for each in request.overrides.variables if not each.service}
+    return named.union(request.storedVariables)
 
 
 def by_service(request: ApplicationReleaseSpec, description: Description) -> list[VariableOverride]:
     """Return the variables that a request changes, a stored one for each service that has it."""
     found = [each for each in request.overrides.variables if each.service]
-    if named := named_in(request):
+    if named := named_in(request).difference(request.storedVariables):
         found += (each for each in description.overrides.variables if each.name in named)
         uses = _Uses(description)
         found += (
@@ -106,18 +111,31 @@ def change_of(
     return ObjectChange(*key_of(spec), live, after, fallback)
 
 
-def applied(description: Description, stored: Stored, named: Collection[str] = ()) -> Description:
+def applied(
+    description: Description,
+    stored: Stored,
+    named: Collection[str] = (),
+    settled: Collection[str] = (),
+) -> Description:
     """Return a description with other stored variables. `named` are those of a command.
 
-    What used a variable that is no longer stored returns to the description's own value.
+    What used a variable that is no longer stored returns to the description's own value. The
+    `settled` names are those whose values the description itself has chosen.
     """
     result, earlier = overrides.editable(description), dict(description.values.stored)
-    result.values.ClearField("stored")
-    result.values.stored.update(stored)
+    new = {name for name in stored if name in named or earlier.get(name) != stored[name]}
+    new.difference_update(settled)
+    values = result.values
+    values.ClearField("stored")
+    values.stored.update(stored)
     for name in stored:
-        result.values.references.pop(name, None)
+        values.references.pop(name, None)
+    for name in new:
+        values.shell.pop(name, None)
+    for record in (*values.envFiles, *values.interpolationFiles):
+        record.CopyFrom(still_stored(record, stored))
     for described in result.spec.services:
-        _fill(result, described.name, stored)
+        _fill(result, described, stored)
     for override in description.overrides.variables:
         service, name = override.service, override.name
         value = descriptions.values_of(description, service).overrides.get(name)
@@ -126,13 +144,34 @@ def applied(description: Description, stored: Stored, named: Collection[str] = (
             if name in stored:
                 overrides.set_variable(result, service, name, stored[name])
     uses = _Uses(result)
-    for name, value in sorted(stored.items()):
-        is_new = name in named or earlier.get(name) != value
-        for service in uses.recipients(name, is_new=is_new, is_named=name in named):
+    for name in sorted(stored.keys() - values.shell.keys()):
+        for service in uses.recipients(name, is_new=name in new, is_named=name in named):
             if uses.fills_itself(service, name):
                 overrides.clear_variable(result, service, name)
             else:
-                overrides.set_variable(result, service, name, value)
+                overrides.set_variable(result, service, name, stored[name])
+    return result
+
+
+def with_files_of(target: Description, current: Description) -> Description:
+    """Return a copy of an undo's target that remembers the env files as the cluster has them now.
+
+    Its services keep the variables that those files no longer have, which their code may need.
+    """
+    result, newer = overrides.editable(target), current.values
+    files = {each.path: each for each in (*target.values.envFiles, *newer.envFiles)}
+    result.values.ClearField("envFiles")
+    result.values.envFiles.extend(files.values())
+    result.values.ClearField("interpolationFiles")
+    result.values.interpolationFiles.extend(newer.interpolationFiles)
+    result.values.ClearField("compared")
+    if newer.compared:
+        result.values.compared = True
+    for own in result.values.services:
+        gone = {name for name, key in own.storedAs.items() if key not in newer.stored}
+        own.inherited[:] = sorted({*own.inherited, *gone})
+        for name in gone:
+            del own.storedAs[name]
     return result
 
 
@@ -149,19 +188,24 @@ def removed(description: Description, name: str, observed: ObservedApplication) 
     )
     holders = {each.name for each in code if has_it}
     values = result.values
-    sources = [values.stored, values.references, *(own.references for own in values.services)]
+    sources = [values.stored, values.references, values.shell]
+    sources += (own.references for own in values.services)
     was_stored, is_known = name in values.stored, any(name in each for each in sources)
     for source in (*sources, *(own.referenceTemplates for own in values.services)):
         source.pop(name, None)
+    for record in values.interpolationFiles:
+        record.lines[:] = [line for line in record.lines if line.split(b"=")[0] != to_bytes(name)]
     if not (is_known or holders):
         overrides.code_services(description.spec)
         raise ApiError(Reason.NOT_FOUND, f"the variable {name} is not set")
     if was_stored:
         value = description.values.stored[name]
         holders |= {each for each, own in uses.values.items() if own.overrides.get(name) == value}
-    for service in holders:
+    followers = {each for each, own in uses.values.items() if own.storedAs.get(name) == name}
+    for service in holders | followers:
         overrides.clear_variable(result, service, name)
-        if not (uses.fills_itself(service, name) and _has_default(result, service, name)):
+        has_default = uses.fills_itself(service, name) and _has_default(result, service, name)
+        if service in followers or not has_default:
             overrides.set_variable(result, service, name, None)
     needing = [
         f"services.{service.name}.{key}"
@@ -173,7 +217,7 @@ def removed(description: Description, name: str, observed: ObservedApplication) 
         for service in holders:
             overrides.set_variable(result, service, name, None)
     elif needing:
-        hint = "Only a deploy can take it from the shell or .env again, after `unset --stage`"
+        hint = "Only a deploy can take it from somewhere else, after `unset --stage`"
         hint = hint if was_stored else f"To empty it, set {name}="
         raise ApiError(Reason.BAD_REQUEST, f"{needing[0]} needs {name}. {hint}")
     for own in result.values.services:
@@ -204,10 +248,23 @@ def overruled(description: Description, services: Collection[str]) -> set[str]:
 
 
 def is_referred(description: Description, name: str) -> bool:
-    """Return whether a name fills a reference."""
+    """Return whether a template of a description refers to a name."""
     services = (service.name for service in description.spec.services)
     used = (descriptions.names_used_by(description, service) for service in services)
     return name in description.values.fixed or any(name in each for each in used)
+
+
+def used_names(description: Description) -> set[str]:
+    """Return the names that fill a reference, or hold a value of an env file."""
+    used = (descriptions.names_used_by(description, s.name) for s in description.spec.services)
+    return {*description.values.fixed, *_filed_names(description)}.union(*used)
+
+
+def _filed_names(description: Description) -> set[str]:
+    values = description.values
+    records = (*values.envFiles, *values.interpolationFiles)
+    mappings = (*(each.storedAs for each in records), *(own.storedAs for own in values.services))
+    return {key for each in mappings for key in each.values()}
 
 
 def database_passwords(description: Description) -> set[str]:
@@ -229,7 +286,7 @@ def given_to_code(description: Description, released: Stored) -> Description:
 
     Call this once the images' volumes are known, because only they may show which is the database.
     """
-    named = [name for name in _changed(released, description) if not is_referred(description, name)]
+    named = {*_changed(released, description)} - used_names(description)
     return applied(description, description.values.stored, named) if named else description
 
 
@@ -285,9 +342,12 @@ class _Uses:
             each: descriptions.variable_templates(description, each) for each in services
         }
         self._described = overrides.described_variables(description)
-        self._referred = {
-            n for each in services for n in descriptions.names_used_by(description, each)
-        }
+        self._referred = _filed_names(description).union(
+            *(descriptions.names_used_by(description, each) for each in services)
+        )
+        records = description.values.envFiles
+        self._private = {key for each in records for n, key in each.storedAs.items() if n != key}
+        """The stored variables that belong to one env file."""
         self._overridden = {(each.service, each.name) for each in description.overrides.variables}
         self._inherited = {each: {*own.inherited} for each, own in self.values.items()}
         self.variables = {
@@ -305,7 +365,8 @@ class _Uses:
 
     def fills_itself(self, service: str, name: str) -> bool:
         """Return whether a service's variable refers to the value of its own name."""
-        return name in templates.names_in(self._templates[service].get(name) or "")
+        is_followed = self.values[service].storedAs.get(name) == name
+        return is_followed or name in templates.names_in(self._templates[service].get(name) or "")
 
     def recipients(self, name: str, *, is_new: bool, is_named: bool) -> set[str]:
         """Return the services that get a stored variable into their environment now."""
@@ -316,19 +377,29 @@ class _Uses:
         heirs |= {
             each
             for each, own in self.values.items()
-            if own.takesStored and name not in self._templates[each]
+            if own.takesStored and name not in self._templates[each] and name not in self._private
         }
         if not is_new:
             return {each for each in heirs if (each, name) not in self._overridden}
         only_fills = name in self._referred or (name in self._fixed and not is_named)
-        has_it = any(name in self._templates[s] or name in self.variables[s] for s in self.code)
         filled = {each for each in self.values if self.fills_itself(each, name)}
-        return heirs | filled | (self.code if has_it or not only_fills else set())
+        return heirs | filled | (set() if only_fills else self.code)
 
 
-def _fill(description: Description, service: str, stored: Stored) -> None:
-    """Give the references of a service their stored values, in a copy of a description."""
-    if used := descriptions.names_used_by(description, service) & stored.keys():
+def _fill(description: Description, described: ApplicationService, stored: Stored) -> None:
+    """Give a service's references and stored env files their values, in a copy of a description."""
+    service = described.name
+    if followed := dict((own := descriptions.values_of(description, service)).storedAs):
+        gone = {name for name, key in followed.items() if key not in stored}
+        remove_where(described.variables, lambda variable: variable.name in gone)
+        for name, key in followed.items():
+            if name in gone:
+                del own.storedAs[name]
+                own.variables.pop(name, None)
+            else:
+                own.variables[name] = stored[key].replace(b"$", b"$$")
+    used = descriptions.names_used_by(description, service) - description.values.shell.keys()
+    if used := used & stored.keys():
         own = overrides.own_values(description, service)
         for name in used:
             own.references[name] = stored[name]

@@ -29,12 +29,13 @@ from holdfast.api.features.applications import (
     records,
     stored_variables,
     templates,
+    value_updates,
 )
 from holdfast.api.features.applications.descriptions import Description, VolumeOrigin
 from holdfast.api.features.applications.records import ReleaseBasis
 from holdfast.api.features.applications.undo import undone
 from holdfast.api.messages import copy_of, remove_where
-from holdfast.api.names import image_repository
+from holdfast.api.names import STORED_IMAGES, image_repository
 
 if TYPE_CHECKING:
     from holdfast.api.features.applications.observation import ObservedApplication
@@ -193,13 +194,19 @@ def _described(
         if previous is not None:
             raise ApiError(Reason.CONFLICT, "spec.options.adopts: the application has releases")
         return NextDescription(Description(request.description, values, request.overrides))
+    named, released = stored_variables.named_in(request), previous and previous.values
     previous = previous or _NOTHING
+    present = stored_variables.present(request.description, observed, previous.values.stored)
+    stored = value_updates.updated(present, named, values, released)
     earlier = {service.name: service for service in previous.spec.services}
     sources = ApplicationValues(
         stored=previous.values.stored,
         references=values.references,
+        shell=value_updates.shell_of(values, stored),
         envFiles=values.envFiles,
+        interpolationFiles=values.interpolationFiles,
         fixed=values.fixed,
+        compared=values.compared or None,
     )
     result = Description(copy_of(request.description), sources, ApplicationOverrides())
     del result.spec.services[:]
@@ -229,7 +236,9 @@ def _described(
         forces_conflicts=options.forceConflicts,
         is_copy=bool(observed.copied_from),
     )
-    description = _with_stored(description, previous, observed, forced=options.forceConflicts)
+    if options.forceConflicts:
+        stored = _without_ended(stored, description, previous)
+    description = stored_variables.applied(description, stored, settled={*named, *sources.shell})
     # Its value is in the request, and may be one that a rollback has taken back meanwhile.
     for name in sorted(values.stored.keys() - description.values.stored.keys()):
         if stored_variables.is_referred(description, name):
@@ -251,24 +260,21 @@ def _described(
     return NextDescription(description, warnings, unresolved, sorted(kept), [*values.reused])
 
 
-def _with_stored(
-    description: Description, previous: Description, observed: ObservedApplication, *, forced: bool
-) -> Description:
-    """Fill the stored variables in, which may have changed since the client read them.
-
-    One whose overrides were `forced` to end is no longer stored, unless it fills a reference.
-    """
-    released = previous.values.stored
-    stored = dict(stored_variables.present(description.spec, observed, released))
+def _without_ended(
+    stored: Mapping[str, bytes], description: Description, previous: Description
+) -> dict[str, bytes]:
+    """Return the stored variables without those that only served overrides which have ended."""
     before, after = (
         {(each.service, each.name) for each in side.overrides.variables}
         for side in (previous, description)
     )
-    for name in {name for _, name in before - after}:
-        is_settled = stored.get(name) == released.get(name)
-        if forced and is_settled and not stored_variables.is_referred(description, name):
-            stored.pop(name, None)
-    return stored_variables.applied(description, stored)
+    ended = {
+        name
+        for _, name in before - after
+        if stored.get(name) == previous.values.stored.get(name)
+        if name not in stored_variables.used_names(description)
+    }
+    return {name: value for name, value in stored.items() if name not in ended}
 
 
 def _keep_settings(site: Description, previous: Description, kept: Container[str]) -> None:
@@ -295,6 +301,8 @@ def _keep_settings(site: Description, previous: Description, kept: Container[str
         own = overrides.own_values(site, name)
         own.variables.clear()
         own.variables.update(earlier.variables)
+        own.storedAs.clear()
+        own.storedAs.update(earlier.storedAs)
         own.references.update({**earlier.references, **own.references})
 
 
@@ -310,13 +318,18 @@ def _with_history(
         is_same &= service.resolvedImage.digest == old.resolvedImage.digest
     else:
         service.ClearField("resolvedImage")
-        is_same &= service.imagePullPolicy != "Always"
+        is_same &= service.imagePullPolicy != "Always" and not _may_be_pushed_again(service)
     if is_same and old.HasField("resolvedImage"):
         service.resolvedImage.CopyFrom(old.resolvedImage)
     start_s = options.startSeconds
     if allowed_s := max(service.update.startSeconds, old.update.startSeconds, start_s):
         service.update.startSeconds = allowed_s
     return service
+
+
+def _may_be_pushed_again(service: ApplicationService) -> bool:
+    """Return whether a service names a tag in the cluster's store, which a push can move."""
+    return service.image.startswith(STORED_IMAGES) and not service.HasField("build")
 
 
 def adopt(description: Description, source: Description, service: ApplicationService) -> None:

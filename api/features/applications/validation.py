@@ -42,6 +42,8 @@ ITEMS_MAX = 4096
 SPEC_BYTES_MAX = 512 << 10
 """A release has its spec twice, and must fit into one object."""
 VALUE_SECRETS_MAX = 16
+STORED_MAX = 16384
+"""The limit on the variables that one deploy stores or removes."""
 TEXT_BYTES_MAX = 1024
 """The limit on a release's summary, commit and message."""
 
@@ -147,6 +149,10 @@ def validate_release(release: api.ApplicationRelease, errors: FieldErrors) -> No
         errors.between("spec.undo.target", spec.undo.target, 1, 2**31 - 1)
         errors.not_negative("spec.undo.current", spec.undo.current)
         _optional("spec.undo.variables", spec.undo.variables, ("Keep", "Restore"), errors)
+    for path, name in _items("spec.storedVariables", spec.storedVariables, errors, STORED_MAX):
+        errors.name(path, name, name_rules.config_key(name))
+    if spec.storedVariables and not spec.HasField("description"):
+        errors.forbidden("spec.storedVariables", "it needs a description")
     for path, name in _items("spec.valueSecrets", spec.valueSecrets, errors, VALUE_SECRETS_MAX):
         errors.name(path, name, name_rules.subdomain(name))
     errors.not_negative("spec.options.startSeconds", spec.options.startSeconds)

@@ -1,172 +1,231 @@
-"""What the cluster knows about the values of a project, and which of them the loader has used.
+"""Supplies the values of a project while it is loaded, and collects the disagreements about them.
 
-A name stands for its stored value, or else for that of the shell or `.env`, or else for what it
-stood for in the last release. The description records what was used, for the next deploy.
+A project is first loaded without an answer. If `disagreements` has any, the command gets an answer,
+and loads the project again with `answered`. A project that still has some cannot be described.
 
 Pure module: no I/O, clock or randomness.
 """
 
 from __future__ import annotations
 
-import contextlib
-from collections import ChainMap
-from collections.abc import Iterable, Mapping
-from types import MappingProxyType
-from typing import NamedTuple
+from collections.abc import Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING
 
-from holdfast.api.applications.v1.applications_pb2 import ApplicationValues, EnvFileValues
-from holdfast.api.features.applications import templates
-from holdfast.api.features.applications.templates import to_bytes, to_text
-from holdfast.api.features.compose.variables import InterpolatedText
+from holdfast.api.features.applications.templates import literal, names_in
+from holdfast.api.features.compose import value_records, value_rule
+from holdfast.api.features.compose.errors import invalid_keys
+from holdfast.api.features.compose.stored_values import SETTINGS_PREFIX, StoredValues
+from holdfast.api.features.compose.stored_values import KnownValues as KnownValues
+from holdfast.api.features.compose.value_rule import (
+    Disagreement,
+    Objection,
+    ValueAnswer,
+    ValueChoice,
+    ValueOrigin,
+    ValueSources,
+)
+from holdfast.api.features.compose.value_scopes import EnvFile, ValueScope, expanded
 
-_SETTINGS_PREFIX = "COMPOSE_"
-"""These variables select the files and the project, which must be known before the cluster is."""
+if TYPE_CHECKING:
+    from holdfast.api.applications.v1.applications_pb2 import ApplicationValues
 
-
-class KnownValues(NamedTuple):
-    """What the cluster has for one application."""
-
-    stored: Mapping[str, bytes] = MappingProxyType({})
-    """The stored variables, with the staged ones."""
-    previous: ApplicationValues | None = None
-    """The values of the last release."""
-    reuses: bool = False
-    """Whether `previous` fills in what is missing. In Docker Compose, nothing does."""
-    prefers_previous: bool = False
-    """Whether it also takes precedence over the shell, `.env` and the env files."""
-    advice: str = ""
-    """The command that stores a variable, if there is a cluster to store it in."""
+DOTENV = ".env"
 
 
 class ValueLedger:
-    """Supplies the known values while one project is loaded, and records their use."""
+    """Decides the values while one project is loaded, and records their use."""
 
     def __init__(self, known: KnownValues | None = None) -> None:
-        self.known = known = known or KnownValues()
-        self._previous = previous = known.previous or ApplicationValues()
-        self._stored = {
-            name: to_text(value)
-            for name, value in known.stored.items()
-            if not name.startswith(_SETTINGS_PREFIX)
-        }
-        self._unstored = previous.stored.keys() - known.stored.keys()
-        """The variables whose removal is staged."""
-        reusable = previous.references.items() if known.reuses else ()
-        self._reusable = {name: to_text(template) for name, template in reusable}
-        self._references: dict[str, str | None] = {}
-        """The template of each value that was used, or None if included files disagree."""
-        self._env_files: dict[str, EnvFileValues] = {}
-        self._shadowed: set[str] = set()
-        """The stored variables for which the shell or `.env` has another value."""
-        self._filled: set[str] = set()
-        """The stored variables that were used."""
-        self._fixed: set[str] = set()
-        self._reused: set[str] = set()
+        self.known = known or KnownValues()
+        self._cluster, self._uses = StoredValues(self.known), value_records.ValueUses()
+        self._meanings: dict[str, ValueChoice] = {}
+        """What each name stood for where it was first used. Included projects can differ."""
+        self._disagreements: set[Disagreement] = set()
+        self._problems: dict[str, None] = {}
 
-    def with_stored(self, local: Mapping[str, str]) -> dict[str, str]:
-        """Return the variables of the shell and `.env`, with those that take precedence."""
-        stored = self._stored
-        self._shadowed.update(n for n in stored.keys() & local.keys() if stored[n] != local[n])
-        if self.known.prefers_previous:
-            local = {name: value for name, value in local.items() if name not in self._reusable}
-        return {**local, **stored}
+    @property
+    def disagreements(self) -> set[Disagreement]:
+        """What needs an answer before the project can be released."""
+        return {each for each in self._disagreements if each.name not in self.known.disputed}
 
-    def completed(self, environment: Mapping[str, str]) -> dict[str, str]:
-        """Return the result of `with_stored`, and the last release's values for what it lacks."""
-        found = dict(environment)
-        pending = {name: text for name, text in self._reusable.items() if name not in found}
-        for _ in range(templates.NESTING_MAX):
-            ready = [
-                n for n in pending if pending.keys().isdisjoint(templates.names_in(pending[n]))
-            ]
-            if not ready:
-                break
-            for name in ready:
-                with contextlib.suppress(ValueError):
-                    found[name] = InterpolatedText.of(pending.pop(name), found)
-        return found
+    def answered(self, answer: ValueAnswer) -> KnownValues:
+        """Return what to load the project with, now that the disagreements have an answer."""
+        disputed = {*self.known.disputed, *(each.name for each in self._disagreements)}
+        return self.known._replace(answer=answer, disputed=disputed)
 
-    def note(self, used: Iterable[str], environment: Mapping[str, str]) -> None:
-        """Record that the files refer to some names. `environment` is from `with_stored`."""
-        values, pending = self.completed(environment), set(used)
-        seen = set(pending)
+    def scope(self, shell: Mapping[str, str], files: Sequence[EnvFile] = ()) -> ValueScope:
+        """Return the values that result from the shell and some env files."""
+        return ValueScope(self._cluster, shell, files)
+
+    def note(self, used: Iterable[str], scope: ValueScope) -> None:
+        """Record the templates in which the files refer to values."""
+        seen = set(used)
+        pending = sorted(seen)
         while pending:
-            name = pending.pop()
-            if name in self._stored:
-                self._filled.add(name)
-            if name in self._stored or name not in values or name.startswith(_SETTINGS_PREFIX):
-                continue
-            if name not in environment:
-                self._reused.add(name)
-            template = _template_of(name, values[name], values)
-            is_same = self._references.setdefault(name, template) == template
-            self._references[name] = template if is_same else None
-            pending |= (parts := {*templates.names_in(template)}) - seen
-            seen |= parts
+            template = pending.pop()
+            for name in (n for n in names_in(template) if not n.startswith(SETTINGS_PREFIX)):
+                choice = scope.choice_in(template, name)
+                self._note_choice(name, choice, scope)
+                if choice.template is not None and choice.template not in seen:
+                    seen.add(choice.template)
+                    pending.append(choice.template)
+
+    def note_names(self, used: Iterable[str], scope: ValueScope) -> None:
+        """Record names whose values are passed on as they are."""
+        self.note((f"${{{name}}}" for name in used if name.isidentifier()), scope)
+
+    def _note_choice(self, name: str, choice: ValueChoice, scope: ValueScope) -> None:
+        uses, cluster, file = self._uses, self._cluster, scope.file_of.get(name)
+        meanings = self._meanings.setdefault(name, scope.choice_of(name)), scope.choice_of(name)
+        is_stored = self.known.is_deploy and ValueOrigin.UNTRACKED in (m.origin for m in meanings)
+        if is_stored and meanings[0].template != meanings[1].template:
+            reason = f"the projects give {name} different values, and only one can be stored"
+            self._problems[f"include: {reason}. Rename it in one of them"] = None
+        if choice.template is not None or name not in uses.references:
+            uses.references[name] = choice
+        earlier = cluster.interpolated.get(name, "")
+        path = file.path if file and not file.is_tracked else earlier
+        if choice.origin is ValueOrigin.UNTRACKED or name in cluster.unstored:
+            uses.paths[name] = path or DOTENV
+        elif earlier:
+            uses.paths[name] = earlier
+        if choice.objection is not None:
+            is_shell = choice.objection in (Objection.CONTRADICTS, Objection.MISSING)
+            self._disagreements.add(Disagreement(choice.objection, "" if is_shell else path, name))
+        value = scope.values.get(name)
+        if name in cluster.stored and (scope.local.get(name, value) != value or choice.objection):
+            uses.kept.update([name] if choice.origin is ValueOrigin.CLUSTER else [])
 
     def note_fixed(self, used: Iterable[str]) -> None:
         """Record names in places that keep no template, so that only a deploy fills them in."""
-        self._fixed.update(used)
+        self._uses.fixed.update(used)
 
-    def note_env_file(
-        self, path: str, assigned: Mapping[str, str], environment: Mapping[str, str]
-    ) -> None:
-        """Record the variables of a service's env file. `path` is relative to the project."""
-        record, earlier = EnvFileValues(path=path), dict[str, str]()
-        values = ChainMap(self.completed(environment), earlier)
-        used: set[str] = set()
-        for name, value in assigned.items():
-            template = _template_of("", value, values)
-            used.update(templates.names_in(template))
-            record.lines.append(to_bytes(f"{name}={template}"))
-            earlier[name] = value
-        self.note(used, environment)
-        self._env_files[path] = record
+    def note_setting(self, name: str, flag: str, scope: ValueScope) -> None:
+        """Record that a COMPOSE_* variable says what to release, because `flag` is not given."""
+        file = scope.file_of.get(name)
+        if self.known.is_deploy and file and not (file.is_tracked or name in scope.shell):
+            reason = "Git does not track that file, so another machine would release something else"
+            self._problems[f"{file.path} sets {name}, but {reason}. Give {flag} instead"] = None
 
-    def reused_env_file(self, path: str, environment: Mapping[str, str]) -> dict[str, str] | None:
-        """Return the variables that an env file had in the last release, if it may be reused."""
-        record = self._earlier_file(path)
-        if record is None or record.replaced or not self.known.reuses:
-            return None
-        assigned: dict[str, str] = {}
-        values = ChainMap(self.completed(environment), assigned)
-        for name, _, template in (to_text(line).partition("=") for line in record.lines):
-            if name not in self._unstored:
-                assigned[name] = InterpolatedText.of(template, values)
-        self._reused.add(path)
-        return assigned
+    def note_service(
+        self, service: str, variables: Mapping[str, str | None], paths: Mapping[str, str]
+    ) -> set[str]:
+        """Record a service's variables, and return those that follow a stored one.
 
-    def replaces_env_file(self, path: str, service: str) -> bool:
+        `paths` has the env file of each variable that comes from one.
+        """
+        files = self._uses.files if self.known.is_deploy else {}
+        self._uses.followed[service] = followed = {
+            name: path
+            for name, path in paths.items()
+            if name in files.get(path, ()) and value_records.is_storable(name, files[path][name])
+        }
+        for name, value in variables.items():
+            if value is not None and name not in followed:
+                self._uses.written.setdefault(name, set()).add(value)
+        return {*followed}
+
+    def has_env_file(self, path: str) -> bool:
+        """Return whether a deploy can do without a service's env file, which the cluster has."""
+        record = self._cluster.files.get(path)
+        return self.known.is_deploy and record is not None and not record.replaced
+
+    def has_interpolated(self, path: str) -> bool:
+        """Return whether the cluster has the values that an env file has given to references."""
+        return self.known.is_deploy and path in self._cluster.interpolated.values()
+
+    def replaces_env_file(
+        self, path: str, file: EnvFile | None, service: str, *, is_trusted: bool
+    ) -> bool:
         """Let the stored variables stand in for an env file that no deploy has had, if they can.
 
-        They cannot for a service that runs with other variables, which it would lose.
+        They cannot for a service that runs with other variables, which it would lose. A new one
+        gets them only if it `is_trusted` with all of them.
         """
-        record = self._earlier_file(path)
-        is_new = all(each.name != service for each in self._previous.services)
-        if not (record.replaced if record is not None else is_new and self._stored):
+        cluster = self._cluster
+        record, services = cluster.files.get(path), cluster.previous.services
+        earlier = next((each for each in services if each.name == service), None)
+        if record is None:
+            is_possible = file is None and earlier is None and bool(cluster.stored)
+        else:
+            is_possible = record.replaced and (file is None or self.known.is_deploy)
+        if not (is_possible and (is_trusted or (earlier is not None and earlier.takesStored))):
             return False
-        self._env_files[path] = EnvFileValues(path=path, replaced=True)
+        new = self._uses.replaced.setdefault(path, {})
+        for name, value in file.assigned.items() if file and not file.is_tracked else ():
+            sources = ValueSources(cluster.stored.get(name), untracked=value)
+            if self._decide_line(path, name, sources).origin is ValueOrigin.UNTRACKED:
+                new[name] = value
         return True
 
+    def env_file(
+        self, path: str, file: EnvFile | None, scope: ValueScope, own: Mapping[str, str]
+    ) -> dict[str, str]:
+        """Return the variables that an env file gives to a service. `file` is this machine's.
+
+        `own` are the service's other variables, to which its lines can refer.
+        """
+        cluster, uses, lines = self._cluster, self._uses, file.lines if file else {}
+        if file is not None and not self.known.is_deploy:
+            uses.files[path] = lines
+            self.note(lines.values(), scope)
+            return {**file.assigned}
+        if file is None or not file.is_tracked:
+            uses.files[path] = lines = self._decide_lines(path, file, scope, own)
+        elif bound := cluster.bound_in(path):
+            uses.files[path] = {name: literal(cluster.stored[key]) for name, key in bound.items()}
+            uses.kept.update(bound[n] for n in bound if lines.get(n) != uses.files[path][n])
+            lines = lines | uses.files[path]
+        outer = self._outer_values(scope, lines)
+        inner = {*lines, *own} - outer.keys()
+        used = {name for template in lines.values() for name in names_in(template)}
+        uses.own_references.update((path, name) for name in used & inner & lines.keys())
+        self.note((each for each in lines.values() if not inner.issuperset(names_in(each))), scope)
+        return expanded(lines, {**own, **outer})
+
+    def _outer_values(self, scope: ValueScope, lines: Mapping[str, str]) -> dict[str, str]:
+        """Return the values that a file's references prefer to its own lines, as those of .env."""
+        return {
+            name: value
+            for name, value in scope.values.items()
+            if name not in lines or name in scope.local or name in self._cluster.interpolated
+        }
+
+    def _decide_lines(
+        self, path: str, file: EnvFile | None, scope: ValueScope, own: Mapping[str, str]
+    ) -> dict[str, str]:
+        """Return the template of each variable in an env file that Git does not track."""
+        cluster, local = self._cluster, file.lines if file else {}
+        known, chosen = cluster.lines_in(path), {}
+        if self.known.is_first:  # What was stored beforehand stands for the variable of its name.
+            beforehand = (local.keys() - known.keys()) & cluster.stored.keys()
+            known |= {name: literal(cluster.stored[name]) for name in beforehand}
+        texts = expanded(known, {**own, **self._outer_values(scope, known)})
+        for name in sorted(known.keys() | local.keys()):
+            is_same = file is not None and name in texts and file.assigned.get(name) == texts[name]
+            sources = ValueSources(
+                known.get(name),
+                untracked=known[name] if is_same else local.get(name),
+                is_dropped=file is not None and name not in local,
+            )
+            if (template := self._decide_line(path, name, sources).template) is not None:
+                chosen[name] = template
+        return chosen
+
+    def _decide_line(self, path: str, name: str, sources: ValueSources) -> ValueChoice:
+        choice = value_rule.decide(
+            sources, self.known.answer_for(name), is_first=self.known.is_first
+        )
+        if choice.objection is not None:
+            self._disagreements.add(Disagreement(choice.objection, path, name))
+            if choice.origin is ValueOrigin.CLUSTER:
+                self._uses.kept.add(name)
+        return choice
+
     def describe(self, values: ApplicationValues) -> None:
-        """Add what was recorded to the values of a description."""
-        used = self._references
-        values.references.update({n: to_bytes(t) for n, t in used.items() if t is not None})
-        values.envFiles.extend(self._env_files[path] for path in sorted(self._env_files))
-        values.fixed.extend(sorted(self._fixed))
-        values.stored.update({name: self.known.stored[name] for name in self._filled})
-        values.kept.extend(sorted(self._filled & self._shadowed))
-        values.reused.extend(sorted(self._reused))
-
-    def _earlier_file(self, path: str) -> EnvFileValues | None:
-        return next((each for each in self._previous.envFiles if each.path == path), None)
-
-
-def _template_of(name: str, value: str, values: Mapping[str, str]) -> str:
-    """Return a template that gives the value of `name` again, from the other `values`."""
-    template = value.template if isinstance(value, InterpolatedText) else None
-    with contextlib.suppress(ValueError):
-        is_usable = template is not None and name not in templates.names_in(template)
-        if template and is_usable and templates.expand(template, values) == value:
-            return template
-    return templates.literal(value)
+        """Add what was recorded to the values of a description. Raises ApiError."""
+        if self._problems:
+            raise invalid_keys("", [*self._problems])
+        if self.disagreements:
+            raise value_rule.refusal(self.disagreements)
+        value_records.describe(self._uses, self._cluster, values)

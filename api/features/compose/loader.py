@@ -10,25 +10,25 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-import copy
 import posixpath
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from typing import Any, NamedTuple, Protocol
 
 from holdfast.api.errors import ApiError
 from holdfast.api.features.applications import validation
-from holdfast.api.features.applications.templates import is_private, literal, names_in
+from holdfast.api.features.applications.templates import is_private, names_in
 from holdfast.api.features.compose import documents, environments, projects, schema, variables
 from holdfast.api.features.compose.documents import ComposeDocument
 from holdfast.api.features.compose.environments import EnvironmentPart, Environments
 from holdfast.api.features.compose.errors import invalid, located
 from holdfast.api.features.compose.folders import FolderScan
-from holdfast.api.features.compose.known_values import KnownValues, ValueLedger
+from holdfast.api.features.compose.known_values import DOTENV, KnownValues, ValueLedger
 from holdfast.api.features.compose.projects import ComposeProject
 from holdfast.api.features.compose.remarks import LoadRemarks
 from holdfast.api.features.compose.short_forms import CutCommand
+from holdfast.api.features.compose.value_scopes import EnvFile, ValueScope
 
 FILE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 OVERRIDE_NAMES = (
@@ -71,6 +71,12 @@ class ProjectFiles(Protocol):
     def read(self, path: str) -> bytes:
         """Return the contents of a file, or of standard input for `STDIN`. Raises ApiError."""
 
+    def is_tracked(self, path: str) -> bool:
+        """Return whether Git tracks a file, so that every clone has it."""
+
+    def untracked(self, path: str) -> Sequence[str]:
+        """Return the files at or below a path that its Git repository lacks, if it is in one."""
+
     def snapshot(self, path: str) -> dict[str, BoundFile] | None:
         """Return the files below `path` by relative path, or the file itself under the key "".
 
@@ -111,8 +117,6 @@ class LoadOptions:
     """Whether compose.override.yaml counts without being named. It never does with a `target`."""
     known: KnownValues | None = None
     """The values that the cluster has for the project."""
-    images: Mapping[str, str] = field(default_factory=dict)
-    """The images that replace those of the files, by service. Nothing is built then."""
     rewrite: Callable[[dict[str, Any]], dict[str, Any]] | None = None
     """Returns what to read in place of a document, before its variables are expanded."""
 
@@ -172,17 +176,22 @@ def load(options: LoadOptions, files: ProjectFiles, warn: Callable[[str], None])
     loader = _Loader(files, warn, options.environment.get("HOME", "/"), options.known)
     if (found := loader.outline(options)) is None:
         raise missing_file(options)
-    loader.images, loader.rewrite = options.images, options.rewrite
+    loader.rewrite = options.rewrite
     name, directory, source = found.name, found.directory, found.source
-    environment = {**found.variables, "COMPOSE_PROJECT_NAME": name}
-    profiles = options.profiles or environment.get("COMPOSE_PROFILES", "").split(",")
+    ledger, values = loader.remarks.values, loader.values
+    values = ledger.scope({**values.shell, "COMPOSE_PROJECT_NAME": name}, values.files)
+    profiles = options.profiles or values.values.get("COMPOSE_PROFILES", "").split(",")
+    if not options.files:
+        ledger.note_setting("COMPOSE_FILE", "-f", values)
+    if not (options.profiles or options.target):
+        ledger.note_setting("COMPOSE_PROFILES", "--profile", values)
     parts: Sequence[EnvironmentPart] = ()
     if options.target:
         environments.check_known(found.environments, options.target, source)
         parts = found.environments[options.target]
         # What a laptop enables for development must not reach a named environment.
         profiles = [*options.profiles, *environments.profiles_of(parts)]
-    model = loader.model(found.paths, _Scope(directory, environment, ()), parts)
+    model = loader.model(found.paths, _Scope(directory, values, ()), parts)
     loader.remarks.cut_commands = [
         (service, key)
         for service, settings in model["services"].items()
@@ -198,20 +207,11 @@ def load(options: LoadOptions, files: ProjectFiles, warn: Callable[[str], None])
     with located(source):
         model = projects.normalize(model, name)
     active = frozenset(profile.strip() for profile in profiles)
-    environment = loader.included_values | environment
-    loader.remarks.values.note(_mounted_variables(model), environment)
-    environment = loader.remarks.values.completed(environment)
+    included = {n: scope for n, scope in loader.included_values.items() if n not in values.values}
+    for variable in _mounted_variables(model):
+        ledger.note_names([variable], included.get(variable, values))
+    environment = {name: scope.values[name] for name, scope in included.items()} | values.values
     return ComposeProject(name, directory, source, model, environment, active, loader.remarks)
-
-
-def _mounted_variables(model: Mapping[str, Any]) -> list[str]:
-    """Return the variables that services mount as files. Those of builds never leave the client."""
-    return [
-        model[section][mount["source"]].get("environment", "")
-        for service in model["services"].values()
-        for section in ("secrets", "configs")
-        for mount in service.get(section, ())
-    ]
 
 
 def missing_file(options: LoadOptions) -> ApiError:
@@ -232,7 +232,7 @@ class _Scope(NamedTuple):
 
     directory: str
     """The base of relative paths."""
-    environment: Mapping[str, str]
+    values: ValueScope
     includers: tuple[str, ...]
     """The files whose `include` led here."""
 
@@ -255,10 +255,13 @@ class _Loader:
         self._directory = "/"
         self._values = ValueLedger(known)
         self.remarks = LoadRemarks(values=self._values)
-        self.images: Mapping[str, str] = {}
+        self.values = self._values.scope({})
+        """The values of the main project, once `outline` has found it."""
+        self._named_files: set[str] | None = None
+        """The env files that the selected environment and the flags name, if there is one."""
         self.rewrite: Callable[[dict[str, Any]], dict[str, Any]] | None = None
-        self.included_values: dict[str, str] = {}
-        """The values that included projects give to the variables of their secrets and configs."""
+        self.included_values: dict[str, ValueScope] = {}
+        """The included project that gives a value to each variable of its secrets and configs."""
 
     def outline(self, options: LoadOptions) -> ProjectOutline | None:
         """Find the files, and return what they say about the whole project."""
@@ -271,14 +274,20 @@ class _Loader:
                 return _absolute(cwd, options.directory)
             return posixpath.dirname(paths[0])
 
+        if options.target:
+            self._named_files = {*env_files}
         # The env file can set COMPOSE_FILE, which can in turn change the project directory.
         first_directory = directory_of(find_files(options, self._files) if options.files else ())
-        environment = self.environment(options.environment, first_directory, env_files)
-        if not (paths := find_files(replace(options, environment=environment), self._files)):
+        self._directory = first_directory
+        values = self._with_files(
+            self._values.scope(options.environment), first_directory, env_files
+        )
+        if not (paths := find_files(replace(options, environment=values.values), self._files)):
             return None
         self._directory = directory = directory_of(paths)
         if directory != first_directory and not env_files:
-            environment = self.environment(environment, directory, ())
+            values = self._with_files(values, directory, ())
+        self.values, environment = values, values.values
         given = options.name or environment.get("COMPOSE_PROJECT_NAME", "")
         if given:
             check_name(given)
@@ -289,18 +298,26 @@ class _Loader:
         named = environments.collect((path, each) for path in paths for each in self._parse(path))
         return ProjectOutline(name, bool(given), directory, paths, environment, named)
 
-    def environment(
-        self, inherited: Mapping[str, str], directory: str, env_files: Sequence[str]
-    ) -> dict[str, str]:
-        """Return the variables of env files, or of the directory's `.env`, and `inherited`."""
-        default = posixpath.join(directory, ".env")
-        assigned: dict[str, str] = {}
-        for path in env_files or filter(self._files.is_file, [default]):
-            visible = self._values.with_stored({**assigned, **inherited})
-            assigned |= self._env_file(path, visible)
-        # An earlier call has put the stored values into `inherited`, which hide those of the files.
-        self._values.with_stored(assigned)
-        return self._values.with_stored({**assigned, **inherited})
+    def _with_files(self, outer: ValueScope, directory: str, paths: Sequence[str]) -> ValueScope:
+        """Return the values of `outer`, and below them those of env files or a directory's .env."""
+        scope, files = outer, list[EnvFile]()
+        for path in paths or filter(self._files.is_file, [posixpath.join(directory, DOTENV)]):
+            if file := self._counting_file(path, scope.values):
+                files.insert(0, file)
+                scope = self._values.scope(outer.shell, [*outer.files, *files])
+        return scope
+
+    def _counting_file(
+        self, path: str, visible: Mapping[str, str], *, is_raw: bool = False
+    ) -> EnvFile | None:
+        """Return an env file, unless it is one of this machine's that a deploy must not read."""
+        known = self._values.known
+        is_tracked = known.is_deploy and self._files.is_file(path) and self._files.is_tracked(path)
+        is_named = self._named_files is None or path in self._named_files
+        if known.is_deploy and not (is_tracked or (is_named and known.reads_machine)):
+            return None
+        assigned = self._env_file(path, visible, is_raw=is_raw)
+        return EnvFile(posixpath.relpath(path, self._directory), assigned, visible, is_tracked)
 
     def _declared_name(self, paths: Sequence[str], environment: Mapping[str, str]) -> str:
         """Return the last top-level `name` of the files, or ""."""
@@ -327,13 +344,15 @@ class _Loader:
             with located(part.location):
                 document = self._canonical(part.override, scope)
                 self._resolve_paths(document.tree, scope.directory)
+                if self._named_files is not None:
+                    self._named_files.update(_env_files_in(document.tree, scope.directory))
                 model = documents.without(model, environments.replaced_hosts(document.tree))
                 model = self._merged(model, document, part.path, scope)
         if len(model["services"]) > validation.SERVICES_MAX:
             raise invalid(paths[0], f"services: there are more than {validation.SERVICES_MAX}")
         for name, service in model["services"].items():
             with located(f"{paths[0]}: services.{name}"):
-                self._resolve_variables(name, service, scope.environment)
+                self._resolve_variables(name, service, scope.values)
         return model
 
     def _merged(
@@ -371,15 +390,14 @@ class _Loader:
 
     def _canonical(self, document: ComposeDocument, scope: _Scope) -> ComposeDocument:
         ledger = self._values
-        values = ledger.completed(scope.environment)
-        interpolator = variables.FileInterpolator(values, self._warn, ledger.known.advice)
+        values, advice = scope.values, ledger.known.advice
+        interpolator = variables.FileInterpolator(values.values, self._warn, advice)
         written = self.rewrite(document.tree) if self.rewrite else document.tree
-        tree = schema.canonical(interpolator.tree(_with_images(written, self.images)))
+        tree = schema.canonical(interpolator.tree(written))
         used = interpolator.used
-        if self.images:  # The next build still needs the values of its arguments.
-            ledger.note(_names_in_arguments(document.tree), scope.environment)
-        ledger.note((name for path in used for name in used[path]), scope.environment)
-        ledger.note_fixed(n for path in used if not _TEMPLATE_PATH.match(path) for n in used[path])
+        ledger.note(used.values(), values)
+        fixed = (used[path] for path in used if not _TEMPLATE_PATH.match(path))
+        ledger.note_fixed(name for template in fixed for name in names_in(template))
         for value in interpolator.incomplete:
             self._record_incomplete(value)
         return ComposeDocument(tree, document.resets)
@@ -405,18 +423,26 @@ class _Loader:
             directory = entry.get("project_directory", posixpath.dirname(paths[0]))
             directory = _absolute(scope.directory, directory)
             env_files = [_absolute(scope.directory, name) for name in entry.get("env_file", ())]
-            environment = self.environment(scope.environment, directory, env_files)
-            model = self.model(paths, _Scope(directory, environment, includers))
+            present = [each for each in env_files if not self._is_remembered(each)]
+            values = scope.values
+            if present or not env_files:
+                values = self._with_files(values, directory, present)
+            model = self.model(paths, _Scope(directory, values, includers))
             sections = {key: model[key] for key in projects.SECTIONS if key in model}
-            self._keep_included_values(sections, environment)
+            self._keep_included_values(sections, values)
             included = documents.merge(included, sections)
         merged: dict[str, Any] = documents.merge(included, tree)
         return merged
 
-    def _keep_included_values(self, model: dict[str, Any], environment: Mapping[str, str]) -> None:
+    def _is_remembered(self, path: str) -> bool:
+        """Return whether an included project's env file is absent, but was stored."""
+        name = posixpath.relpath(path, self._directory)
+        return not self._files.is_file(path) and self._values.has_interpolated(name)
+
+    def _keep_included_values(self, model: dict[str, Any], scope: ValueScope) -> None:
         sources = (each for key in ("secrets", "configs") for each in model.get(key, {}).values())
-        for name in {each.get("environment", "") for each in sources} & environment.keys():
-            if self.included_values.setdefault(name, environment[name]) != environment[name]:
+        for name in {each.get("environment", "") for each in sources} & scope.values.keys():
+            if self.included_values.setdefault(name, scope).values[name] != scope.values[name]:
                 reason = f"two projects give the variable {name} of a secret or config other values"
                 raise invalid("include", f"{reason}; rename it in one of them")
 
@@ -476,26 +502,32 @@ class _Loader:
         if path.startswith("/"):
             return path
         if not path.startswith("~"):
-            return _absolute(directory, path)
+            self.remarks.relative_paths.add(absolute := _absolute(directory, path))
+            return absolute
         absolute = _absolute(directory, f"{self._home}/{path[1:]}")
         self.remarks.home_paths[absolute] = posixpath.normpath(path)
         return absolute
 
-    def _resolve_variables(
-        self, key: str, service: dict[str, Any], environment: Mapping[str, str]
-    ) -> None:
+    def _resolve_variables(self, key: str, service: dict[str, Any], scope: ValueScope) -> None:
         """Replace `env_file` by its variables, and give variables without a value the shell's."""
-        written, values = service.get("environment", {}), self._values.completed(environment)
+        written, values = service.get("environment", {}), scope.values
         passed = [name for name, value in written.items() if value is None]
         own = written | {name: values.get(name) for name in passed}
         known = {name: value for name, value in own.items() if value is not None}
         assigned: dict[str, str] = {}
+        paths: dict[str, str] = {}
         for entry in service.pop("env_file", ()):
             with located("env_file"):
-                assigned |= self._service_env_file(key, entry, {**assigned, **known}, environment)
+                given = self._service_env_file(key, service, entry, {**assigned, **known}, scope)
+            assigned |= given
+            path = posixpath.relpath(entry["path"], self._directory)
+            paths |= dict.fromkeys(given.keys() - own.keys(), path)
         service["environment"] = assigned | own
-        self._values.note(passed, environment)
-        self.remarks.inherited[key] = sorted({*passed, *(assigned.keys() - own.keys())})
+        hooked = (hook.get("environment") or {} for hook in service.get("pre_start", ()))
+        self._values.note_names((n for each in hooked for n in each if each[n] is None), scope)
+        self._values.note_names(passed, scope)
+        followed = self._values.note_service(key, service["environment"], paths)
+        self.remarks.inherited[key] = sorted({*passed, *(paths.keys() - followed)})
         labels: dict[str, str] = {}
         for path in service.get("label_file", ()):
             with located("label_file"):
@@ -503,7 +535,7 @@ class _Loader:
         service["labels"] = labels | service.get("labels", {})
         if "build" in service:
             arguments = service["build"].get("args", {})
-            self._values.note((name for name in arguments if arguments[name] is None), environment)
+            self._values.note_names((name for name in arguments if arguments[name] is None), scope)
             service["build"]["args"] = {
                 name: values[name] if value is None else value
                 for name, value in arguments.items()
@@ -512,33 +544,33 @@ class _Loader:
 
     def _service_env_file(
         self,
-        service: str,
+        key: str,
+        service: Mapping[str, Any],
         entry: Mapping[str, Any],
         own: Mapping[str, str],
-        environment: Mapping[str, str],
+        scope: ValueScope,
     ) -> dict[str, str]:
         """Return the variables of an entry of `env_file`, for which the cluster may stand in."""
-        path, ledger = entry["path"], self._values
-        name, exists = posixpath.relpath(path, self._directory), self._files.is_file(path)
-        may_reuse = not exists or ledger.known.prefers_previous
-        assigned = ledger.reused_env_file(name, environment) if may_reuse else None
-        if assigned is None and not exists:
-            if not entry.get("required", True):
-                self.remarks.missing_files[service] = path
-                return {}
-            if ledger.replaces_env_file(name, service):
-                self.remarks.takes_stored.add(service)
-                return {}
-        if assigned is None or exists:
-            is_raw, reusable = bool(entry.get("format")), ledger.completed(environment)
-            read = self._env_file(path, {**reusable, **own, **environment}, is_raw=is_raw)
-            if defined := (reusable.keys() - environment.keys()) & read.keys():
-                # The file's own lines take precedence over the last release.
-                reusable = {key: value for key, value in reusable.items() if key not in defined}
-                read = self._env_file(path, {**reusable, **own, **environment}, is_raw=is_raw)
-            assigned = read | (assigned or {})
-        ledger.note_env_file(name, assigned, environment)
-        return assigned
+        path, ledger, is_raw = entry["path"], self._values, bool(entry.get("format"))
+        name, is_required = posixpath.relpath(path, self._directory), entry.get("required", True)
+        exists, visible = self._files.is_file(path), {**own, **scope.values}
+        file = self._counting_file(path, visible, is_raw=is_raw) if exists else None
+        # Stored variables take the place of .env. Another file may be all that its service may see.
+        is_trusted = name == DOTENV or "build" in service
+        if is_required and ledger.replaces_env_file(name, file, key, is_trusted=is_trusted):
+            self.remarks.takes_stored.add(key)
+            return {**file.assigned} if file and file.is_tracked else {}
+        if file is not None or ledger.has_env_file(name):
+            return ledger.env_file(name, file, scope, own)
+        if not is_required:
+            self.remarks.missing_files[key] = path
+            return {}
+        if not exists:
+            self._files.read(path)  # It raises the error that names the cause.
+        reason = f"Git does not track {name}, so it does not count for an environment"
+        advice = f"Store its values with `{ledger.known.advice} --env-file FILE`, or name"
+        hint = f"{advice if is_trusted else 'Name'} a file under the environment's own env_file"
+        raise invalid("", f"{reason}. {hint}")
 
     def _env_file(
         self, path: str, visible: Mapping[str, str], *, is_raw: bool = False
@@ -557,28 +589,22 @@ class _Loader:
         return assigned
 
 
-def _with_images(tree: dict[str, Any], images: Mapping[str, str]) -> dict[str, Any]:
-    """Return a document with other images, which needs no variable for a tag or for a build."""
-    if not images or not isinstance(tree.get("services"), dict):
-        return tree
-    tree = copy.deepcopy(tree)
-    services = {name: each for name, each in tree["services"].items() if isinstance(each, dict)}
-    named = {name: str(each["image"]) for name, each in services.items() if "image" in each}
-    by_template = {named[name]: images[name] for name in named if name in images}
-    for name, service in services.items():
-        # A service that is not among `images` follows those whose image is written like its own.
-        image = images.get(name) or by_template.get(named.get(name, ""))
-        if image and service.keys() & {"image", "extends"}:
-            service["image"] = literal(image)
-        if isinstance(build := service.get("build"), dict) and "args" in build:
-            build["args"] = projects.escape_dollars(build["args"])
-    return tree
+def _mounted_variables(model: Mapping[str, Any]) -> list[str]:
+    """Return the variables that services mount as files. Those of builds never leave the client."""
+    return [
+        model[section][mount["source"]].get("environment", "")
+        for service in model["services"].values()
+        for section in ("secrets", "configs")
+        for mount in service.get(section, ())
+    ]
 
 
-def _names_in_arguments(tree: dict[str, Any]) -> list[str]:
-    """Return the variables in the build arguments of a document that `schema` has accepted."""
-    builds = (service.get("build") for service in (tree.get("services") or {}).values())
-    return [n for b in builds if isinstance(b, dict) for n in names_in(str(b.get("args")))]
+def _env_files_in(tree: Mapping[str, Any], directory: str) -> list[str]:
+    """Return the env files that the services and includes of a canonical document name."""
+    own = (each.get("env_file", ()) for each in tree.get("services", {}).values())
+    included = (name for each in tree.get("include", ()) for name in each.get("env_file", ()))
+    paths = [entry["path"] for entries in own for entry in entries]
+    return [*paths, *(_absolute(directory, name) for name in included)]
 
 
 def _paths(service: dict[str, Any]) -> list[tuple[dict[str, Any], str]]:

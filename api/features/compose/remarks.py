@@ -36,5 +36,7 @@ class LoadRemarks:
     """The services for one of whose env files the stored variables stand in."""
     home_paths: dict[str, str] = field(default_factory=dict)
     """The paths that were written with `~`, in that form, by their absolute one."""
+    relative_paths: set[str] = field(default_factory=set)
+    """The absolute form of each path that was written relative to a file of the project."""
     writable_mounts: set[tuple[str, str]] = field(default_factory=set)
     """The service and the target of each mount that says `rw` or `read_only: false`."""

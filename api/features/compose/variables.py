@@ -149,8 +149,8 @@ class FileInterpolator:
         )
         self.incomplete: list[IncompleteValue] = []
         """What `tree` has found. A variable that has a default counts only if it is private."""
-        self.used: dict[str, list[str]] = {}
-        """The names that `tree` has found, by the paths of their values."""
+        self.used: dict[str, str] = {}
+        """The templates that `tree` has found, by their paths."""
         self._missing: dict[str, str] = {}
 
     def tree(self, value: Any) -> Any:
@@ -182,7 +182,7 @@ class FileInterpolator:
                 return ""
         if unset:
             self.incomplete.append(IncompleteValue(path, text, max(unset, key=is_private)))
-        self.used[path] = templates.names_in(value)
+        self.used[path] = value
         return InterpolatedText.of(value, self._variables, text)
 
 

@@ -15,12 +15,21 @@ import click
 from holdfast.api import names
 from holdfast.api.applications.v1.applications_pb2 import ReleaseOptions
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.applications import build_arguments, descriptions, objects, operations
+from holdfast.api.features.applications import (
+    build_arguments,
+    descriptions,
+    objects,
+    operations,
+    overrides,
+)
 from holdfast.api.features.applications import client as applications
+from holdfast.api.features.applications.variables import read_stored
 from holdfast.api.features.compose import env_files, loader, procfiles, variables
 from holdfast.api.features.compose.description import SiteFlags, describe_site
 from holdfast.api.features.compose.errors import located
+from holdfast.api.features.compose.known_values import KnownValues
 from holdfast.api.features.compose.reading import HostFlags
+from holdfast.api.features.compose.site_values import SiteValues
 from holdfast.api.features.gateway import exposure
 from holdfast.cli import session
 from holdfast.cli.features.applications import (
@@ -28,8 +37,10 @@ from holdfast.cli.features.applications import (
     following,
     preparation,
     release_flags,
+    site_folders,
     sources,
     targets,
+    value_flags,
 )
 from holdfast.cli.features.applications.builder import open_builder
 from holdfast.cli.features.compose import bind_flags, builds, known_values, lifecycle, startup
@@ -45,6 +56,7 @@ if TYPE_CHECKING:
     from holdfast.api.features.applications.descriptions import Description
     from holdfast.cli.features.applications.preparation import ApplicationSource, DeployedState
     from holdfast.cli.features.applications.release_flags import ChangeOptions
+    from holdfast.cli.features.applications.site_folders import SiteFolder
 
 _SITE_FLAGS = ("volume", "image", "replicas", "update_order", "backup")
 
@@ -172,8 +184,8 @@ class DeployOptions:
 @click.option(
     "--env-file",
     type=click.Path(path_type=Path),
-    help="File of KEY=VALUE lines, which replace those of the previous file. They are kept in a"
-    " Secret. With -f, it is read instead of .env.",
+    help="File of KEY=VALUE lines, which the first deploy stores. With -f, it is read instead of"
+    " .env.",
 )
 @click.option(
     "--port",
@@ -353,7 +365,7 @@ def _read_project(
         await chosen.check_name(application := chosen.annotate(application))
         files = LocalFiles()
         with _naming_the_override(loading):
-            project = await known_values.load_project(
+            project = await known_values.load_for_release(
                 application, loading, files, warn, is_deploy=True
             )
         startup.check_profiles(project, options.profiles)
@@ -390,6 +402,7 @@ def _read_site(
     if dockerfile is not None:
         site = site._replace(processes=_read_procfile(dockerfile.parent), is_built=True)
     env_text = None if options.env_file is None else _read_text(options.env_file)
+    built = site_folders.inspect(dockerfile.parent) if dockerfile else None
     private = [*filter(None, [options.env_file]), *target.files]
 
     async def locate(
@@ -399,10 +412,32 @@ def _read_site(
         # The leader takes these from what is in effect when the release's turn comes.
         given = site._replace(variables=None if env_text is None else {})
         settings.keptSettings.extend(given.omitted)
-        source = _SiteSource(application, site, options, dockerfile, env_text, private, warn)
+        values = None
+        if options.env_file is not None and env_text is not None:
+            values = await _site_values(application, options.env_file, env_text, warn)
+        source = _SiteSource(application, site, options, dockerfile, built, values, private, warn)
         return application, source
 
     return locate
+
+
+async def _site_values(
+    application: ApplicationClient, path: Path, text: str, warn: Callable[[str], None]
+) -> SiteValues:
+    """Return the variables that a site gets from its env file, and ask if that must be."""
+    stored, previous = (
+        await read_stored(application),
+        await operations.latest_description(application),
+    )
+    running = (await application.observe()).stored_variables(application.identity, application.name)
+    with located(str(path)):
+        given = env_files.parse(text, os.environ, running, warn)
+    known, is_tracked = KnownValues(stored.values), LocalFiles().is_tracked(str(path))
+    values = SiteValues(known, previous, str(path), given, is_tracked=is_tracked)
+    if values.ledger.disagreements:
+        known = values.ledger.answered(value_flags.answer(values.ledger.disagreements))
+        values = SiteValues(known, previous, str(path), given, is_tracked=is_tracked)
+    return values
 
 
 @dataclass(slots=True)
@@ -413,7 +448,8 @@ class _SiteSource:
     site: SiteFlags
     options: DeployOptions
     dockerfile: Path | None
-    env_text: str | None
+    folder: SiteFolder | None
+    values: SiteValues | None
     private: Sequence[Path]
     warn: Callable[[str], None]
 
@@ -436,15 +472,26 @@ class _SiteSource:
             live = objects.hosts_of(state.observed.live.get(("Ingress", site.name)))
             described = descriptions.hosts_of(previous, site.name).hosts
             site = site._replace(edited_hosts=[host for host in live if host not in described])
-        if self.env_text is not None:
-            stored = state.observed.stored_variables(self.application.identity, site.name)
-            with located(str(self.options.env_file)):
-                given = env_files.parse(self.env_text, os.environ, stored, self.warn)
-            site = site._replace(variables=given)
-        description, warnings = describe_site(site, previous)
+        describe = self.values.describe if self.values else describe_site
+        description, warnings = describe(site, previous)
+        if self.folder is not None:
+            own = overrides.own_values(description, site.name)
+            own.folder = self._record_of(self.folder, own.folder)
         arguments = build_arguments.digests_of({}, self.options.build_args)
         built = {site.image: arguments} if self.dockerfile else {}
         return build_arguments.recorded(description, previous, built), warnings
+
+    def _record_of(self, folder: SiteFolder, earlier: str) -> str:
+        """Return the folder to record. Raises ApiError if only its name has led to this site."""
+        is_meant = self.options.name or self.options.host or folder.is_recorded_as(earlier)
+        if earlier and not is_meant:
+            name = self.site.name
+            raise ApiError(
+                Reason.BAD_REQUEST,
+                f"the site {name} was built from another folder of that name. To replace its code,"
+                f" add --name {name}. For a separate site, give another --name, and its --host",
+            )
+        return folder.record(earlier)
 
     async def build(self, _state: DeployedState) -> None:
         if self.dockerfile is None:

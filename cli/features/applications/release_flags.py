@@ -9,6 +9,7 @@ from typing import Any, NamedTuple, Self
 import click
 
 from holdfast.cli import waits
+from holdfast.cli.features.applications import value_flags
 from holdfast.cli.input import pflag
 from holdfast.cli.output import printer, reports
 from holdfast.cli.output.printer import OutputFormat
@@ -92,7 +93,7 @@ _plain_dry_run = click.option(
 
 def description(function: Callable[..., None]) -> Callable[..., None]:
     """Add the flags of a command that releases a description."""
-    return _allow_detach(_allow_host_removal(_force_conflicts(function)))
+    return _allow_detach(_allow_host_removal(_force_conflicts(value_flags.flags(function))))
 
 
 def change(function: Callable[..., None]) -> Callable[..., None]:

@@ -29,6 +29,7 @@ STARTING = "starting"
 ORDINARY_START_S = 30.0
 """How long a service may take to start before the details of an ordinary start are shown."""
 _NAMED_MAX = 20
+_VARIABLES_MAX = 200
 _ORDINARY = ("Progressing", "Starting", "Initializing", "DependenciesMet")
 """The reasons of a wait with which nothing is wrong."""
 
@@ -42,8 +43,9 @@ def plan_lines(release: ApplicationRelease, width: int | None = None) -> list[st
     if unchanged := [name for name in rows if not rows[name]]:
         entries.append(("  Unchanged: ", ", ".join(unchanged)))
     entries += [
-        (f"  {head}: ", ", ".join(listed))
+        (f"  {head}: ", phrases.join_first(listed, _VARIABLES_MAX))
         for head, listed in (
+            ("Stores in the cluster", release.spec.storedVariables),
             ("Keeps the stored values of", status.keptVariables),
             ("Takes from the last release", status.reusedVariables),
             ("Releases the staged values of", status.stagedVariables),
@@ -147,6 +149,7 @@ def to_json(
         "commit": spec.commit,
         "author": operations.author_of(release) if spec.HasField("author") else None,
         "services": [*map(_service_json, status.services)],
+        "storedVariables": [*spec.storedVariables],
         "keptVariables": [*status.keptVariables],
         "reusedVariables": [*status.reusedVariables],
         "stagedVariables": [*status.stagedVariables],

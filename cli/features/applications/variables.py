@@ -139,7 +139,7 @@ async def set_variables(
 ) -> None:
     """Store variables in the cluster, and release the application with them.
 
-    A stored variable fills ${KEY} in the Compose file, whatever the shell and .env say. If nothing
+    A stored variable fills ${KEY} in the Compose file, and replaces KEY of an env file. If nothing
     refers to it, the services that run your own code get it. It can be set before the first deploy.
 
     For a KEY without a value, it asks for one or reads standard input, which keeps a secret out of
@@ -237,7 +237,7 @@ async def unset_variables(
 ) -> None:
     """Remove variables, and release the application without them.
 
-    With --stage, the next deploy takes them from the Compose file, the shell or .env again.
+    With --stage, the next deploy can take them from the shell or from a file again.
     """
     await _change(application, dict.fromkeys(keys), **flags)
 

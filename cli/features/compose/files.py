@@ -18,6 +18,7 @@ from holdfast.api.features.compose import folders
 from holdfast.api.features.compose.errors import invalid
 from holdfast.api.features.compose.folders import FolderEntry, FolderScan
 from holdfast.api.features.compose.loader import COPY_BYTES_MAX, COPY_ENTRIES_MAX, STDIN, BoundFile
+from holdfast.cli.features.compose import repositories
 
 FILE_BYTES_MAX = 1 << 20
 
@@ -27,10 +28,11 @@ class LocalFiles:
 
     def __init__(self) -> None:
         self._read: list[Path] = []
+        self._tracking: dict[str, bool] = {}
         self._scans: dict[object, FolderScan] = {}
 
     def env_files(self) -> list[Path]:
-        """Return the files that were read and are not Compose files. Call it after loading."""
+        """Return the files that were looked at and are not Compose files. Call it after loading."""
         return [path for path in self._read if path.suffix not in (".yaml", ".yml", ".json")]
 
     def is_file(self, path: str) -> bool:
@@ -51,6 +53,17 @@ class LocalFiles:
         if len(data) > FILE_BYTES_MAX:
             raise invalid("", f"{path} is larger than {FILE_BYTES_MAX >> 20} MiB")
         return data
+
+    def is_tracked(self, path: str) -> bool:
+        """Return whether Git tracks a file. Without Git or a repository, it tracks none."""
+        if path not in self._tracking:
+            self._read.append(Path(path))  # One that a deploy then ignores has secrets too.
+            self._tracking[path] = bool(repositories.files_at(path))
+        return self._tracking[path]
+
+    def untracked(self, path: str) -> list[str]:
+        """Return the files at or below a path that its Git repository lacks, if it is in one."""
+        return repositories.files_at(path, "--others")
 
     def snapshot(self, path: str) -> dict[str, BoundFile] | None:
         """Return the files at or below `path`, as `ProjectFiles.snapshot` describes.
@@ -128,6 +141,8 @@ def _scan(
                 continue
             raise ValueError("is neither a file nor a folder")
         owner = (0, 0) if status.st_uid in holders else (status.st_uid, status.st_gid)
+        if status.st_uid == 0 and status.st_gid != project.stat().st_gid:
+            owner = 0, status.st_gid  # A key that root shares with its server's group keeps that.
         mode &= ~(stat.S_ISUID | stat.S_ISGID)
         entries.append(FolderEntry(name, mode, content, size_bytes, int(status.st_mtime), owner))
     return FolderScan(sorted(entries), sorted(left_out))

@@ -24,22 +24,47 @@ async def load_project(
     is_deploy: bool,
     keeps_values: bool = False,
 ) -> ComposeProject:
-    """Return the project of an application. Raises ApiError.
+    """Return the project of an application, for reading it. Raises ApiError.
 
-    The last release fills in what is missing, unless only `compose up` is at work. With
-    `keeps_values`, it also takes precedence over the shell and the env files.
+    The rule of a deploy decides its values, unless only `compose up` has made it. With
+    `keeps_values`, the shell and the env files that Git does not track do not count.
     """
     from holdfast.api.features.applications import variables
 
-    is_deployed = application.stored is not None and application.stored.status.deployed
     known = None
     with tolerating(Reason.FORBIDDEN):  # Whoever may not read the values cannot release either.
         stored = await variables.read_stored(application)
+        is_deployed = stored.previous is not None and (
+            stored.previous.compared
+            or bool(application.stored and application.stored.status.deployed)
+        )
         known = KnownValues(
             stored.values,
             stored.previous,
-            reuses=is_deploy or is_deployed,
-            prefers_previous=keeps_values,
+            is_deploy=is_deploy or is_deployed or bool(options.target),
+            is_first=not is_deployed,
+            reads_machine=not keeps_values,
             advice=f"holdfast app set {application.flags}",
         )
     return loader.load(replace(options, name=application.name, known=known), files, warn)
+
+
+async def load_for_release(
+    application: ApplicationClient,
+    options: loader.LoadOptions,
+    files: loader.ProjectFiles,
+    warn: Callable[[str], None],
+    *,
+    is_deploy: bool,
+    keeps_values: bool = False,
+) -> ComposeProject:
+    """Like `load_project`, but get an answer if this machine and the cluster disagree."""
+    from holdfast.cli.features.applications import value_flags
+
+    project = await load_project(
+        application, options, files, warn, is_deploy=is_deploy, keeps_values=keeps_values
+    )
+    while (ledger := project.remarks.values).disagreements:
+        known = ledger.answered(value_flags.answer(ledger.disagreements))
+        project = loader.load(replace(options, name=application.name, known=known), files, warn)
+    return project

@@ -15,7 +15,7 @@ import click
 from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
 from holdfast.api.errors import ApiError
 from holdfast.api.features.applications import compilation, names, placement
-from holdfast.api.features.compose import extension
+from holdfast.api.features.compose import extension, secret_files
 from holdfast.api.features.compose.description import (
     DescribeOptions,
     describe_project,
@@ -24,6 +24,8 @@ from holdfast.api.features.compose.description import (
 from holdfast.api.features.compose.errors import invalid, located
 from holdfast.api.features.compose.projects import ComposeProject
 from holdfast.api.features.compose.reading import HostFlags
+from holdfast.api.features.compose.value_rule import Disagreement, ValueAnswer
+from holdfast.cli.features.applications import value_flags
 from holdfast.cli.features.backups import team_backups
 from holdfast.cli.features.compose import (
     host_paths,
@@ -80,6 +82,7 @@ class ProjectSource:
         self._nodes = nodes  # Empty if the user may not list them.
         self._files, self._folders = options.files or LocalFiles(), FolderImages()
         self._images = images
+        self._answers: dict[Disagreement, ValueAnswer] = {}
         self._bind_nodes: Mapping[str, Sequence[str]] | None = None
         self._described: tuple[object, tuple[Description, list[str]]] | None = None
         """The inputs and the result of the last `describe`, until something is built."""
@@ -93,6 +96,8 @@ class ProjectSource:
         if self._described is not None and self._described[0] == (project, options):
             return self._described[1]
         description, warnings = describe_project(project, self._files, options)
+        if state.previous is not None and self._was_deployed():
+            description = self._with_settled_secrets(description, state.previous)
         description = self._images.with_arguments(description, state.previous)
         if self.left_out:
             whole = self._with_left_out(description.spec, state)
@@ -148,7 +153,7 @@ class ProjectSource:
             builds=self._images.builds_for(running),
             previous=state.previous and state.previous.spec,
             rolls_back=options.is_deploy or has_command,
-            leaves_stopped=not options.is_deploy,
+            leaves_stopped=not (options.is_deploy or self._was_deployed()),
             shares_files=self._shares_files(),
             claims=() if options.bind_mounts == "host" else claims,
             host_paths=host_paths.written(state.observed),
@@ -161,6 +166,17 @@ class ProjectSource:
             namespace=self.application.namespace,
             policy=state.observed.policy,
         )
+
+    def _was_deployed(self) -> bool:
+        return self.application.stored is not None and self.application.stored.status.deployed
+
+    def _with_settled_secrets(self, description: Description, previous: Description) -> Description:
+        """Return a description whose secret files are those that its author has chosen."""
+        found = [*secret_files.changed(self._project, self._files, description, previous)]
+        if unsettled := {each.disagreement for each in found} - self._answers.keys():
+            self._answers |= dict.fromkeys(unsettled, value_flags.answer(unsettled))
+        kept = (each for each in found if self._answers[each.disagreement] is ValueAnswer.KEEP)
+        return secret_files.kept(description, kept) if found else description
 
     def _check_images(self, options: DescribeOptions) -> None:
         """Raise ApiError for a service that could get its image only from a build."""

@@ -118,7 +118,9 @@ class UpFlags:
         """Read the project, and apply the flags to the named services, or to all."""
         files, warn = LocalFiles(), WarningPrinter().warn
         loading = targets.load_options()
-        project = await known_values.load_project(cluster, loading, files, warn, is_deploy=False)
+        project = await known_values.load_for_release(
+            cluster, loading, files, warn, is_deploy=False
+        )
         selected = startup.select(project, services, with_dependencies=not self.no_deps)
         for name in sorted(self.scale.keys() & project.services.keys() - {*selected}):
             raise click.UsageError(f"--scale: {name} is not among the services to start")

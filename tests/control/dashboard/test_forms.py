@@ -47,6 +47,16 @@ async def test_the_form_creates_what_the_command_line_would(page, form, run, tmp
         assert text in (await rejected(page, "deploy", **form | change))["host"]
 
 
+async def test_the_form_sets_the_variables_of_a_removed_site_and_keeps_the_others(page, form, run):
+    site = {"resource": "sites", "namespace": form["namespace"], "name": "web"}
+    await act(page, "deploy", **form, environment="API_KEY=one\nOTHER=1")
+    await act(page, "set-variable", **site, variable="API_KEY", value="two")
+    await act(page, "remove-application", **site, confirmation="web")
+    await act(page, "deploy", **form, environment="API_KEY=three\nNEW=1")
+    shown = await run("app", "variables", "--show-values")
+    assert shown == "API_KEY=three\nNEW=1\nOTHER=1\nPORT=8080\n"
+
+
 async def test_a_rejected_form_names_its_fields_and_creates_nothing(page, form, run):
     wrong = {
         "name": "A b",

@@ -175,8 +175,9 @@ async def test_a_moved_tag_is_pulled_only_with_always_and_an_undo_returns_to_its
     assert (await shop.finish()).phase == SUCCEEDED and image_of(shop) == f"app:1@{TWO}"
 
 
-async def test_a_tag_that_moves_in_the_clusters_store(shop):
-    world, always = shop.world, web(STORED, pull_policy="always")
+@pytest.mark.parametrize("policy", ["always", "missing"])
+async def test_a_tag_that_moves_in_the_clusters_store(shop, policy):
+    world, always = shop.world, web(STORED, pull_policy=policy)
     assert "push it there" in (await refused(shop, shop.deploy(always)))[0]
     for digest in (ONE, TWO):
         await push(world, digest)

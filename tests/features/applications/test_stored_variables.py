@@ -6,10 +6,12 @@ from holdfast.api.applications.v1.applications_pb2 import ApplicationReleaseSpec
 from holdfast.api.errors import ApiError
 from holdfast.api.features.applications import names
 from holdfast.api.features.applications.records import ReleasePhase
+from holdfast.api.features.compose.value_rule import ValueAnswer
 from tests.support.releases import Shop
 
 SUCCEEDED, FAILED = ReleasePhase.SUCCEEDED, ReleasePhase.FAILED
 UNCHANGED, REFUSED = ReleasePhase.UNCHANGED, ReleasePhase.REFUSED
+KEEP, REPLACE = ValueAnswer.KEEP, ValueAnswer.REPLACE
 BRIEF = {"restart": "always", "deploy": {"update_config": {"monitor": "1s"}}}
 STORE = BRIEF | {"image": "db:1", "volumes": ["data:/data:nocopy"]}
 DOTENV = {".env": "PASSWORD=old\nURL=db://u:${PASSWORD}@db\nLEVEL=debug\n"}
@@ -56,7 +58,7 @@ def passwords(shop):
     return {in_url, variables.get("DB_PASSWORD") or variables["PASSWORD"]}
 
 
-async def test_what_is_stored_before_the_first_deploy_fills_references_and_beats_dotenv(shop):
+async def test_what_is_stored_before_the_first_deploy_fills_references(shop):
     described = project(MAIL="${MAIL_TOKEN:?ask Ada}")
     with pytest.raises(ApiError, match=r"(?s)ask Ada.*holdfast app set PASSWORD MAIL_TOKEN"):
         shop.describe(described)
@@ -65,29 +67,24 @@ async def test_what_is_stored_before_the_first_deploy_fills_references_and_beats
     wanted = {"URL": "db://u:p$1@db", "MAIL": "t", "DEBUG": "0"}
     assert shop.environment_of(shop.pods("web")[0].spec) == wanted
     assert shop.environment_of(shop.pods("db")[0].spec) == {"DB_PASSWORD": "p$1"}
-    status = await deploy(shop, described, DOTENV)
+    status = await deploy(shop, described, DOTENV, answer=KEEP)
     assert (status.phase, status.keptVariables) == (UNCHANGED, ["PASSWORD"])
 
 
 @pytest.mark.parametrize(
-    ("described", "reused"),
-    [
-        (project(LEVEL="${LEVEL:-info}"), ["LEVEL", "PASSWORD"]),
-        (project(LEVEL=None), ["LEVEL", "PASSWORD"]),
-        (project(URL="${URL}"), ["PASSWORD", "URL"]),
-        (with_env_file(), [".env", "PASSWORD"]),
-    ],
+    "described",
+    [project(LEVEL="${LEVEL:-info}"), project(LEVEL=None), project(URL="${URL}"), with_env_file()],
 )
-async def test_a_clone_gets_the_last_values_and_a_new_password_reaches_all(shop, described, reused):
+async def test_a_clone_gets_the_stored_values_and_a_new_password_reaches_all(shop, described):
     await deploy(shop, described, DOTENV)
-    status = await deploy(shop, described)
-    assert (status.phase, status.reusedVariables) == (UNCHANGED, reused)
-    await deploy(shop, described, {".env": DOTENV[".env"].replace("old", "edited")})
+    assert (await deploy(shop, described)).phase == UNCHANGED
+    edited = {".env": DOTENV[".env"].replace("old", "edited")}
+    await deploy(shop, described, edited, answer=REPLACE)
     assert passwords(shop) == {"edited"}
     await ended(shop, shop.set({"PASSWORD": b"new"}))
     assert passwords(shop) == {"new"}
     for env_files in ({}, DOTENV):
-        status = await deploy(shop, described, env_files)
+        status = await deploy(shop, described, env_files, answer=KEEP)
         assert passwords(shop) == {"new"}
     assert status.keptVariables == ["PASSWORD"]
 
@@ -136,13 +133,13 @@ async def test_a_missing_value_is_refused_unless_it_was_missing_before(shop):
 async def test_unset_returns_to_a_default_and_blanks_nothing(shop):
     described = project(LEVEL="${LEVEL:-info}")
     await shop.stage({"PASSWORD": b"stored"})
-    await deploy(shop, described, DOTENV)
+    await deploy(shop, described, DOTENV, answer=KEEP)
     await ended(shop, shop.set({"LEVEL": None}))
     assert (await deploy(shop, described)).phase == UNCHANGED
     assert shop.variable("web", "LEVEL") == "info"
     assert "needs PASSWORD" in (await ended(shop, shop.set({"PASSWORD": None}))).message
     await shop.stage({"PASSWORD": None})
-    await deploy(shop, described, DOTENV)
+    await deploy(shop, described, DOTENV, answer=REPLACE)
     assert passwords(shop) == {"old"}
 
 
@@ -151,7 +148,7 @@ async def test_a_staged_value_waits_for_a_change_and_outlasts_its_failure(shop):
     await shop.stage({"COLOR": b"blue"})
     status = await deploy(shop, project("broken"))
     assert (status.phase, status.stagedVariables) == (FAILED, ["COLOR"])
-    assert shop.variable("web") is None and shop.stored == {"COLOR": b"blue"}
+    assert shop.variable("web") is None and shop.stored == {"COLOR": b"blue", "PASSWORD": b"old"}
     await ended(shop, shop.set({"DEBUG": b"1"}))
     assert shop.variable("web") == "blue"
 
@@ -162,7 +159,8 @@ async def test_a_set_that_fails_is_taken_back_but_not_what_was_staged_meanwhile(
     await shop.set({"PASSWORD": b"mistyped"})
     await shop.stage({"COLOR": b"blue"})
     assert (await shop.finish()).phase == FAILED
-    assert shop.variable("db", "DB_PASSWORD") == "old" and shop.stored == {"COLOR": b"blue"}
+    assert shop.variable("db", "DB_PASSWORD") == "old"
+    assert shop.stored == {"COLOR": b"blue", "PASSWORD": b"old"}
 
 
 def _break(deployment):
@@ -188,7 +186,7 @@ async def test_a_deploy_that_has_waited_gets_the_value_that_is_stored_by_then(sh
 async def test_a_deploy_does_not_release_a_value_that_was_taken_back_while_it_built(shop):
     await deploy(shop, project(), DOTENV)
     await shop.stage({"PASSWORD": b"mistyped"})
-    description = shop.describe(project("app:2"), DOTENV)
+    description = shop.describe(project("app:2"))
     await shop.stage({"PASSWORD": None})
     assert "PASSWORD is no longer stored" in (await ended(shop, shop.deploy(description))).message
 
@@ -198,7 +196,7 @@ async def test_a_deploy_does_not_release_a_value_that_was_taken_back_while_it_bu
 async def test_a_failed_release_does_not_bring_an_old_password_back(shop, make, how):
     await deploy(shop, make(), DOTENV)
     await (shop.stage if how == "staged" else shop.set)({"PASSWORD": b"new"})
-    name, seen = await shop.deploy(shop.describe(make("broken"), DOTENV)), set()
+    name, seen = await shop.deploy(shop.describe(make("broken"))), set()
     shop.world.cache.subscribe("secrets", lambda _: seen.add(shop.variable("web", "URL")))
     await shop.finish()
     status = shop.status(name)
@@ -206,7 +204,7 @@ async def test_a_failed_release_does_not_bring_an_old_password_back(shop, make, 
     assert seen == {"db://u:new@db"} and passwords(shop) == {"new"}
     assert (await ended(shop, applying(shop))).phase == UNCHANGED
     await ended(shop, shop.undo(status.fallback, "Restore"))
-    assert passwords(shop) == {"old"} and not shop.stored
+    assert passwords(shop) == {"old"} and shop.stored["PASSWORD"] == b"old"
 
 
 @pytest.mark.parametrize("make", [project, with_env_file])
@@ -227,12 +225,10 @@ async def test_an_undo_takes_back_code_and_keeps_what_was_set_since(shop, make):
 
 async def test_a_password_that_an_undo_has_kept_is_what_a_clone_gets(shop):
     await deploy(shop, project(), DOTENV)
-    await deploy(shop, project("app:2"), {".env": "PASSWORD=new"})
-    await ended(shop, shop.undo(variables="Keep"))
+    await deploy(shop, project("app:2"), {".env": "PASSWORD=new"}, answer=REPLACE)
+    await ended(shop, shop.undo())
     await deploy(shop, project("app:3"))
     assert passwords(shop) == {"new"}
-    await deploy(shop, project("app:3"), {".env": "PASSWORD=newer"})
-    assert passwords(shop) == {"newer"}
 
 
 async def test_the_digests_that_view_reads_do_not_confirm_a_guessed_password():

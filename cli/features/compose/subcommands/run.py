@@ -16,7 +16,13 @@ from holdfast.api.features.applications import services
 from holdfast.api.features.compose import env_files, short_forms
 from holdfast.api.features.compose.errors import located
 from holdfast.cli import session
-from holdfast.cli.features.applications import completers, one_off_pods, process_flags, targets
+from holdfast.cli.features.applications import (
+    completers,
+    one_off_pods,
+    process_flags,
+    targets,
+    value_flags,
+)
 from holdfast.cli.features.applications.one_off_pods import OneOffOptions
 from holdfast.cli.features.compose import (
     containers,
@@ -95,6 +101,7 @@ class _RunFlags(NamedTuple):
 @up_flags.quiet_pull
 @click.option("-q", "--quiet", is_flag=True, help="Print no progress.")
 @up_flags.remove_orphans
+@value_flags.flags
 @process_flags.docker_streams
 @targets.project_flags
 def command(

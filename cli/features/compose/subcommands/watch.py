@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import click
 
 from holdfast.api.concurrency import run_until_signal
-from holdfast.cli.features.applications import build_flags, targets
+from holdfast.cli.features.applications import build_flags, targets, value_flags
 from holdfast.cli.features.compose import invocation, known_values, launch, startup, watcher
 from holdfast.cli.features.compose.files import LocalFiles
 from holdfast.cli.features.compose.targets import ProjectUse
@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 @click.command("watch")
 @invocation.services_argument
 @build_flags.builder
+@value_flags.flags
 @click.option("--no-up", is_flag=True, help="Do not build and start the services first.")
 @click.option(
     "--prune",
@@ -50,7 +51,9 @@ def command(
     async def work(cluster: ApplicationClient) -> None:
         files, warn = LocalFiles(), WarningPrinter().warn
         loading = targets.load_options()
-        project = await known_values.load_project(cluster, loading, files, warn, is_deploy=False)
+        project = await known_values.load_for_release(
+            cluster, loading, files, warn, is_deploy=False
+        )
         selected = startup.select(project, services)
         building = startup.ProjectBuildOptions(
             builder=builder,

@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Mapping
 
 from holdfast.api import names
 from holdfast.api.applications.v1.applications_pb2 import ReleaseOptions
 from holdfast.api.bulk import lookups
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.applications import descriptions, operations, records
+from holdfast.api.features.applications import descriptions, operations, records, variables
 from holdfast.api.features.applications.client import ApplicationClient
-from holdfast.api.features.applications.descriptions import NO_ISSUER
+from holdfast.api.features.applications.descriptions import NO_ISSUER, Description
 from holdfast.api.features.compose.description import SiteFlags, describe_site
+from holdfast.api.features.compose.known_values import KnownValues
+from holdfast.api.features.compose.site_values import SiteValues
+from holdfast.api.features.compose.value_rule import ValueAnswer
 from holdfast.api.features.gateway import exposure
 from holdfast.control.dashboard.fields import JsonFields
 from holdfast.control.dashboard.forms import blaming, check_fields, form_error
@@ -41,7 +45,8 @@ async def deploy(viewer: DashboardViewer, fields: JsonFields, send: Send) -> Non
     try:
         await _check_unused(application)
         previous = await operations.latest_description(application)
-        description, remarks = await asyncio.to_thread(describe_site, site, previous)
+        stored = (await variables.read_stored(application)).values
+        description, remarks = await asyncio.to_thread(_describe, site, previous, stored)
         options = ReleaseOptions(
             allowHostRemoval=True, forceReplicas=True, keptSettings=site.omitted
         )
@@ -60,6 +65,17 @@ async def deploy(viewer: DashboardViewer, fields: JsonFields, send: Send) -> Non
         problem = "an application, or an object that it would need, already exists with this name"
         raise form_error({"name": problem}, error.reason) from None
     await send(reply)
+
+
+def _describe(
+    site: SiteFlags, previous: Description | None, stored: Mapping[str, bytes]
+) -> tuple[Description, list[str]]:
+    """Describe a site whose form's variables are stored, beside those that its removal has kept."""
+    if site.variables is None:
+        return describe_site(site, previous)
+    known = KnownValues(stored, answer=ValueAnswer.REPLACE, disputed=site.variables)
+    values = SiteValues(known, previous, "the form", site.variables, only_sets=True)
+    return values.describe(site, previous)
 
 
 async def edit(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:

@@ -19,6 +19,7 @@ from holdfast.api.features.applications import (
     kinds,
     names,
     objects,
+    operations,
     overrides,
     records,
     variables,
@@ -29,6 +30,7 @@ from holdfast.api.features.backups.restore import plan
 from holdfast.api.features.backups.restore.objects import BackupContents
 from holdfast.api.features.compose.folders import PackedFolder
 from holdfast.api.features.compose.known_values import KnownValues
+from holdfast.api.features.compose.projects import ComposeProject
 from holdfast.api.features.compose.reading import DescribeOptions
 from holdfast.api.features.images import images
 from holdfast.api.objects.application_labels import application_in
@@ -106,8 +108,15 @@ class Client:
         variables.check_settled(self.releases, [name])
         await Shop(self._machine).stage({name: value.encode()}, self.namespace)
 
+    def known(self, *, is_deploy: bool) -> KnownValues:
+        """Return the cluster's values for `deploy`, or for `compose up`."""
+        previous = (description := self.description) and description.values
+        deploys = (not each.spec.options.unwatched for each in self.history)
+        is_deployed = previous is not None and (previous.compared or any(deploys))
+        return KnownValues(self.stored, previous, is_deploy or is_deployed, not is_deployed)
+
     async def deploying(
-        self, project: projects.Project, options: ReleaseOptions, *, reuses: bool = True
+        self, project: projects.Project, loaded: ComposeProject, options: ReleaseOptions
     ) -> ReleaseRequest:
         """Push the images of a project, and return the request of `deploy` or `compose up`."""
         machine, pushed = self._machine, [project.code]
@@ -123,12 +132,10 @@ class Client:
             claims={item.name for item in self._live if item.kind == names.CLAIM},
             pack=pack,
         )
-        previous = None if project.color else self.description
-        known = KnownValues(self.stored, previous and previous.values, reuses)
-        spec, values, _ = projects.describe(project, describe_options, known)
+        description = projects.describe(project, loaded, describe_options)
         for name in pushed:
             await machine.store(name, self.namespace)
-        return ReleaseRequest(ApplicationReleaseSpec(description=spec, options=options), values)
+        return operations.describing(description, options)
 
     def setting(self, assigned: Mapping[str, str], services: Sequence[str]) -> ReleaseRequest:
         """Without variables, it releases the staged ones."""

@@ -10,8 +10,9 @@ from collections.abc import Container
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from tests.features.applications.model.clones import RESET_DEFAULT, Values
 from tests.features.applications.model.machine import Image, Program
-from tests.features.applications.model.projects import PASSWORD, Project
+from tests.features.applications.model.projects import Project
 
 
 class State(NamedTuple):
@@ -23,9 +24,13 @@ class State(NamedTuple):
     variables: dict[str, dict[str, str]]
     """What `app set` has given to each service. One that has left keeps it for its return."""
     references: dict[str, str]
-    """What COLOR and PASSWORD stand for."""
+    """What the variables of .env stand for."""
     stored: dict[str, str]
     """The stored variables that have been released."""
+    shell: dict[str, str]
+    """The values from the shell, which count instead of `references`."""
+    is_compared: bool
+    """Whether a deploy has stored the values of .env."""
 
     @property
     def code_services(self) -> list[str]:
@@ -41,19 +46,25 @@ class State(NamedTuple):
             }
             for service, own in self.variables.items()
         }
-        for name in stored.keys() - self.references.keys():
+        for name in stored.keys() - {*self.references, *self.project.variables}:
             if name in named or stored[name] != self.stored.get(name):
                 for service in self.code_services:
                     variables.setdefault(service, {})[name] = stored[name]
         references = {name: stored.get(name, value) for name, value in self.references.items()}
-        return self._replace(variables=variables, references=references, stored={**stored})
+        ended = {n for n in stored if n in named or stored[n] != self.stored.get(n)}
+        shell = {name: value for name, value in self.shell.items() if name not in ended}
+        return self._replace(
+            variables=variables, references=references, stored={**stored}, shell=shell
+        )
 
     def with_variables_of(self, current: State) -> State:
         """Return this earlier state with all that was stored and set since."""
         names, present = self.project.names, current.project.names
         former = {present[role]: names[role] for role in names.keys() & present.keys()}
         left = {name: own for name, own in self.variables.items() if name not in former.values()}
-        result = self._replace(variables=left).with_stored(current.stored)
+        result = self._replace(variables=left, is_compared=current.is_compared).with_stored(
+            current.stored
+        )
         for name, own in current.variables.items():
             if name in former or name not in former.values():
                 for service in (former.get(name, name), name):
@@ -69,6 +80,8 @@ class State(NamedTuple):
                 found.append(Program(role, self.database, listed, "", has_media=False))
                 continue
             variables = {"COLOR": self.references["COLOR"], "URL": f"db://{password}"}
+            variables |= self.references if project.has_env_file else {}
+            variables |= {"RESET": RESET_DEFAULT} | self.shell
             variables |= self.variables.get(name, {})
             listed = tuple(sorted(variables.items()))
             has_media = role in project.media_roles
@@ -103,6 +116,11 @@ class Command(NamedTuple):
     """The verbs of the releases after its target. It is "apply" if one released staged values."""
     filled: frozenset[str] = frozenset()
     """The references that were stored when a deploy was typed."""
+    values: Values | None = None
+    is_compared: bool = False
+    """Whether it is a deploy, or `up` of a deployed project."""
+    has_waited: bool = False
+    """Whether it was typed in a clone without .env, while another release was under way."""
     serial: int = 0
 
 
@@ -158,6 +176,7 @@ class Expectation:
         """A rotated password is a part of what a failure returns to."""
         released = self.state.stored if self.state else {}
         named = {} if command.services else dict(command.variables)
+        named |= command.values.storing if command.values else {}
         password, is_staged = None, self.store.get("PASSWORD") != released.get("PASSWORD")
         if has_served and self.unconfirmed and self.unconfirmed[-1].verb == "set":
             password = released.get("PASSWORD")
@@ -225,10 +244,24 @@ class Expectation:
         names, variables = (state.project.names, {**state.variables}) if state else ({}, {})
         for role, name in command.project.names.items():  # They follow a service that is renamed.
             variables[name] = variables.get(name, {}) | variables.get(names.get(role, ""), {})
-        references = {"COLOR": command.project.color, "PASSWORD": PASSWORD}
+        references, storing, shell = command.values
+        # It must not drop what .env has gained meanwhile, nor bring back what that has lost.
+        is_stale = ("BANNER" in references) != ("BANNER" in self.store)
+        may_be_stale = command.has_waited and command.project.has_env_file
+        if may_be_stale and (is_stale or not state.is_compared):
+            return None
         released = state.stored if state else {}
-        described = State(command.project, *command.images, variables, references, released)
-        return described.with_stored(self.store)
+        described = State(
+            command.project,
+            *command.images,
+            variables,
+            references,
+            released,
+            {},
+            command.is_compared,
+        )
+        store = {name: value for name, value in (self.store | storing).items() if value is not None}
+        return described.with_stored(store)._replace(shell=shell)
 
     def _detaches(self, command: Command, wanted: State) -> bool:
         has_moved = self.state and self.state.project.media_roles != wanted.project.media_roles

@@ -12,8 +12,12 @@ from holdfast.api.applications.v1.applications_pb2 import ApplicationRelease, Re
 from holdfast.api.errors import ApiError
 from holdfast.api.features.applications import kinds, records
 from holdfast.api.features.applications.client import ReleaseRequest
-from tests.features.applications.model import projects
+from holdfast.api.features.compose.known_values import KnownValues
+from holdfast.api.features.compose.projects import ComposeProject
+from holdfast.api.features.compose.value_rule import ValueAnswer
+from tests.features.applications.model import clones, projects
 from tests.features.applications.model.client import Client
+from tests.features.applications.model.clones import Clone, Values
 from tests.features.applications.model.expectations import Command, Expectation
 from tests.features.applications.model.machine import CODE, DATABASES, FAULTS, Image, Machine
 from tests.features.applications.model.projects import Project
@@ -43,6 +47,7 @@ class History:
         self._serial, self._has_news = 0, False
         self._may_lag = False  # whether a release may have ended before its pods have started
         self._project = projects.draw(self._rng, self._publish(CODE), self._publish(DATABASES))
+        self._project = replace(self._project, has_env_file=self._values_rng.random() < 0.5)
         self._machine.shares_media = bool(self._project.sharing)
         self._machine.cache.subscribe(kinds.RELEASES, self._note_news)
         self._machine.on_database_ready = self._note_database
@@ -161,29 +166,79 @@ class History:
         return state is not None and state.project.media_roles != project.media_roles
 
     async def _deploy(self) -> None:
+        if not (self._is_idle() or self._has_stored_dotenv()):
+            await self._finish()
         project, published = self._project, self._machine.images.published
         verb, detaches = "up" if self._rng.random() < 0.2 else "deploy", self._must_detach(project)
         options = ReleaseOptions(unwatched=verb == "up", allowDetach=detaches)
         images = published[project.code], published[project.database]
-        files, state = project, self._expected.state
-        is_idle = all(map(records.is_finished, self._client.releases))
-        if state and is_idle and verb == "deploy" and self._values_rng.random() < 0.25:
-            self._note("a clone has no .env")
-            files = replace(project, color="")
-            project = replace(project, color=state.references["COLOR"])
-        filled = frozenset(self._client.stored.keys() & {"COLOR", "PASSWORD"})
-        request = await self._client.deploying(files, options)
-        await self._send(Command(verb, project, images, detaches, filled=filled), request)
+        known = self._client.known(is_deploy=verb == "deploy")
+        loaded, values = self._load(project, known)
+        filled = frozenset(self._client.stored.keys() & {*clones.REFERRED})
+        command = Command(verb, project, images, detaches, filled=filled, values=values)
+        command = command._replace(is_compared=known.is_deploy, has_waited=not self._is_idle())
+        await self._send(command, await self._client.deploying(project, loaded, options))
+
+    def _is_idle(self) -> bool:
+        return all(map(records.is_finished, self._client.releases))
+
+    def _has_stored_dotenv(self) -> bool:
+        description = self._client.description
+        is_compared = description is not None and description.values.compared
+        return is_compared and self._client.stored.keys() >= {*clones.REFERRED}
+
+    def _load(self, project: Project, known: KnownValues) -> tuple[ComposeProject, Values]:
+        """Read the files on one of the machines, and return what must become of the values."""
+        rng, names = self._values_rng, project.variables
+        store = {name: value.decode() for name, value in known.stored.items()}
+        own = {"COLOR": project.color, "PASSWORD": projects.PASSWORD}
+        own |= {"BANNER": rng.choice("ab")} if rng.random() < 0.5 else {}
+        if not (self._has_stored_dotenv() and self._is_idle()):
+            clone = Clone(own | {n: store[n] for n in store.keys() & names}, {})
+            if self._has_stored_dotenv():
+                clone = Clone(None, {})
+            loaded = projects.load(project, clone, known, ValueAnswer.REPLACE)
+            values = clones.replacing(clone, store, names)
+            if (
+                clone.dotenv is None
+                and "BANNER" not in loaded.services[project.names["web"]]["environment"]
+            ):
+                values.references.pop("BANNER", None)  # A release is about to remove it.
+            return loaded, values if known.is_deploy else values._replace(storing={})
+        shell = rng.choice(({}, {}, {}, {"RESET": "yes"}, {"RESET": clones.RESET_DEFAULT}))
+        machines = {
+            "its author's clone": Clone(own, shell),
+            "a colleague's clone": Clone(
+                {"COLOR": "pink", "PASSWORD": "dev", "BANNER": "dev"}, shell
+            ),
+            "a clone that agrees": Clone({n: store[n] for n in store.keys() & names}, shell),
+            "a clone without .env": Clone(None, shell),
+            "a shell with COLOR": Clone(None, shell | {"COLOR": "gray"}),
+        }
+        last_shell = self._expected.state.shell
+        for name, clone in machines.items():
+            ledger = projects.load(project, clone, known).remarks.values
+            found = {each.name for each in ledger.disagreements}
+            wanted = clones.disputed(clone, store, last_shell, names)
+            assert found == wanted, f"{name} stops over {sorted(found)}, not {sorted(wanted)} (I23)"
+        name, answer = rng.choice([*machines]), rng.choice([*ValueAnswer])
+        self._note(f"{name} would {answer}")
+        loaded = projects.load(project, clone := machines[name], known, answer)
+        if answer is ValueAnswer.KEEP:
+            return loaded, clones.keeping(clone, store, last_shell, names)
+        return loaded, clones.replacing(clone, store, names)
 
     async def _make_mistake(self) -> None:
         """Request what must be refused. Nobody commits these files."""
         good, options = self._expected.good.project, ReleaseOptions()
         project = replace(good, code=self._publish(CODE))
-        match self._rng.randrange(4):
+        known, kind = self._client.known(is_deploy=True), self._rng.randrange(4)
+        is_blank = known.is_first and not (good.has_env_file or "COLOR" in known.stored)
+        match kind:
+            case _ if is_blank:  # `up` in a clone without .env
+                known, options = known._replace(is_deploy=False), ReleaseOptions(unwatched=True)
             case 0:
                 project = replace(project, database=f"{DATABASES}:mistyped")
-            case 1 if "COLOR" not in self._client.stored and self._values_rng.random() < 0.5:
-                project, options = replace(project, color=""), ReleaseOptions(unwatched=True)
             case 1:
                 project = replace(project, has_unknown_value=True)
             case 2 if good.names_database_volume:  # The old database would run beside the new one.
@@ -192,7 +247,8 @@ class History:
             case _:
                 project = replace(project, media_roles=())
         self._trace(f"a mistake: {project}")
-        request = await self._client.deploying(project, options, reuses=not options.unwatched)
+        loaded = projects.load(project, Clone(None, {}), known, ValueAnswer.KEEP)
+        request = await self._client.deploying(project, loaded, options)
         await self._send(Command("mistake"), request)
 
     async def _set(self) -> None:

@@ -22,6 +22,7 @@ PACKAGE = "tests.features.applications.model"
 SEEDS = "0..999"
 """The seeds within which each fault must be found. The unchanged code passes them all."""
 _API, _CONTROL = "api/features/applications", "control/features/applications"
+_COMPOSE = "api/features/compose"
 _UNTRUE = "the result is untrue"
 
 
@@ -94,6 +95,27 @@ MUTANTS = (
         "an undo takes back what was stored since",
         "the stored variables are",
         Edit(f"{_API}/undo.py", "dict(current.values.stored)", "dict(target.values.stored)"),
+    ),
+    ReleaseMutant(
+        "a colleague's .env replaces the secrets",
+        "(I23)",
+        Edit(f"{_COMPOSE}/value_rule.py", "either(Objection.CHANGES, cluster, local)", "local"),
+    ),
+    ReleaseMutant(
+        "a value of the shell sticks",
+        "(I23)",
+        Edit(
+            f"{_COMPOSE}/value_rule.py",
+            "either(Objection.MISSING, ValueChoice(last_shell, ValueOrigin.SHELL), shipped)",
+            "ValueChoice(last_shell, ValueOrigin.SHELL)",
+        ),
+    ),
+    ReleaseMutant(
+        "a stored value hides that of the shell",
+        "(I23)",
+        Edit(
+            f"{_COMPOSE}/value_rule.py", "either(Objection.CONTRADICTS, cluster, local)", "cluster"
+        ),
     ),
 )
 

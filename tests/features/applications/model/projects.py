@@ -12,12 +12,15 @@ from holdfast.api.features.compose import loader
 from holdfast.api.features.compose.description import describe_project
 from holdfast.api.features.compose.folders import FolderEntry, FolderScan
 from holdfast.api.features.compose.known_values import KnownValues
+from holdfast.api.features.compose.projects import ComposeProject
 from holdfast.api.features.compose.reading import BuiltImage, DescribeOptions
-from tests.support.releases import OneFile
+from holdfast.api.features.compose.value_rule import ValueAnswer
+from tests.features.applications.model.clones import REFERRED, RESET_DEFAULT, Clone
+from tests.support.releases import OneFile, load_answering
 
 HOST = "shop.test"
 PASSWORD = "first"
-"""The database's password in .env, which nobody updates after a rotation."""
+"""The database's password in its author's .env, which nobody updates after a rotation."""
 SETTINGS, MEDIA, DATABASE = "/etc/app", "/media", "/var/lib/db"
 
 
@@ -45,10 +48,17 @@ class Project:
     settings: str = "level=0"
     """The contents of the one file in the read-only folder ./settings."""
     color: str = "red"
-    """The value of COLOR in .env, or "" if that file is missing."""
+    """The value of COLOR in its author's .env."""
+    has_env_file: bool = False
+    """Whether the services with the code get all of .env."""
     has_unknown_value: bool = False
     """Whether the file refers to a secret that nobody has."""
     directory: str = "/home/a/shop"
+
+    @property
+    def variables(self) -> tuple[str, ...]:
+        """The variables of .env that the project uses."""
+        return (*REFERRED, "BANNER") if self.has_env_file else REFERRED
 
     def replicas_of(self, role: str) -> int:
         return 2 if role == "web" and self.sharing == "replicas" else 1
@@ -97,12 +107,17 @@ def with_worker_toggled(project: Project) -> Project:
     return replace(project, names={r: name for r, name in project.names.items() if r != "worker"})
 
 
-def describe(project: Project, options: DescribeOptions, known: KnownValues) -> Description:
-    """Read the project's files, as the client does."""
-    files = _ProjectFiles(project)
-    environment = {"COLOR": project.color, "PASSWORD": PASSWORD} if project.color else {}
-    load_options = loader.LoadOptions(project.directory, environment, ["compose.yaml"], known=known)
-    loaded = loader.load(load_options, files, lambda _: None)
+def load(
+    project: Project, clone: Clone, known: KnownValues, answer: ValueAnswer | None = None
+) -> ComposeProject:
+    """Read the project's files on one machine, as the client does."""
+    options = loader.LoadOptions(project.directory, clone.shell, ["compose.yaml"], known=known)
+    return load_answering(options, _ProjectFiles(project, clone), answer)
+
+
+def describe(project: Project, loaded: ComposeProject, options: DescribeOptions) -> Description:
+    """Return the description of the loaded files."""
+    files = _ProjectFiles(project, Clone(None, {}))
     if project.source == "build":
         built = (name for role, name in project.names.items() if role != "db")
         options = options._replace(builds=dict.fromkeys(built, BuiltImage(project.code)))
@@ -131,6 +146,8 @@ def _service(project: Project, role: str) -> dict[str, object]:
     service["volumes"] = [f"./settings:{SETTINGS}:ro", *media]
     unknown = {"TOKEN": "${TOKEN}"} if project.has_unknown_value else {}
     service["environment"] = {"COLOR": "${COLOR}", "URL": "db://${PASSWORD}", **unknown}
+    service["environment"]["RESET"] = f"${{RESET:-{RESET_DEFAULT}}}"
+    service["env_file"] = [".env"] * project.has_env_file
     if role == "task":
         return service | {"restart": "no", "x-holdfast": {"schedule": "0 3 * * *"}}
     if role == "web":
@@ -141,15 +158,21 @@ def _service(project: Project, role: str) -> dict[str, object]:
 
 
 class _ProjectFiles(OneFile):
-    """The Compose file, and two folders with at most one file each."""
+    """The Compose file, perhaps .env, and two folders with at most one file each."""
 
-    def __init__(self, project: Project) -> None:
+    def __init__(self, project: Project, clone: Clone) -> None:
         services = {name: _service(project, role) for role, name in project.names.items()}
         super().__init__(services, volumes={"data": {}, "media": {}})
         self._contents = {
             f"{project.directory}/settings/file": project.settings.encode(),
             f"{project.directory}/uploads/file": project.upload.encode(),
         }
+        if clone.dotenv is not None:
+            lines = (f"{name}={value}\n" for name, value in clone.dotenv.items())
+            self._contents[f"{project.directory}/.env"] = "".join(lines).encode()
+
+    def is_file(self, path: str) -> bool:
+        return path.endswith(".env") and path in self._contents
 
     def read(self, path: str) -> bytes:
         return self._contents.get(path) or super().read(path)
