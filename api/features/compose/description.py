@@ -8,7 +8,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, MutableMapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from holdfast.api.applications.v1 import applications_pb2 as api
@@ -17,7 +17,6 @@ from holdfast.api.features.applications import (
     descriptions,
     names,
     privileges,
-    templates,
     validation,
 )
 from holdfast.api.features.applications.descriptions import (
@@ -27,6 +26,7 @@ from holdfast.api.features.applications.descriptions import (
 )
 from holdfast.api.features.compose import (
     binds,
+    disclosures,
     extension,
     mounts,
     networking,
@@ -43,9 +43,7 @@ from holdfast.api.features.compose.reading import BuiltImage as BuiltImage
 from holdfast.api.features.compose.reading import DescribeOptions as DescribeOptions
 from holdfast.api.features.compose.reading import ProjectReading, ServiceReading, Tree
 from holdfast.api.features.compose.traefik import labels, proxy
-from holdfast.api.features.compose.variables import InterpolatedText
 from holdfast.api.messages import copy_of
-from holdfast.api.names import qualified
 
 JOB_ATTEMPTS_MAX = 1_000_000
 """The number of retries that stands for Compose's unlimited restarts."""
@@ -55,10 +53,6 @@ _CONDITIONS = {
     "service_healthy": DependencyCondition.HEALTHY,
     "service_completed_successfully": DependencyCondition.COMPLETED,
 }
-SECRET_LABEL = re.compile(
-    r"(auth\.(basic\.)?users|auth\.basic|password|secret|token|(api|[._-])key|authorization)$",
-    re.IGNORECASE,
-)
 
 
 def describe_project(
@@ -74,6 +68,7 @@ def describe_project(
     reading.services = sorted(proxy.leave_out(reading, with_pod_mates(project, selected)))
     support.report_ignored_keys(reading, project.subset(reading.services))
     support.report_remarks(reading)
+    extension.check_top_level(reading)
     web_port.add_hosts(reading)
     project = reading.project
     services, bind_mounts = [], binds.BindMounts(reading)
@@ -83,6 +78,9 @@ def describe_project(
         _describe_service(services[-1], bind_mounts)
     labels.describe(reading, services)
     project.remarks.values.describe(values)
+    for service in services:
+        disclosures.describe_labels(service, values.stored)
+    disclosures.refuse_secrets(reading, values)
     web_port.mark_hosts(reading)
     if reading.errors:
         forbidden = privileges.foreseen(
@@ -111,7 +109,7 @@ def is_job(project: ComposeProject, name: str) -> bool:
 
 
 def _describe_service(service: ServiceReading, bind_mounts: binds.BindMounts) -> None:
-    reading, name, model, spec = service.reading, service.name, service.model, service.spec
+    reading, name, spec = service.reading, service.name, service.spec
     reading.take_name(f"services.{name}", ("Service", names.object_name(name)))
     _check_guest(service)
     extension.check(reading.project, name, is_job=is_job(reading.project, name))
@@ -122,10 +120,6 @@ def _describe_service(service: ServiceReading, bind_mounts: binds.BindMounts) ->
     _describe_lifetime(service)
     _describe_update(service)
     _describe_dependencies(service)
-    for key in ("labels", "annotations"):
-        _describe_labels(service, key, model.get(key, {}), spec.pod.annotations)
-    deploy_labels = model.get("deploy", {}).get("labels", {})
-    _describe_labels(service, "deploy.labels", deploy_labels, spec.annotations)
     for node in reading.options.nodes.get(name, ()):
         spec.pod.nodes.append(node)
 
@@ -243,26 +237,6 @@ def _describe_dependencies(service: ServiceReading) -> None:
                 service.warn(f"depends_on.{name}.required", reason)
         restarts = dependency.get("restart")
         service.spec.dependsOn.add(name=name, condition=condition, restart=restarts)
-
-
-def _describe_labels(
-    service: ServiceReading,
-    key: str,
-    given: Mapping[str, str],
-    annotations: MutableMapping[str, str],
-) -> None:
-    """Make Docker labels annotations, which unlike Kubernetes' labels can hold any text."""
-    for name, value in given.items():
-        used = value.values if isinstance(value, InterpolatedText) else {}
-        if qualified(name):
-            problem = "it is not a valid annotation name"
-        elif SECRET_LABEL.search(name) or any(map(templates.is_private, used)):
-            problem = "it seems to be a secret, and everyone who may see the pods would read it"
-        else:
-            annotations[name] = value
-            continue
-        if not name.startswith("traefik."):
-            service.warn(key, f'"{name}" is ignored: {problem}')
 
 
 class SiteFlags(NamedTuple):

@@ -7,6 +7,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+import difflib
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -17,6 +18,7 @@ from holdfast.api.features.compose.schema import EXTENSION
 
 if TYPE_CHECKING:
     from holdfast.api.features.compose.projects import ComposeProject
+    from holdfast.api.features.compose.reading import ProjectReading
 
 
 class ServiceSettings(NamedTuple):
@@ -80,6 +82,17 @@ def check(project: ComposeProject, name: str, *, is_job: bool) -> None:
         for key in keys.split():
             if applies and key in given:
                 raise invalid(f"{project.source}: services.{name}.{EXTENSION}.{key}", reason)
+
+
+def check_top_level(reading: ProjectReading) -> None:
+    """Refuse a setting at the top of the file, unless that may be the anchor of a service's."""
+    given, services = reading.project.model.get(EXTENSION), reading.project.services.values()
+    used = {key for service in services for key in service.get(EXTENSION, ())}
+    for key in given if isinstance(given, dict) else ():
+        near = difflib.get_close_matches(key, ServiceSettings._fields, 1, 0.85)
+        if near and key not in used:
+            place = f"services.NAME.{EXTENSION}.{near[0]}"
+            reading.refuse(f"{EXTENSION}.{key}", f"it has no effect here; move it to {place}")
 
 
 def _all_hosts(service: Mapping[str, Any]) -> set[str]:

@@ -154,6 +154,9 @@ def _struct(
                 near = difflib.get_close_matches(key, fields, 1)
                 hint = f'; did you mean "{near[0]}"?' if near else ""
                 raise invalid(key_path, f"{owner} has no such key{hint}")
+            if key not in fields and path and _is_meant_as_extension(key):
+                place = f"services.NAME.{EXTENSION}"
+                raise invalid(key_path, f"nothing reads this key; write the settings under {place}")
             if key in fields and (item is not None or key in ("command", "entrypoint")):
                 parsed[key] = fields[key](item, key_path)
         for key in required:
@@ -162,6 +165,11 @@ def _struct(
         return parsed
 
     return parser
+
+
+def _is_meant_as_extension(key: str) -> bool:
+    """Other keys that start with "x-" belong to other programs, and are dropped."""
+    return bool(difflib.get_close_matches(key.lower(), [EXTENSION], 1, 0.85))
 
 
 def _named(item: Parser, *, listed_as: Any = ...) -> Parser:

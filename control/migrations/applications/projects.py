@@ -34,7 +34,7 @@ from holdfast.api.features.applications.descriptions import (
 )
 from holdfast.api.features.applications.records import RecordedObject, ReleaseRecord
 from holdfast.api.features.applications.service_workloads import ServiceWorkload, template_of
-from holdfast.api.features.compose.description import SECRET_LABEL
+from holdfast.api.features.compose.disclosures import SECRET_LABEL
 from holdfast.api.objects import completion
 from holdfast.api.objects.application_labels import holds_variables
 from holdfast.api.objects.dependencies import DEPENDS_ON

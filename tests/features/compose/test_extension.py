@@ -40,6 +40,27 @@ def test_a_mistake_names_its_key(convert, settings, keys, message):
         convert(settings, **keys)
 
 
+@pytest.mark.parametrize(
+    ("service", "sections", "key"),
+    [
+        ({}, {"x-holdfast": HOSTS}, "x-holdfast.hosts"),
+        ({"x-holdfast": HOSTS}, {"x-holdfast": {"release": "migrate"}}, "x-holdfast.release"),
+        ({}, {"x-holdfast": {"host": "a.test"}}, "x-holdfast.host"),
+        ({"deploy": {"x-holdfast": HOSTS}}, {}, "services.web.deploy.x-holdfast"),
+        ({"x-holdfst": HOSTS}, {}, "services.web.x-holdfst"),
+    ],
+)
+def test_a_misplaced_setting_is_refused(tmp_path, service, sections, key):
+    with pytest.raises(ApiError, match=rf"yaml: {key}: .* services\.NAME\.x-holdfast"):
+        compiling.project(compiling.write(tmp_path, {"web": service}, **sections))
+
+
+def test_the_top_of_the_file_may_have_anchors(tmp_path):
+    sections = {"x-holdfast": {"issuer": "none", "common": {}}, "x-holdfast-web": HOSTS}
+    service = {"x-holdfast": HOSTS | {"issuer": "none"}, "x-other": 1}
+    assert not compiling.project(compiling.write(tmp_path, {"web": service}, **sections)).warnings
+
+
 WRITER = {"volumes": ["data:/data"]}
 
 
