@@ -80,6 +80,8 @@ async def switch(
         if not ingresses:
             raise ApiError(Reason.BAD_REQUEST, f"the {application.title} has no hosts")
         await _check_served(application, ingresses)
+        for ingress in (each for each in ingresses if not wanted or label_of(each) in labels):
+            _check_opened(application, ingress)
     stored = await client.get(APPLICATIONS, application.object_name, namespace)
     before = marked(stored)
     if is_on:
@@ -120,6 +122,19 @@ async def _check_served(application: ApplicationClient, ingresses: Sequence[Ingr
         for ingress in (each for each in ingresses if not own.serves(each)):
             message = f"the built-in gateway does not serve ingress/{ingress.metadata.name}"
             raise ApiError(Reason.BAD_REQUEST, f"{message}, and only it has a maintenance page")
+
+
+def _check_opened(application: ApplicationClient, ingress: Ingress) -> None:
+    """The gateway cannot answer on a connection that it passes on unopened."""
+    from holdfast.api.features.gateway.ingress.annotations import parse_options
+
+    if parse_options(ingress).passthrough:
+        service = label_of(ingress)
+        raise ApiError(
+            Reason.BAD_REQUEST,
+            f"{service} serves HTTPS itself, so the gateway cannot show its visitors a page. To"
+            f" keep them out: holdfast app stop {service} {application.flags}",
+        )
 
 
 def _check_ranges(allowed: Sequence[str]) -> None:

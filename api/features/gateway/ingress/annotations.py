@@ -196,7 +196,8 @@ def parse_options(ingress: Ingress) -> IngressOptions:
         reader.reject("ssl-passthrough", complaint, protects=True)
     if options.rule.HasField("maintenance") and (options.passthrough or options.canary):
         other = "canary" if options.canary else "ssl-passthrough"
-        reader.reject(gateway.MAINTENANCE_ANNOTATION, f"cannot be combined with {other}")
+        complaint = f"cannot be combined with {other}"
+        reader.reject(gateway.MAINTENANCE_ANNOTATION, complaint, protects=not options.canary)
         options.rule.ClearField("maintenance")
     return options
 
