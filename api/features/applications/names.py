@@ -84,6 +84,16 @@ def label_value(name: str) -> str:
     return name if is_valid else f"{object_name(name)}-{digest(name)}"
 
 
+def one_off_label(label: str) -> str:
+    """Return the service label of the one-off pods of the service that has this label."""
+    return label_value(f"{label}-run")
+
+
+def one_off_policy(service: str) -> str:
+    """Return the name of the NetworkPolicy that isolates the one-off pods of a service."""
+    return object_name(service, "one-off")
+
+
 def project_selector(project: str) -> str:
     """Return the label selector of a project's objects and pods."""
     return f"{PROJECT_LABEL}={label_value(project)}"

@@ -64,6 +64,8 @@ def in_order(
         or (change.kind in ("NetworkPolicy", "Service") and change.before is None)
     }
     early |= {source for key in early for source in objects.sources_of(trees[key])}
+    # A command has the networks of the new description, so even a removal must come before it.
+    early |= {("NetworkPolicy", names.one_off_policy(each.name)) for each in releasing}
     prepared = [_marked_if_new(each, release[0]) for each in everything if each.key in early]
     rest = [change for change in everything if change.key not in early]
     ready = sorted(key for key in early & trees.keys() if key[0] == "Deployment" or key in awaited)

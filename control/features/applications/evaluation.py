@@ -58,6 +58,9 @@ if TYPE_CHECKING:
 SITES_MAX = 5000
 """The most Ingresses whose answers are remembered. Those that were visited longest ago go first."""
 _ABORTED = "aborted on request"
+_INTERRUPTED = (
+    "it was interrupted, as by a drain, an eviction or the loss of its node, and may be half done"
+)
 _ENDLESS = ("ConfigurationRejected", "DependencyCycle", "WaitingForDependency")
 """The lasting problems that a release does not wait out."""
 
@@ -357,6 +360,8 @@ class _Evaluation:
                 crash = problem.pod and status_problem(problem.pod.message)
                 failed = conditions.condition(workload.entry.message.status.conditions, "Failed")
                 is_crash = failed.reason == "BackoffLimitExceeded"
+                if is_crash and _was_interrupted(workload):
+                    return _INTERRUPTED
                 return crash.cause if crash and is_crash else failed.message or failed.reason
             # A deadline may have passed before the release, which has yet to get its own time.
             is_late = problem.reason == "ProgressDeadlineExceeded"
@@ -430,6 +435,17 @@ def _failed(result: StepResult, workload: ReleasedWorkload, cause: str) -> StepR
         failure=f"{workload.subject} failed: {cause}",
         failed_service=next((each.name for each in workload.services), ""),
         failed_pods=workload.selector,
+    )
+
+
+def _was_interrupted(job: ReleasedWorkload) -> bool:
+    """Return whether no pod of a failed Job has failed by itself. An evicted one may be gone."""
+    if job.entry.message.spec.template.spec.restartPolicy != "Never":
+        return False  # Such a Job deletes its own pods when they have crashed too often.
+    return all(
+        pod.is_deleting or conditions.is_true(pod.message.status.conditions, conditions.DISRUPTION)
+        for pod in job.pods
+        if pod.message.status.phase != "Succeeded"
     )
 
 

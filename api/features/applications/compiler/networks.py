@@ -17,6 +17,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.features.applications import descriptions, names, published_ports
 from holdfast.api.features.applications.compiler.context import Compilation, PodDraft, selecting
 from holdfast.api.features.applications.descriptions import hostname_field
+from holdfast.api.messages import copy_of
 from holdfast.api.networking.v1 import networking_pb2 as networking
 from holdfast.api.objects import dns_service, network_policy, stable_addresses
 
@@ -132,17 +133,33 @@ def _isolate(pod: PodDraft) -> None:
         pod.labels.update(peer.podSelector.matchLabels)
     if pod.service.networkMode == "none":
         spec.policyTypes.extend(("Ingress", "Egress"))
-    if networks and (ports := _public_ports(pod.service)):
-        spec.policyTypes.append("Ingress")
-        spec.ingress.add(ports=ports)
     if networks and all(network.internal for network in networks):
         spec.policyTypes.append("Egress")
         spec.egress.add(to=peers)
         to_dns = network_policy.dns_egress_rule()
         spec.egress.append(codec.from_json(networking.NetworkPolicyEgressRule, to_dns)[0])
+    if spec.policyTypes and not compilation.facts.is_portable:
+        _isolate_one_offs(pod, copy_of(spec))
+    if networks and (ports := _public_ports(pod.service)):
+        spec.policyTypes.insert(0, "Ingress")
+        spec.ingress.add(ports=ports)
     if spec.policyTypes:
         spec.podSelector.matchLabels.update(pod.selector)
         compilation.add(pod.key, pod.container.name, networking.NetworkPolicy(spec=spec), pod.name)
+
+
+def _isolate_one_offs(pod: PodDraft, spec: networking.NetworkPolicySpec) -> None:
+    """Confine the pods of `run` and of the release command, which have another service label.
+
+    The policy is shared, so that it does not wait for a change of the service's pods.
+    """
+    compilation, label = pod.compilation, names.one_off_label(names.label_value(pod.name))
+    if label in compilation.services:
+        reason = f'its one-off pods would be taken for those of "{label}"; rename one of the two'
+        compilation.refuse(pod.key, reason)
+    spec.podSelector.matchLabels.update(pod.selector | {names.SERVICE_LABEL: label})
+    policy = networking.NetworkPolicy(spec=spec)
+    compilation.add(pod.key, names.one_off_policy(pod.name), policy, pod.name, is_shared=True)
 
 
 def _add_network(
