@@ -89,7 +89,12 @@ def release_objects(
     container = template.spec.containers[0]
     words = SecretWords(container, name, "HOLDFAST_RELEASE_WORD_")
     written = descriptions.service_of(description.spec, service).releaseCommand
-    container.args[:] = words.arguments(written, descriptions.commands_of(description, service)[-1])
+    texts = descriptions.commands_of(description, service)[-1]
+    if description.spec.layout == descriptions.SITE and not container.command:
+        variables = descriptions.variables_of(description, service)
+        container.args[:] = words.process_arguments(written, texts, variables)
+    else:
+        container.args[:] = words.arguments(written, texts)
     spec = JobSpec(backoffLimit=0, activeDeadlineSeconds=COMMAND_S_MAX, template=template)
     job = Job(metadata=ObjectMeta(name=name), spec=spec)
     return [Secret(metadata=job.metadata, data=words.data), job] if words.data else [job]
@@ -98,7 +103,7 @@ def release_objects(
 def _copy_metadata(source: ObjectMeta, target: ObjectMeta) -> None:
     for key, value in source.labels.items():
         if key == names.SERVICE_LABEL:
-            target.labels[key] = names.label_value(f"{value}-run")
+            target.labels[key] = names.one_off_label(value)
         elif not key.startswith(names.ALIAS_LABEL_PREFIX):
             target.labels[key] = value
     for key, value in source.annotations.items():

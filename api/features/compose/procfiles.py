@@ -34,7 +34,7 @@ def parse(text: str) -> dict[str, list[str]]:
             raise invalid(f"line {number}", f"{name} is defined twice")
         if len(processes) == PROCESSES_MAX:
             raise invalid(f"line {number}", f"there are more than {PROCESSES_MAX} process types")
-        # A shell that stays in between would not pass the stop signal on.
+        # The compiler takes the shell away where it can. Another text here would replace pods.
         processes[name] = [*_SHELL, match[2] if _COMPOUND.search(match[2]) else f"exec {match[2]}"]
     return processes
 

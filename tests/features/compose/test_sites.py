@@ -67,7 +67,7 @@ def test_a_procfile_adds_workers_and_a_release_command(site):
     text = "# Heroku\nweb: gunicorn -b :$PORT app\r\nrelease: a && b\nQueue_1: work\n"
     site = deploy(site, processes=procfiles.parse(text), volumes=["/app/media"])
     assert descriptions.commands_of(site.description, "web")[-1] == ["/bin/sh", "-c", "a && b"]
-    assert site.container()["args"][-1] == "exec gunicorn -b :$PORT app"
+    assert site.container()["args"] == ["gunicorn", "-b", ":$(PORT)", "app"]
     writers = descriptions.volume_writers(site.description.spec)
     assert writers == {"web-app-media": [("web", 1), ("web-queue-1", 0)]}
     assert site.objects["Deployment", "web"]["spec"]["strategy"] == {"type": "Recreate"}

@@ -19,6 +19,7 @@ from holdfast.api import names as name_rules
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
 from holdfast.api.features.applications import descriptions, health_checks, names, templates
+from holdfast.api.features.applications.compiler import shell_lines
 from holdfast.api.features.applications.compiler.context import PodDraft, escape
 from holdfast.api.features.applications.compiler.volumes import BUSYBOX
 from holdfast.api.objects.application_helpers import PRE_START
@@ -62,6 +63,22 @@ class SecretWords:
             f"$({self.hide(_bytes(text))})" if templates.names_in(word) else escape(text)
             for word, text in zip(words, texts, strict=True)
         ]
+
+    def process_arguments(
+        self, words: Sequence[str], texts: Sequence[str], variables: Mapping[str, bytes]
+    ) -> list[str]:
+        """Return `arguments` for a process of a site, with as little of its shell as possible."""
+        if (*texts[:-1],) != shell_lines.SHELL:
+            return self.arguments(words, texts)
+        if (plain := shell_lines.words_of(texts[-1], variables)) is None:
+            return self.arguments(words, [*texts[:-1], shell_lines.with_exec(texts[-1])])
+        is_hidden = bool(templates.names_in(words[-1]))
+        return ["".join(self._part(part, is_hidden=is_hidden) for part in word) for word in plain]
+
+    def _part(self, part: shell_lines.WordPart, *, is_hidden: bool) -> str:
+        if part.is_variable:
+            return f"$({part.text})"
+        return f"$({self.hide(_bytes(part.text))})" if is_hidden else part.text.replace("$", "$$")
 
 
 def has_named_user(user: str) -> bool:
@@ -206,7 +223,13 @@ def _set_commands(pod: PodDraft, words: SecretWords) -> None:
         written = [[*map(templates.literal, texts)] for texts in expanded]
     entrypoint, command, check, post_start, pre_stop, hooks, _ = zip(written, expanded, strict=True)
     container.command.extend(words.arguments(*entrypoint))
-    container.args.extend(words.arguments(*command))
+    if pod.compilation.is_site and not container.command:
+        # `ingresses` sets PORT for a service that lacks it.
+        is_served = pod.service.HasField("http") and not pod.service.http.passthrough
+        variables = {**({"PORT": b"0"} if is_served else {}), **pod.variables}
+        container.args.extend(words.process_arguments(*command, variables))
+    else:
+        container.args.extend(words.arguments(*command))
     if check[0]:
         container.readinessProbe.handler.exec.command[:] = map(escape, _exec(pod, words, *check))
     elif not pod.compilation.is_site and (own := health_checks.inherited_command(pod.service)):
