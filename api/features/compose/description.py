@@ -168,7 +168,15 @@ def _describe_lifetime(service: ServiceReading) -> None:
     model, spec, project = service.model, service.spec, service.reading.project
     deploy, settings = model.get("deploy", {}), extension.settings_of(model)
     if deploy.get("mode", "replicated") not in ("replicated", "replicated-job"):
-        service.warn("deploy.mode", "ignored: set deploy.replicas instead")
+        reason = "the service would not run on every node; set deploy.replicas instead"
+        service.refuse("deploy.mode", reason)
+    if (
+        0
+        < deploy.get("placement", {}).get("max_replicas_per_node", 0)
+        < project.replicas(service.name)
+    ):
+        reason = "more replicas could share a node; remove it to accept that"
+        service.refuse("deploy.placement.max_replicas_per_node", reason)
     if "scale" in model or "replicas" in deploy:
         spec.replicas = project.replicas(service.name)
     spec.MergeFrom(
@@ -205,6 +213,10 @@ def _describe_update(service: ServiceReading) -> None:
         update.order = settings["order"]
     elif "order" in settings:
         service.refuse(f"{key}.order", "it must be start-first or stop-first")
+    is_gradual = 0 < settings.get("parallelism", 0) < service.reading.project.replicas(service.name)
+    if is_gradual and update.order == descriptions.STOP_FIRST:
+        reason = "stop-first stops all replicas at once; remove it, or write order: start-first"
+        service.refuse(f"{key}.parallelism", reason)
     if "monitor" in settings:
         update.monitorSeconds = processes.seconds(settings["monitor"])
     action = settings.get("failure_action")
@@ -228,9 +240,12 @@ def _describe_dependencies(service: ServiceReading) -> None:
         if is_awaited and not extension.settings_of(other).schedule:
             # The compiler knows whether its image has a check, and refuses the wait otherwise.
             is_doubtful = not (dependency["required"] or processes.health_command(other))
-            if condition is DependencyCondition.HEALTHY and (is_job(project, name) or is_doubtful):
-                reason = "it waits only for the start: that service is a job, or the file gives it"
-                service.warn(f"depends_on.{name}", f"{reason} no healthcheck")
+            if condition is DependencyCondition.HEALTHY and is_job(project, name):
+                reason = "a job is never healthy; write service_completed_successfully"
+                service.refuse(f"depends_on.{name}", f"{reason} or service_started")
+            elif condition is DependencyCondition.HEALTHY and is_doubtful:
+                reason = "it waits only for the start, because the file gives that no healthcheck"
+                service.warn(f"depends_on.{name}", reason)
                 condition = DependencyCondition.STARTED
             if not dependency["required"] and condition is not DependencyCondition.STARTED:
                 reason = "the service waits even if that one fails"

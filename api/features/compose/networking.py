@@ -5,6 +5,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+import ipaddress
 from collections.abc import Callable, Iterable
 
 from holdfast.api.features.applications.compiler.ingresses import parse_port, usual_port
@@ -14,6 +15,8 @@ from holdfast.api.names import ip, search_domain, subdomain
 from holdfast.api.objects.pods.spec import HOSTNAME_BYTES_MAX
 
 _HOST_GATEWAY = "host-gateway"
+_PRIVATE_RANGES = ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7")
+"""A DNS server at such an address is named for what only it knows, or for what it filters."""
 
 
 def describe(service: ServiceReading) -> None:
@@ -25,6 +28,8 @@ def describe(service: ServiceReading) -> None:
         spec.containerName = model["container_name"]
     _describe_endpoint_mode(service)
     _check_links(service)
+    _check_aliases(service)
+    _describe_extra_hosts(service)
     _describe_resolver(service)
     for key in sorted(model.get("networks", ())):
         spec.networks.append(key)
@@ -132,8 +137,8 @@ def _publish(service: ServiceReading, ports: Iterable[Tree]) -> None:
             if replicas > 1:
                 service.warn("ports", f"each replica needs its own node for port {choices[0]}")
         elif host_ip not in ("", "::"):
-            reason = f"{entry.port} is not published: {host_ip} needs one fixed host port"
-            service.warn("ports", reason)
+            reason = f"{entry.port} would not be published; give {host_ip} one fixed host port"
+            service.refuse("ports", reason)
         else:
             entry.nodePort = True
             if choices[0]:
@@ -165,6 +170,20 @@ def _check_links(service: ServiceReading) -> None:
             service.refuse("links", f'the name "{alias}" would lead to {other}; choose another one')
 
 
+def _check_aliases(service: ServiceReading) -> None:
+    """Refuse an alias that is another service's name, which leads only to that one."""
+    others = {name.lower() for name in service.reading.services if name != service.name}
+    for key, attachment in service.model.get("networks", {}).items():
+        for alias in (attachment or {}).get("aliases", ()):
+            if alias.lower() in others:
+                reason = f'"{alias}" would lead only to the service of that name; rename that one'
+                service.refuse(f"networks.{key}.aliases", reason)
+
+
+def _is_private(address: str) -> bool:
+    return any(ipaddress.ip_address(address) in ipaddress.ip_network(n) for n in _PRIVATE_RANGES)
+
+
 def _valid(
     service: ServiceReading, key: str, values: Iterable[str], check: Callable[[str], str]
 ) -> list[str]:
@@ -175,7 +194,7 @@ def _valid(
     return [value for value, error in errors.items() if not error]
 
 
-def _describe_resolver(service: ServiceReading) -> None:
+def _describe_extra_hosts(service: ServiceReading) -> None:
     model = service.model
     aliases: dict[str, list[str]] = {}
     for entry in model.get("extra_hosts", ()):
@@ -188,17 +207,31 @@ def _describe_resolver(service: ServiceReading) -> None:
             )
             report("extra_hosts", f'"{entry}" {verb}: give an IP address or {_HOST_GATEWAY}')
             continue
-        for host in _valid(service, "extra_hosts", hosts.removesuffix(".").split(), subdomain):
+        for host in dict.fromkeys(hosts.removesuffix(".").lower().split()):
+            if subdomain(host):
+                reason = "choose a name of letters, digits, hyphens and dots"
+                service.refuse("extra_hosts", f'"{host}" cannot be set: {reason}')
             aliases.setdefault(address, []).append(host)
-    if servers := _valid(service, "dns", model.get("dns", ()), ip):
-        service.warn(
-            "dns", "the cluster's DNS is asked first, and then at most two of these servers"
-        )
     settings = service.spec.pod
     for host in sorted(set(aliases.pop(_HOST_GATEWAY, ()))):
         settings.nodeAliases.append(host)
     for address, hostnames in aliases.items():
         settings.hostAliases.add(ip=address, hostnames=hostnames)
+
+
+def _describe_resolver(service: ServiceReading) -> None:
+    model, settings = service.model, service.spec.pod
+    servers = _valid(service, "dns", model.get("dns", ()), ip)
+    if private := next(filter(_is_private, servers), ""):
+        service.refuse(
+            "dns",
+            f"the cluster's DNS would answer instead of {private}; remove it, and name that server"
+            " in the annotation holdfast.dev/dns-forward of the Service kube-dns, or on the nodes",
+        )
+    elif servers:
+        service.warn(
+            "dns", "the cluster's DNS is asked first, and then at most two of these servers"
+        )
     for server in servers[:2]:
         settings.dnsConfig.nameservers.append(server)
     for domain in _valid(service, "dns_search", model.get("dns_search", ()), search_domain):

@@ -195,7 +195,8 @@ def _describe_image(service: ServiceReading) -> None:
     model, spec, project = service.model, service.spec, service.reading.project
     policy = model.get("pull_policy", "missing")
     if policy not in (*_PULL_POLICIES, "missing", "build"):
-        service.warn("pull_policy", f'"{policy}" is treated as missing')
+        reason = "the image would never be pulled again; write always, or else missing"
+        service.refuse("pull_policy", reason)
     if built := service.reading.options.builds.get(service.name):
         spec.image = built.image
         spec.build.name = built.name or image_name(project, service.name)

@@ -117,7 +117,8 @@ def command(text: str) -> list[str]:
         words.pop()  # It is the file descriptor of a redirection.
     if text[offset:].lstrip(" \t\r\n")[:1] not in ";&|<>":
         raise ValueError("the command has an unclosed quote, or ends in a backslash")
-    return CutCommand(words) if text[offset:].strip(" \t\r\n;") else words
+    # The log has both streams anyway, so nothing is lost with 2>&1.
+    return words if text[offset:].strip(" \t\r\n;") in ("", ">&1") else CutCommand(words)
 
 
 def shell_command(text: str) -> list[str] | None:

@@ -12,7 +12,6 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from holdfast.api.features.compose import extension
 from holdfast.api.features.compose.reading import ProjectReading
 from holdfast.api.features.compose.variables import ValueDoubt
 from holdfast.api.outside_programs import PLAIN_OCI_RUNTIMES
@@ -103,10 +102,8 @@ _HARMLESS = {
     rf"services\..+\.runtime=({'|'.join(PLAIN_OCI_RUNTIMES)})": (
         "the container runs with the node's default runtime"
     ),
-    r"services\..+\.deploy\.placement\..*": (
-        "it is for Swarm; to choose nodes, add a nodeSelector to the Deployment"
-    ),
-    r"services\..+\.deploy\.(rollback_config=|restart_policy\.(delay|window)=.*"
+    r"services\..+\.deploy\.(rollback_config=|placement\.(preferences|max_replicas_per_node)=.*"
+    r"|restart_policy\.(delay=[0-9.]+\D?s|window=.*)"
     r"|update_config\.(delay|max_failure_ratio|parallelism)=.*)": "it is for Swarm",
     rf"{_ATTACHED}\.(gw_)?priority=.*": "a pod has one interface for all its networks",
     r"services\..+\.bind\.(selinux=.*|recursive=(enabled|writable))": "a mount does not need it",
@@ -124,6 +121,13 @@ _HARMLESS = {
 }
 _REFUSED = {
     r"services\..+\.pre_start\..*": "a hook has this from its service, so set it there",
+    r"services\..+\.deploy\.placement\.constraints=": (
+        "the service could run on any node; remove it, and to choose nodes, add a nodeSelector to"
+        " the Deployment"
+    ),
+    r"services\..+\.deploy\.restart_policy\.delay=.*": (
+        "the service would run again sooner; remove it, or give a task x-holdfast.schedule"
+    ),
     r"services\..+\.(provider|models)=.*": (
         "it needs a plugin of Docker; run that program as a service, or give its address"
     ),
@@ -172,6 +176,7 @@ _REFUSED = {
     r"networks\..+\.driver_opts\..*": "the cluster's network has no such option; remove it",
     r"jobs=.*": "they would not run; make each a service with x-holdfast.schedule",
 }
+_LOCAL_LOG_DRIVERS = ("json-file", "local", "journald", "none")
 UNLISTED = "the cluster cannot honor it; remove it if the service works without it"
 
 
@@ -183,6 +188,10 @@ def report_ignored_keys(reading: ProjectReading, model: dict[str, Any]) -> None:
             reading.warn(path, f"ignored: {reason}")
         else:
             reading.refuse(path, _look_up(_REFUSED, setting) or UNLISTED)
+    for name, service in model.get("services", {}).items():
+        if service.get("logging", {}).get("driver", "local") not in _LOCAL_LOG_DRIVERS:
+            reason = "no log would reach it; remove it, and read the logs with `holdfast logs`"
+            reading.refuse(f"services.{name}.logging.driver", reason)
 
 
 def _look_up(table: dict[str, str], setting: str) -> str:
@@ -196,11 +205,8 @@ def report_remarks(reading: ProjectReading) -> None:
         reading.refuse(path, f"the value of {name} {ValueDoubt.ESCAPED}")
     for name, key in project.remarks.cut_commands:
         if name in reading.services:
-            # Docker cuts it too, but a task's command comes from a crontab, where a shell ran it.
-            is_task = extension.settings_of(project.services[name]).schedule
-            report = reading.refuse if is_task else reading.warn
             reason = "it ends at its first &&, ;, pipe or redirection; to run all, use sh -c '...'"
-            report(f"services.{name}.{key}", reason)
+            reading.refuse(f"services.{name}.{key}", reason)
 
 
 def _ignored(value: Any, honored: dict[str, Any], prefix: str) -> Iterator[tuple[str, object]]:

@@ -48,8 +48,7 @@ def test_a_single_release_command_needs_no_shell(tmp_path, text):
 
 
 @pytest.mark.parametrize("key", ["command", "entrypoint"])
-def test_only_a_service_that_docker_runs_too_is_cut_short(tmp_path, key):
+def test_a_command_that_would_be_cut_short_is_refused(tmp_path, key):
     with pytest.raises(ApiError, match=rf"services\.web\.{key}: .* sh -c"):
-        convert(tmp_path, {key: "dump && upload", "x-holdfast": {"schedule": "@daily"}})
-    (warning,) = convert(tmp_path, {key: "dump && upload"}).warnings
-    assert warning.startswith(f"services.web.{key}: it ends at")
+        convert(tmp_path, {key: "dump && upload"})
+    assert not convert(tmp_path, {key: "dump 2>&1"}).warnings

@@ -102,7 +102,6 @@ def test_limits_reserve_nothing_and_a_volume_needs_recreate(runtime: Compiled) -
         ({"ulimits": {"nofile": 1}}, "ulimits: only Holdfast applies this"),
         ({"user": "www"}, "user: ignored"),
         ({"extra_hosts": ["h:gateway"]}, 'extra_hosts: "h=gateway" is ignored'),
-        ({"ports": ["127.0.0.1::80"]}, "ports: 80 is not published"),
         ({"volumes": ["/etc/ssl:/ssl"]}, "volumes: /etc/ssl is outside the project"),
     ],
 )

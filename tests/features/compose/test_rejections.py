@@ -56,6 +56,19 @@ def container(converted):
         ("extra_hosts", ["api.example.com:gateway"], {}),
         ("links", ["test:db"], {}),
         ("external_links", ["other:db"], {}),
+        ("command", "migrate && serve", {}),
+        ("entrypoint", "serve | tee log", {}),
+        ("deploy", {"mode": "global"}, {}),
+        ("deploy", {"placement": {"constraints": ["node.hostname == a"]}}, {}),
+        ("deploy", {"replicas": 2, "placement": {"max_replicas_per_node": 1}}, {}),
+        ("deploy", {"replicas": 2, "update_config": {"order": "stop-first", "parallelism": 1}}, {}),
+        ("deploy", {"restart_policy": {"delay": "1h"}}, {}),
+        ("logging", {"driver": "gelf"}, {}),
+        ("pull_policy", "daily", {}),
+        ("ports", ["127.0.0.1::80"], {}),
+        ("dns", ["1.1.1.1", "10.0.0.53"], {}),
+        ("extra_hosts", ["my_db:192.0.2.1"], {}),
+        ("networks", {"default": {"aliases": ["db"]}}, {}),
     ],
 )
 def test_a_service_key_is_refused(tmp_path, key, value, others):
@@ -86,6 +99,12 @@ def test_a_link_name_leads_to_one_service(tmp_path):
         convert(tmp_path, {"links": ["db:sql"]}, check={"image": "web", "links": ["test:sql"]})
 
 
+def test_nothing_waits_for_the_health_of_a_job(tmp_path):
+    job = {"image": "a", "deploy": {"mode": "replicated-job"}}
+    with pytest.raises(ApiError, match=r"depends_on\.job: a job is never healthy"):
+        convert(tmp_path, {"depends_on": {"job": {"condition": "service_healthy"}}}, job=job)
+
+
 def test_one_error_lists_every_key(tmp_path):
     agent = {"image": "a", "volumes": ["/run/docker.sock:/s"], "runtime": "runsc"}
     with pytest.raises(ApiError, match="4 things must change") as error:
@@ -110,6 +129,13 @@ def test_an_ordinary_file_is_only_warned_about(tmp_path):
         "scale": 2,
         "logging": {"driver": "json-file"},
         "post_start": [{"command": "a"}],
+        "command": "serve 2>&1",
+        "dns": ["127.0.0.1", "1.1.1.1"],
+        "deploy": {
+            "placement": {"max_replicas_per_node": 2, "preferences": [{"spread": "a"}]},
+            "restart_policy": {"delay": "5s", "window": "2m"},
+            "update_config": {"parallelism": 1, "delay": "10s"},
+        },
     }
     volume = {"driver_opts": {"type": "tmpfs", "device": "tmpfs"}}
     network = {"driver_opts": {"com.docker.network.driver.mtu": "1400", f"{BRIDGE}.name": "a"}}

@@ -48,6 +48,7 @@ secrets: {key: {file: text}, Odd_Name.1: {environment: HOME}, outer: {external: 
 configs: {conf: {file: ./text}, empty: {content: " "}}
 services:
   base: {image: base}
+  job: {image: job}
   vpn: {image: vpn}
 """
 EXCLUSIVE = (

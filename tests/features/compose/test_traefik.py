@@ -256,3 +256,30 @@ async def test_limits_and_security_headers_stay(tmp_path: Path) -> None:
         "content-security-policy": "default-src 'self'; img-src \"a\"",
     }
     assert len(converted.warnings) == 1
+
+
+@pytest.mark.parametrize(
+    ("label", "advice"),
+    [
+        ("http.middlewares.m.headers.accessControlAllowOriginList=https://b.test", "CORS"),
+        ("http.middlewares.m.headers.allowedHosts=a.test", "the router's rule"),
+        ("http.middlewares.m.inFlightReq.amount=5", "rateLimit"),
+        ("tcp.routers.ssh.rule=HostSNI(`*`)", "publish them with ports"),
+    ],
+)
+async def test_a_label_that_a_site_needs_is_refused(
+    tmp_path: Path, label: str, advice: str
+) -> None:
+    used = "http.routers.a.middlewares=m", "http.middlewares.m.headers.accessControlMaxAge=9"
+    assert (await _convert(tmp_path, ROUTER, *used))[1]
+    with pytest.raises(ApiError, match=rf"app\.labels: .*{advice}"):
+        await _convert(tmp_path, ROUTER, *used, label)
+
+
+async def test_a_deploy_does_not_replace_a_resolver_by_a_self_signed_certificate(
+    tmp_path: Path,
+) -> None:
+    converted, _ = await _convert(tmp_path, ROUTER, "http.routers.a.tls.certresolver=other")
+    assert "self-signed" in converted.warnings[-1]
+    with pytest.raises(ApiError, match="write certresolver=letsencrypt"):
+        compiling.project(tmp_path, DescribeOptions(rolls_back=True))

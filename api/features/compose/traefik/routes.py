@@ -48,6 +48,13 @@ _DISPENSABLE = (
     "retry",
 )
 """The types without which the same clients still reach the same pages. See also `hardening`."""
+_INDISPENSABLE = {
+    "headers.accesscontrolalloworiginlist": "let the service send the headers of CORS",
+    "headers.accesscontrolalloworiginlistregex": "let the service send the headers of CORS",
+    "headers.allowedhosts": "name the hosts in the router's rule",
+    "inflightreq.amount": "limit the requests with rateLimit",
+}
+"""The options of those types that a site cannot do without, and what to do instead."""
 
 
 class RequestHandling(NamedTuple):
@@ -69,9 +76,12 @@ class RequestHandling(NamedTuple):
 
 
 def translate_middlewares(
-    references: Sequence[str], defined: Mapping[str, Settings], warn: Callable[[str], None]
+    references: Sequence[str], defined: Mapping[str, Settings], skip: Callable[[str, str], None]
 ) -> RequestHandling:
-    """Return the effect of the middlewares with these names. Raises ValueError."""
+    """Return the effect of the middlewares with these names. Raises ValueError.
+
+    `skip` gets the middleware and the name of each option that is not a part of that effect.
+    """
     handling = RequestHandling()
     for name, options in dict(_expand(references, defined)).items():
         annotations = hardening.with_middleware(dict(handling.annotations), options)
@@ -85,8 +95,7 @@ def translate_middlewares(
             if option == "headers.sslredirect" and proxy.is_true(value):
                 handling = handling._replace(redirects_to_https=True)
             elif kind in _DISPENSABLE and not sets_header:
-                note = f": {COMPRESSION_ANNOTATION} decides that" if kind == "compress" else ""
-                warn(f'{option} of the middleware "{name}" is ignored{note}')
+                skip(name, option)
             elif changed := _apply(handling, option, tuple(proxy.items(value))):
                 handling = changed
             else:
@@ -175,14 +184,29 @@ class RouterReader:
         """Record that a label is not honored as written."""
         self.reading.warn(f"services.{self.name}.labels", reason)
 
+    def refuse(self, reason: str) -> None:
+        """Record that a label must change, and how."""
+        self.reading.refuse(f"services.{self.name}.labels", reason)
+
+    def _skip(self, middleware: str, option: str) -> None:
+        subject = f'{option} of the middleware "{middleware}"'
+        if advice := _INDISPENSABLE.get(option):
+            self.refuse(f"{subject} would have no effect; remove it, and {advice}")
+        elif option.partition(".")[0] == "compress":
+            self.warn(f"{subject} is ignored: {COMPRESSION_ANNOTATION} decides that")
+        else:
+            self.warn(f"{subject} is ignored")
+
     def read(self, labels: Settings) -> dict[RuleMatch, LabelRoute]:
         """Return the service's routes. Raises ValueError."""
+        if any(key.startswith(("tcp.routers.", "udp.routers.")) for key in labels):
+            self.refuse("its TCP and UDP routers would not be served; publish them with ports")
         if self.traefik.doubt:
             raise ValueError(f"its protection is unknown: {self.traefik.doubt}")
         labels = _from_version_1(labels)
         routers = proxy.sections(labels, "http.routers")
         if not routers:
-            raise ValueError("it has no HTTP router; publish TCP and UDP ports with ports")
+            raise ValueError("it has no HTTP router")
         candidates: dict[RuleMatch, set[LabelRoute]] = {}
         for name, router in routers.items():
             try:
@@ -234,7 +258,7 @@ class RouterReader:
                 return False
         with contextlib.suppress(ValueError):
             references = proxy.items(router.get("middlewares", ""))
-            handling = translate_middlewares(references, self.defined, lambda _: None)
+            handling = translate_middlewares(references, self.defined, lambda *_: None)
             return bool(handling.protection or router.get("tls.options", "default") != "default")
         return True
 
@@ -258,7 +282,7 @@ class RouterReader:
         for name in filter(self.traefik.is_public, named):
             inherited = proxy.below(declared.get(name, {}), "http")
             references = f"{inherited.get('middlewares', '')},{router.get('middlewares', '')}"
-            handling = translate_middlewares(proxy.items(references), self.defined, self.warn)
+            handling = translate_middlewares(proxy.items(references), self.defined, self._skip)
             if proxy.below(inherited, "redirections"):
                 handling = handling._replace(redirects_to_https=True)
             if name not in declared and name not in ("web", "http"):
@@ -278,8 +302,11 @@ class RouterReader:
         is_known = acme or re.fullmatch(r"le|lets-?encrypt.*", resolver)
         if is_known and not uses_dns and ".api.letsencrypt.org/" in server:
             return "letsencrypt-staging" if "staging" in server + resolver else "letsencrypt"
-        self.warn(
-            f'the certificate is self-signed: "{resolver}" may not be Let\'s Encrypt over HTTP'
+        # On a developer's machine, where `up` runs, Traefik falls back to such a certificate too.
+        report = self.refuse if self.reading.options.rolls_back else self.warn
+        report(
+            f'"{resolver}" may not be Let\'s Encrypt over HTTP, so the certificate would be'
+            " self-signed; write certresolver=letsencrypt, or only tls=true to accept that"
         )
         return ""
 
