@@ -50,7 +50,8 @@ _REMOTE = re.compile(r"\w+://|git@|github\.com/")
 _PROCESS_PATH = re.compile(r"services\.(.+?)\.(?:command|entrypoint|environment(?:\.(.+)|(\[)))")
 _TEMPLATE_PATH = re.compile(
     r"x-|configs\..+\.content$|services\..+?\.(command|entrypoint|environment|healthcheck\.test"
-    r"|pre_start|post_start|pre_stop|x-holdfast\.release)\b"
+    r"|pre_start\[\d+\]\.(command|entrypoint|environment)|post_start|pre_stop"
+    r"|x-holdfast\.release)\b"
 )
 """Matches the places whose templates a description keeps, and the usual ones of anchors."""
 
@@ -195,8 +196,8 @@ def load(options: LoadOptions, files: ProjectFiles, warn: Callable[[str], None])
     loader.remarks.cut_commands = [
         (service, key)
         for service, settings in model["services"].items()
-        for key in ("entrypoint", "command")
-        if isinstance(settings.get(key), CutCommand)
+        for key in ("entrypoint", "command", "pre_start", "post_start", "pre_stop")
+        if _is_cut(settings.get(key))
     ]
     loader.remarks.writable_mounts = {
         (service, mount.get("target", ""))
@@ -587,6 +588,12 @@ class _Loader:
             elif doubt is not variables.ValueDoubt.DOUBLED:
                 self._warn(f"the value of {name} {doubt}")
         return assigned
+
+
+def _is_cut(value: object) -> bool:
+    """Return whether a command, or that of one of some hooks, ends at a shell operator."""
+    hooks = (each for each in value if isinstance(each, dict)) if isinstance(value, list) else ()
+    return isinstance(value, CutCommand) or any(_is_cut(v) for each in hooks for v in each.values())
 
 
 def _mounted_variables(model: Mapping[str, Any]) -> list[str]:

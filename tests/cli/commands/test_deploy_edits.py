@@ -203,10 +203,10 @@ def test_a_new_host_replaces_a_single_host_and_joins_several(site):
 
 def test_an_env_file_replaces_only_the_previous_one(site, files):
     (files / "env").write_text("OLD=1\n")
-    deploy(site, "--env-file=env")
+    deploy(site, "--env-file=env", "--replace-variables")
     patch(site, "secret/web-env", stringData={"PATCHED": "1"})
     (files / "env").write_text("NEW=1\n")
-    deploy(site, "--env-file=env")
+    deploy(site, "--env-file=env", "--replace-variables")
     assert get(site, "secret/web-env")["data"].keys() == {"NEW", "PATCHED"}
 
 

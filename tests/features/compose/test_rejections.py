@@ -38,6 +38,7 @@ def container(converted):
         ("pre_start", [{"command": "migrate", "user": "www"}], {}),
         ("pre_start", [{"command": "migrate", "volumes": ["data:/elsewhere"]}], {}),
         ("post_start", [{"command": "a", "user": "root"}], {}),
+        ("post_start", [{"command": "a && b"}], {}),
         ("hostname", "my_db", {}),
         ("pid", "service:db", {}),
         ("group_add", ["video"], {}),

@@ -66,7 +66,7 @@ def test_a_site_keeps_serving_and_keeps_its_uploads(tmp_path: Path) -> None:
         assert lab.run(*visit).strip() == first_pod
 
         (tmp_path / "env").write_text("RELEASE=2\n")
-        lab.holdfast(*DEPLOY, f"--env-file={tmp_path / 'env'}")
+        lab.holdfast(*DEPLOY, f"--env-file={tmp_path / 'env'}", "--replace-variables")
         until(lambda: lab.run(*visit).strip() != first_pod, "the new release answers")
         script = "echo $RELEASE; cat /uploads/photo"
         pod = lab.run(*visit).strip()

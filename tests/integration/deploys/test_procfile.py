@@ -41,7 +41,7 @@ def test_a_procfile_and_one_off_commands(folder, tmp_path):
         scale = "scale deployment/web-worker --replicas=1 -n shop"
         assert f"holdfast {scale}" in first.stderr and ada(*scale.split()).returncode == 0
 
-        failed = deploy(2, "COLOR=blue\nCRASH=1")
+        failed = deploy(2, "COLOR=blue\nCRASH=1", "--replace-variables")
         assert failed.returncode == 1 and "migrated for blue" in failed.stderr
         assert "release 2 was rolled back: web-worker failed" in failed.stderr
         script = "echo $COLOR $CRASH $KUBERNETES_PORT; /busybox cat /version /media/log -; exit 7"

@@ -12,6 +12,7 @@ import json
 import os
 import shutil
 import signal
+import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -76,6 +77,8 @@ class DayTwo:
         self.never_served: set[int] = set()
         """The numbers of the code that no visitor may see."""
         self._env = (team.folder / ".env").read_text()
+        for command in (["init"], ["add", "--force", ".env"]):  # It then ships with the code.
+            subprocess.run(["git", *command], cwd=team.folder, check=True, capture_output=True)
         self._row_numbers = itertools.count()
         add_witness(team.folder)
         postpone_task(team.folder / "compose.yaml")
