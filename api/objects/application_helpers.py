@@ -17,10 +17,11 @@ if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Container, Pod
 
 TOOLS, FILLER, SEEDER, USER = "compose-tools", "compose-volumes", "compose-folders", "compose-user"
+OWNER = "compose-owner"
 """The names of the init containers. Those of a service in another's pod end with a digest."""
 PRE_START = "pre-start"
 """The start of the names of the init containers that run a service's own hooks."""
-_NAME = f"(?:{TOOLS}|{FILLER}|{SEEDER}|{USER})(?:-[0-9a-f]{{10}})?"
+_NAME = f"(?:{TOOLS}|{FILLER}|{SEEDER}|{USER}|{OWNER})(?:-[0-9a-f]{{10}})?"
 _CONTAINER = re.compile(rf'(init )?(container )?("?)(?<![\w/-]){_NAME}(?![\w-])\3')
 _VOLUME_NAME = r"(?:v-[0-9a-f]{10}|tools)(?:-[0-9a-f]{10})?"
 _VOLUME = re.compile(rf'(?<=volume ")({_VOLUME_NAME})"(?: \(claim "[^"]*"\))?|\bv-[0-9a-f]{{10}}\b')

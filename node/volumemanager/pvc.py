@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING
 from holdfast.api import atomic_files
 from holdfast.api.client import Client
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects.storage import claims, csi_migration, directories, matching
+from holdfast.api.objects.storage import claims, csi_migration, directories, matching, size_limits
 from holdfast.api.objects.storage.directories import DirectoryState
 from holdfast.node.csi import layout, records
 from holdfast.node.volumes import mountpoints, project_quotas, roots
@@ -138,7 +138,8 @@ def limit_size(volume: core.PersistentVolume, data: Path) -> SizeLimitState | No
     path = volumes_dir(data) / volume.spec.persistentVolumeSource.local.path
     if not path.is_dir():
         return None
-    return project_quotas.enforce(path, int(matching.capacity_bytes(volume)))
+    size_bytes = None if size_limits.is_nominal(volume) else int(matching.capacity_bytes(volume))
+    return project_quotas.enforce(path, size_bytes)
 
 
 async def _create_and_record(client: Client, name: str, path: Path) -> None:

@@ -67,8 +67,8 @@ def assign(path: Path) -> None:
                 return
 
 
-def enforce(path: Path, size_bytes: int) -> SizeLimitState:
-    """Limit a directory to a size, unless it already holds more. Raises OSError."""
+def enforce(path: Path, size_bytes: int | None) -> SizeLimitState:
+    """Limit a directory to a size, unless it holds more. None lifts the limit. Raises OSError."""
     with _open(path) as descriptor:
         if not _is_enforcing(descriptor):
             return SizeLimitState.UNSUPPORTED
@@ -77,6 +77,10 @@ def enforce(path: Path, size_bytes: int) -> SizeLimitState:
             if project not in PROJECT_IDS or project == _attributes(parent)[3]:
                 return SizeLimitState.NO_PROJECT
         quota = _quota(descriptor, project)
+        if size_bytes is None:
+            if quota.limit_bytes:
+                _set_limit(descriptor, project, 0)
+            return SizeLimitState.NOMINAL
         size_bytes = -(-min(size_bytes, _LIMIT_BYTES_MAX) // 4096) * 4096
         # A limit is only ever raised, so a caller with an outdated size cannot undo an expansion.
         if quota.limit_bytes < size_bytes:

@@ -162,6 +162,7 @@ sections:
       full-claim: Event | The claim whose volume is full.
       dependency-status: Pod | What it waits for.
       directory size-limit grows-on-node: PersistentVolume | The state of its directory, size limit and expansion.
+      nominal-size: Claim, PersistentVolume | A request that [is no limit](volumes.md#size-limits), because no size was named.
       used-at rewound: PersistentVolume | When a pod last used it, and the period whose [writes it has lost](volumes.md#a-volume-that-went-back-in-time), in Unix seconds.
       adopt-for: PersistentVolume | The claim that is to [adopt](volumes.md#forgotten-volumes) it.
       forgotten-volumes: Node | The volumes on its disk that have no PersistentVolume.

@@ -7,6 +7,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+import stat
 from collections.abc import Iterator, Mapping
 from enum import StrEnum
 from typing import NamedTuple
@@ -18,6 +19,7 @@ from holdfast.api.applications.v1.applications_pb2 import (
     ApplicationValues,
     ApplicationVolume,
     ServiceHttp,
+    ServiceMount,
     ServiceValues,
 )
 from holdfast.api.errors import ApiError, Reason
@@ -38,7 +40,6 @@ WEB = "web"
 DEFAULT_NETWORK = "default"
 GUEST_MODE = "service:"
 """The start of the `networkMode` of a guest, which runs in the pod of the service that it names."""
-_SCRATCH_NAMES = {"cache", ".cache", "log", "logs", "node_modules", "run", "temp", "tmp"}
 
 
 class Description(NamedTuple):
@@ -169,9 +170,18 @@ def is_claim(volume: ApplicationVolume) -> bool:
     return not (volume.HasField("hostPath") or volume.HasField("nfs"))
 
 
-def is_scratch(path: str) -> bool:
-    """Return whether a container's path is, by its name, for files that may be lost."""
-    return not _SCRATCH_NAMES.isdisjoint(path.split("/"))
+def is_given_to_user(mount: ServiceMount) -> bool:
+    """Return whether a mount is to belong to the user of its service."""
+    if mount.volume:
+        return mount.exact and not mount.readOnly
+    modes = (each.mode for each in mount.files if each.HasField("mode"))
+    is_private = any(not mode & stat.S_IROTH for mode in modes)
+    return mount.exact and is_private and not (mount.secretName or mount.options)
+
+
+def needs_image_user(service: ApplicationService) -> bool:
+    """Return whether a release must look up the user that a service's image names."""
+    return not service.user and any(map(is_given_to_user, service.mounts))
 
 
 def references_of(description: Description, service: str) -> dict[str, str]:

@@ -65,13 +65,15 @@ def assign(
             for mount in container.get("volumeMounts", ())
         } - _mounted(old)
         missing = [path for path in declared if _needs_volume(service, path) and path not in edited]
+        known = _declared(old) if old.HasField("resolvedImage") else missing
         if descriptions.replicas_of(service) > 1 and spec.layout != SITE:
             # In Docker each replica has a volume of its own, which a Deployment cannot offer.
             # Only a service that already runs without one has nothing more to lose.
             if service.name in selected:
-                is_running = descriptions.replicas_of(old) > 1 and objects.has_pods(workload)
-                sentences = warnings if is_running else errors
-                sentences.extend(_describe_loss(service.name, path) for path in missing)
+                lost = known if workload and descriptions.replicas_of(old) > 1 else ()
+                for path in missing:
+                    sentences = warnings if path in lost else errors
+                    sentences.append(_describe_loss(service.name, path))
             errors += (
                 f"services.{service.name}.volumes: its replicas would all write to the image's"
                 f" VOLUME {mount.path}. Mount a named volume or a tmpfs there."
@@ -80,8 +82,7 @@ def assign(
             )
             continue
         for path in missing:
-            has_files = path in _declared(old) or not old.HasField("resolvedImage")
-            is_exposed = has_files and path not in _mounted(old) and objects.has_pods(workload)
+            is_exposed = path in known and path not in _mounted(old) and objects.has_pods(workload)
             if is_exposed and not allows_detach:
                 unsaved.setdefault(service.name, []).append(path)
             else:
@@ -148,7 +149,7 @@ def _own_mounts(spec: ApplicationSpec, service: ApplicationService) -> list[Serv
 def _needs_volume(service: ApplicationService, path: str) -> bool:
     """A mount above the path is not enough, because the runtime hides that part of it."""
     scratch = tuple(f"{mount.path}/" for mount in service.mounts if mount.HasField("scratch"))
-    is_disposable = descriptions.is_scratch(path) or path.startswith(scratch)
+    is_disposable = path.startswith(scratch)
     return not is_disposable and path not in _mounted(service)
 
 

@@ -314,6 +314,7 @@ def _with_history(
     """Return a service with what its earlier releases have decided."""
     service, old = copy_of(described), earlier.get(described.name, ApplicationService())
     is_same = (service.image, service.user) == (old.image, old.user)
+    is_same &= bool(old.resolvedImage.user) or not descriptions.needs_image_user(service)
     if options.exactImages and service.HasField("resolvedImage"):
         is_same &= service.resolvedImage.digest == old.resolvedImage.digest
     else:

@@ -2,7 +2,8 @@
 
 A path outside the project is the node's. So is one inside it, if the nodes see this machine's
 files. Otherwise a read-only path is deployed with each release, and a writable folder is a volume
-that gets the project's files once. Mounts whose sources nest show the same files.
+that gets the project's files once. Docker's mount is both, so a path with files must say which
+one it is. Mounts whose sources nest show the same files.
 
 Data stays where an earlier release has put it, on whichever machine that was requested (I20).
 
@@ -30,7 +31,7 @@ from holdfast.api.escapes import printable
 from holdfast.api.features.applications import descriptions, names, promotion
 from holdfast.api.features.applications.descriptions import VolumeOrigin
 from holdfast.api.features.applications.names import SEEDED_PATH
-from holdfast.api.features.compose import folders
+from holdfast.api.features.compose import folders, private_keys
 from holdfast.api.features.compose.folders import FolderEntry, FolderScan, PackedFolder
 from holdfast.api.features.compose.loader import COPY_BYTES_MAX, COPY_ENTRIES_MAX
 from holdfast.api.features.compose.projects import OWNER
@@ -45,6 +46,9 @@ _PRIVATE_PATH = re.compile(r"\.(env|key)\b|secret|passw|credential|token", re.IG
 _PROPAGATIONS = {"shared": "Bidirectional", "slave": "HostToContainer"}
 _RANDOM_DEVICES = {"/dev/random", "/dev/urandom"}
 _NAMED_MAX = 5
+_UNDECIDED = "could be code, configuration or data"
+_ONCE = "for a volume that gets it once and keeps what is written"
+_OF_A_VOLUME = "--allow-detach", "to keep the volume as it is"
 
 
 class BindMount(NamedTuple):
@@ -123,13 +127,19 @@ class BindMounts:
         if bind.folder is None and (volume := self._home_volume(bind)):
             reason = f'is not on the nodes, so the volume "{volume.name}" replaces it'
             service.warn("volumes", f"{volume.folder} {reason}")
-            mount = ServiceMount(path=bind.target, readOnly=bind.read_only or None, noCopy=True)
-            mount.volume = self._reading.add_volume(volume.folder, volume)
+            mount = self._volume_mount(bind, volume)
+            self._reading.add_volume(volume.folder, volume)
             service.add_mount(mount)
         elif options.policy.is_confined and {source, bind.target} <= _RANDOM_DEVICES:
             return  # Every container has both, and they are alike.
         elif bind.folder is None:
-            if not (options.shares_files or node_files.is_public(source)):
+            if self._depends_on_clone(bind):
+                service.refuse(
+                    "volumes",
+                    f"{source} is outside the project, so its files would not be deployed. Move it"
+                    " into the project, or write the absolute path that it has on the node",
+                )
+            elif not (options.shares_files or node_files.is_public(source)):
                 reason = f"is outside the project, so the node's own {source} is mounted"
                 service.warn("volumes", f"{source} {reason}")
             self._mount_node_path(service, bind, source)
@@ -140,6 +150,13 @@ class BindMounts:
                 self._describe_inside(service, bind, bind.folder)
             except ValueError as error:
                 service.refuse("volumes", f"{_shown(bind.folder)} {error}")
+
+    def _depends_on_clone(self, bind: BindMount) -> bool:
+        """Return whether a path like ../shared would newly stand for a node's path (I23)."""
+        is_relative = bind.source in self._reading.project.remarks.relative_paths
+        is_new = names.host_volume(bind.source) not in self._earlier_volumes
+        is_sent = self._options.pack is not None and not self._options.shares_files
+        return is_relative and is_new and is_sent
 
     def _home_volume(self, bind: BindMount) -> ApplicationVolume | None:
         """Return the volume of a folder like ~/.app, which a confined namespace cannot mount.
@@ -188,7 +205,8 @@ class BindMounts:
                 reason = "is copied into the cluster, and is read-only there"
                 service.warn("volumes", f"{bind.source} {reason}")
             points = self._mount_points(service, bind)
-            self._mount_files(service, bind, folder, folders.with_mount_points(entries, points))
+            entries = folders.with_mount_points(entries, points)
+            service.add_mount(self._files_mount(service, bind, folder, entries))
         else:
             volume = self._new_volume(folder, is_seeded=False)
             reason = f'has no files, so the volume "{volume.name}" replaces it'
@@ -204,7 +222,7 @@ class BindMounts:
         # An existing volume may never have got the files that were deployed at this path.
         if root is not None and _is_deployed(earlier) and not self._asks_to_write(bind):
             root = None if self._is_stored(root) else root
-        if root is None and self._keeps_storage(bind, folder, earlier):
+        if root is None and self._keeps_storage(folder, earlier):
             root = self._root_of(folder)
         if self._options.shares_files and (root is None or not self._claim_of(root)):
             has_data = bool(self._writers.keys() & _lineage(folder)) or folder in self._on_nodes
@@ -217,7 +235,7 @@ class BindMounts:
             self._mount_stored(service, bind, folder, root)
 
     def _asks_to_write(self, bind: BindMount) -> bool:
-        """A single file is mostly configuration, so it needs an explicit `rw`."""
+        """A single file becomes a volume only with an explicit `rw`."""
         if bind.read_only is None:
             return not (self._files.is_file(bind.source) or self._promoted_files(bind))
         return not bind.read_only
@@ -251,16 +269,20 @@ class BindMounts:
         targets = (each["target"] for each in mounts if each.get("read_only"))
         return any(path.is_relative_to(t) and _below(t, writer.target) for t in targets)
 
-    def _keeps_storage(self, bind: BindMount, folder: PurePosixPath, earlier: ServiceMount) -> bool:
+    def _keeps_storage(self, folder: PurePosixPath, earlier: ServiceMount) -> bool:
         """Return whether a path that nothing writes to still shows what was written there."""
         if self._node_path_of(folder):
             return True
-        if not (earlier.volume and self._is_stored(self._root_of(folder))):
-            return False
+        is_stored = earlier.volume and self._is_stored(self._root_of(folder))
+        return bool(is_stored) and not self._has_files(folder)
+
+    def _has_files(self, folder: PurePosixPath) -> bool:
+        """Return whether a folder has files here that could be deployed."""
+        source, directory = self._source_of(folder), self._reading.project.directory
         try:
-            return not self._files.scan(bind.source, self._reading.project.directory).has_files
+            return self._files.scan(source, directory).has_files
         except ValueError:
-            return True
+            return False
 
     def _root_of(self, folder: PurePosixPath) -> PurePosixPath:
         """Return the folder whose volume, or whose path on a node, has a folder's data."""
@@ -306,6 +328,9 @@ class BindMounts:
         self, service: ServiceReading, bind: BindMount, folder: PurePosixPath, root: PurePosixPath
     ) -> None:
         if path := self._node_path_of(root):
+            if path != self._source_of(root) and self._has_files(root):
+                problem = f"stays the node's {path}, so the files here would not be deployed"
+                self._require_mode(bind, root, problem, "--bind-mounts copy", "to leave it there")
             service.warn(
                 "volumes",
                 f"{_shown(root)} stays the node's {path}, where an earlier release may have data,"
@@ -341,9 +366,8 @@ class BindMounts:
             if any(target.is_relative_to(t) and _below(t, bind.target) for t in others):
                 continue
             if may_hide or (bind.service, str(target)) in self._earlier_mounts:
-                read_only = bind.read_only or None
                 source = self._source_of(inner)
-                nested = BindMount(bind.service, source, str(target), inner, read_only, {})
+                nested = BindMount(bind.service, source, str(target), inner, bind.read_only, {})
                 self._mount_stored(service, nested, inner, inner)
 
     def _volume_for(
@@ -363,42 +387,102 @@ class BindMounts:
                 self._require(scan)
             volume = self._new_volume(root, is_seeded=scan.has_files)
             if scan.has_files:
-                self._seed(service, volume, scan)
+                self._seed(service, bind, volume, scan)
             return volume
         volume = self._new_volume(root, is_seeded=False)
         is_seeded, volume.name = claim != volume.name, claim
         earlier = self._earlier_volumes.get(claim)
         if earlier is not None and earlier.seed:
             volume.seed = earlier.seed
-        if promoted is not None:
-            if is_seeded and promoted.seed and not volume.seed:
-                volume.seed = promoted.seed
-            return volume
+        if promoted is None:
+            self._compare_seed(service, bind, volume, is_seeded=is_seeded)
+        elif is_seeded and promoted.seed and not volume.seed:
+            volume.seed = promoted.seed
+        return volume
+
+    def _compare_seed(
+        self,
+        service: ServiceReading,
+        bind: BindMount,
+        volume: ApplicationVolume,
+        *,
+        is_seeded: bool,
+    ) -> None:
+        """Compare the files here with those that an existing volume has got."""
+        root, claim = PurePosixPath(volume.folder), volume.name
         try:
             scan = self._scan(root, self._inner_roots(root), is_seed=True)
-        except ValueError:  # Nothing depends on the files any more.
-            return volume
+        except ValueError as error:  # Only a mount that may be code depends on the files.
+            if volume.seed:
+                self._require_mode(bind, root, f"has changed, and {error}", *_OF_A_VOLUME)
+            return
         if not scan.has_files or self._options.pack is None:
-            return volume
+            return
         if is_seeded and not volume.seed:  # Its release may have been taken back before it ran.
-            self._seed(service, volume, scan)
-        elif not folders.has_same_files(volume.seed, scan.entries):
+            self._seed(service, bind, volume, scan)
+        elif scan.contents and not folders.has_same_files(volume.seed, scan.entries):
+            problem = f'has changes, which its volume "{claim}" would not get'
+            self._require_mode(bind, root, problem, *_OF_A_VOLUME)
             service.warn(
                 "volumes",
                 f"the changes in {_shown(root)} are not deployed, because it is writable, and the"
                 f' volume "{claim}" keeps its own files. To deploy them with each release instead,'
-                " add :ro to all its mounts",
+                " give all its mounts :ro",
             )
-        return volume
 
     def _new_volume(self, folder: PurePosixPath, *, is_seeded: bool) -> ApplicationVolume:
         name = names.folder_volume(self._reading.project.name, str(folder), is_seeded=is_seeded)
         return ApplicationVolume(name=name, origin=VolumeOrigin.FOLDER, folder=str(folder))
 
-    def _seed(self, service: ServiceReading, volume: ApplicationVolume, scan: FolderScan) -> None:
+    def _require_mode(
+        self, bind: BindMount, root: PurePosixPath, problem: str, flag: str = "", kept: str = _ONCE
+    ) -> bool:
+        """Return whether a mount that writes to a folder says `rw`. If not, refuse them all.
+
+        `flag` is what a deploy needs after a change to `ro`, and `kept` says what `rw` does.
+        """
+        writers = self._writers.get(root, [bind])
+        if any(each.read_only is not None for each in writers):
+            return True
+        for each in writers:
+            line = f"./{each.folder}:{each.target}".replace("./.:", ".:")
+            once = f" (add {flag} once)" if flag else ""
+            self._reading.refuse(
+                f"services.{each.service}.volumes",
+                f"{_shown(root)} {problem}. Write `{line}:ro` to deploy it with each"
+                f" release{once}, or `{line}:rw` {kept}",
+            )
+        return False
+
+    def _seed_of(
+        self, bind: BindMount, root: PurePosixPath, scan: FolderScan
+    ) -> Sequence[FolderEntry]:
+        """Return a new volume's files, as every clone has them (I23). Raises ValueError."""
+        entries, source = scan.entries, self._source_of(root)
+        if self._options.leaves_nodes:
+            return entries
+        if scan.contents and not self._require_mode(bind, root, _UNDECIDED):
+            return entries
+        untracked = {*self._files.untracked(source)}
+        if own := [name for path in scan.contents if (name := path or root.name) in untracked]:
+            raise ValueError(
+                f"would fill its new volume with {printable(phrases.join_first(own, _NAMED_MAX))},"
+                " which Git does not track. To send this machine's data, add --bind-mounts copy."
+                " To start without it, mount a named volume instead"
+            )
+        if not self._files.is_tracked(source):  # There is no commit, only these files.
+            return entries
+        keys = private_keys.find(self._files, source, entries)
+        private_keys.check(self._files, source, entries, keys, ServiceMount())
+        return folders.readable(entries)
+
+    def _seed(
+        self, service: ServiceReading, bind: BindMount, volume: ApplicationVolume, scan: FolderScan
+    ) -> None:
         root = PurePosixPath(volume.folder)
+        entries = self._seed_of(bind, root, scan)
         self._report_left_out(service, root, scan)
-        volume.seed = self._pack(root, folders.writable(scan.entries), SEEDED_PATH)
+        volume.seed = self._pack(root, folders.writable(entries), SEEDED_PATH)
         if (size_gib := sum(each.size_bytes for each in scan.entries) >> 29) > 0:
             volume.size = f"{size_gib + 1}Gi"
 
@@ -444,21 +528,55 @@ class BindMounts:
             self._require(scan)
         if not scan.entries:
             service.warn("volumes", f"{_shown(folder)} does not exist, so it is an empty directory")
-        if not bind.read_only:
-            advice = "add :ro, or :rw for a volume that gets it once and keeps what is written"
+        is_exact = earlier.exact or not (earlier.files or _is_deployed(earlier))
+        if bind.read_only is None and is_exact:
+            self._require_mode(bind, folder, _UNDECIDED)
+        elif not bind.read_only:
+            advice = f"add :ro, or :rw {_ONCE}"
             service.warn("volumes", f"the file {_shown(folder)} is deployed read-only; {advice}")
         self._report_left_out(service, folder, scan)
-        entries = folders.with_mount_points(scan.entries, self._mount_points(service, bind))
-        entries = folders.readable(entries)
+        points = self._mount_points(service, bind)
+        entries = folders.readable(folders.with_mount_points(scan.entries, points))
+        visible = [each for each in scan.entries if each.path not in points]
+        keys = self._keys_among(service, bind, folder, visible, earlier, is_exact=is_exact)
+        if keys and (not _is_small(entries) or len({each.owner for each in keys}) > 1):
+            raise ValueError(
+                f"{private_keys.describe(keys[0])}, which this folder cannot keep. Give it a mount"
+                " of its own, or run `chmod a+r` on it"
+            )
         if _is_small(entries):
-            self._mount_files(service, bind, folder, entries)
+            mount = self._files_mount(service, bind, folder, entries, keys)
         else:
             root = "" if stat.S_ISDIR(entries[0].mode) else SEEDED_PATH
             mount = ServiceMount(path=bind.target, readOnly=True, subPath=root or None)
             mount.folder = str(folder)
             mount.source.image.reference = self._pack(folder, entries, root)
-            service.add_mount(mount)
+        if is_exact:
+            mount.exact = True
+        service.add_mount(mount)
         self._mount_inner(service, bind, folder, may_hide=True)
+
+    def _keys_among(
+        self,
+        service: ServiceReading,
+        bind: BindMount,
+        folder: PurePosixPath,
+        entries: Sequence[FolderEntry],
+        earlier: ServiceMount,
+        *,
+        is_exact: bool,
+    ) -> list[FolderEntry]:
+        """Return the files that keep their modes, and name the new ones. Raises ValueError."""
+        keys = private_keys.find(self._files, bind.source, entries)
+        if is_exact:
+            private_keys.check(self._files, bind.source, entries, keys, earlier)
+            result = "so other users cannot read it in the container"
+        else:
+            result = f"but stays readable for all. To change that, {private_keys.REMEDY}"
+        closed = private_keys.closed_paths(earlier)
+        for key in [each for each in keys if each.path not in closed][:_NAMED_MAX]:
+            service.warn("volumes", f"{_shown(folder)} {private_keys.describe(key)}, {result}")
+        return keys if is_exact else []
 
     def _scan(
         self, folder: PurePosixPath, inner: Sequence[PurePosixPath] = (), *, is_seed: bool = False
@@ -511,14 +629,15 @@ class BindMounts:
         below = {_below(target, bind.target): is_file for target, is_file in targets.items()}
         return {str(path): is_file for path, is_file in below.items() if path and path.parts}
 
-    def _mount_files(
+    def _files_mount(
         self,
         service: ServiceReading,
         bind: BindMount,
         folder: PurePosixPath,
         entries: Sequence[FolderEntry],
-    ) -> None:
-        """Mount a few small files from a Secret, which cannot hold an empty directory."""
+        keys: Sequence[FolderEntry] = (),
+    ) -> ServiceMount:
+        """Store a few small files for a Secret, which cannot hold an empty directory."""
         files: dict[str, tuple[bytes, int]] = {}
         parents = {posixpath.dirname(each.path) for each in entries if each.path}
         for each in folders.readable(entries):
@@ -527,18 +646,21 @@ class BindMounts:
                 files[each.path] = self._files.read(path) if each.content else b"", each.mode
             elif each.path not in parents:
                 files[posixpath.join(each.path, ".keep")] = b"", 0o644
-        is_secret = any(
+        files |= {each.path: (files[each.path][0], each.mode) for each in keys}
+        is_secret = keys or any(
             b"PRIVATE KEY" in data or _PRIVATE_PATH.search(f"{folder}/{path}")
             for path, (data, _) in files.items()
         )
         mount = ServiceMount(path=bind.target, readOnly=True, plain=None if is_secret else True)
         mount.folder = str(folder)
+        if options := keys and private_keys.options_for(keys[0]):
+            mount.options = options
         for path, (data, mode) in files.items():
             name = names.file_key(path or posixpath.basename(bind.source))
             key = f"{names.digest(bind.target)}/{name}"
             mount.files.add(path=path or None, key=key, mode=stat.S_IMODE(mode))
             service.values.files[key] = data
-        service.add_mount(mount)
+        return mount
 
     def _mount_volume(
         self,
@@ -550,11 +672,20 @@ class BindMounts:
         plain = names.folder_volume(self._reading.project.name, volume.folder, is_seeded=False)
         base = "" if volume.name == plain else SEEDED_PATH
         path = PurePosixPath(base, folder.relative_to(volume.folder))
-        mount = ServiceMount(path=bind.target, readOnly=bind.read_only or None, noCopy=True)
-        mount.volume = self._reading.add_volume(f"./{volume.folder}", volume)
+        mount = self._volume_mount(bind, volume)
+        self._reading.add_volume(f"./{volume.folder}", volume)
         if path.parts:
             mount.subPath = str(path)
         service.add_mount(mount)
+
+    def _volume_mount(self, bind: BindMount, volume: ApplicationVolume) -> ServiceMount:
+        mount = ServiceMount(
+            path=bind.target, volume=volume.name, readOnly=bind.read_only or None, noCopy=True
+        )
+        earlier = self._earlier_mounts.get((bind.service, bind.target), ServiceMount())
+        if self._options.pack and (earlier.exact or earlier.volume != volume.name):
+            mount.exact = True
+        return mount
 
     def _mount_node_path(
         self,
@@ -576,9 +707,10 @@ class BindMounts:
             volume.hostPath.CopyFrom(core.HostPathVolumeSource(path=path, type=path_type))
         propagation = _PROPAGATIONS.get(bind.settings.get("propagation", "").removeprefix("r"))
         if propagation == "Bidirectional" and not service.model.get("privileged"):
-            reason = "reach the host only if privileged is set"
-            service.warn("volumes", f"mounts below {bind.target} {reason}")
-            propagation = "HostToContainer"
+            if {"ALL", "SYS_ADMIN"} & {*service.spec.securityContext.capabilities.add}:
+                reason = "reach the host only if privileged is set; set it, or write rslave"
+                service.refuse("volumes", f"mounts below {bind.target} {reason}")
+            propagation = "HostToContainer"  # Without that capability, it cannot mount anything.
         mount = ServiceMount(
             path=bind.target, readOnly=bind.read_only or None, propagation=propagation
         )

@@ -50,6 +50,12 @@ class FolderScan(NamedTuple):
             for each in self.entries
         )
 
+    @property
+    def contents(self) -> list[str]:
+        """The paths of its files and links, apart from placeholders and mount points."""
+        paths = (each.path for each in self.entries if each.content)
+        return [path for path in paths if PurePosixPath(path).name not in _PLACEHOLDERS]
+
 
 class PackedFolder(NamedTuple):
     """An image that the client makes of a file or folder of the project."""

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from holdfast.api import quantity
 from holdfast.api.applications.v1.applications_pb2 import ApplicationVolume, ServiceMount
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.features.applications import descriptions, names, templates
+from holdfast.api.features.applications import names, templates
 from holdfast.api.features.applications.descriptions import VolumeOrigin
 from holdfast.api.features.compose import binds, short_forms, support
 from holdfast.api.features.compose.errors import located
@@ -50,7 +50,8 @@ def describe(service: ServiceReading, bind_mounts: binds.BindMounts) -> None:
             bind_mounts.describe(service, bind)
     for entry in filter(None, service.model.get("tmpfs", ())):
         _mount_tmpfs(service, entry)
-    if "shm_size" in service.model:
+    # As in Docker, a mount at this path replaces the default one, whose size this is.
+    if "shm_size" in service.model and all(m.path != _SHARED_MEMORY for m in service.spec.mounts):
         _mount_memory(service, _SHARED_MEMORY, service.model["shm_size"], _TMPFS)
     for section in ("secrets", "configs"):
         for mount in service.model.get(section, ()):
@@ -109,9 +110,6 @@ def _describe_entry(service: ServiceReading, mount: Tree) -> None:
 def _mount_memory(
     service: ServiceReading, target: str, size: str | None, options: VolumeOptions
 ) -> None:
-    if any(mount.path == target for mount in service.spec.mounts):
-        service.warn("volumes", f"{target} has a mount already, so it gets no tmpfs")
-        return
     mount = ServiceMount(path=target, scratch=core.EmptyDirVolumeSource(medium="Memory"))
     if text := str(options):
         mount.options = text
@@ -168,13 +166,15 @@ def _mount_anonymous(service: ServiceReading, mount: Tree) -> None:
 
 
 def _check_disposable(service: ServiceReading, target: str) -> None:
-    """Refuse an anonymous volume that goes with its pod, unless it is not meant for data.
+    """Refuse a new anonymous volume that goes with its pod, unless it is not meant for data.
 
     One inside a bind mount only keeps the image's files visible, such as node_modules.
     """
     mounts = service.reading.project.mounts_of(service.name)
     bound = (each["target"] for each in mounts if each["type"] == "bind")
-    if not (descriptions.is_scratch(target) or any(target.startswith(f"{b}/") for b in bound)):
+    earlier = service.earlier_mount(target)
+    runs_so = earlier.HasField("scratch") and not earlier.scratch.medium
+    if not (runs_so or any(target.startswith(f"{each}/") for each in bound)):
         reason = "with several replicas, each release would erase the anonymous volume"
         service.refuse("volumes", f"{reason} {target}; give it a name, or use tmpfs")
 
@@ -222,18 +222,23 @@ def _describe_claim(reading: ProjectReading, key: str, volume: ApplicationVolume
 def _mount_file(service: ServiceReading, section: str, mount: Tree) -> None:
     reading, key, is_secret = service.reading, mount["source"], section == "secrets"
     declared = reading.project.model[section][key]
-    name = names.object_name(declared["name"])
+    name, file_key = names.object_name(declared["name"]), f"{section}/{names.file_key(key)}"
     mode = int(mount.get("mode", "0444"), 8) & 0o777
     target = posixpath.join("/run/secrets" if is_secret else "/", str(mount.get("target", key)))
     result = ServiceMount(path=target, readOnly=True)
     owner = ",".join(
         f"{each}={mount[each]}" for each in ("uid", "gid") if mount.get(each, "0") != "0"
     )
-    if owner and "file" in declared:  # Docker ignores them too, so the service may be another user.
-        reason = f'uid and gid of "{key}" are ignored: root owns it, and all can read it'
-        service.warn(section, reason)
-        mode |= 0o444
-    elif owner:
+    earlier = service.earlier_mount(target)
+    if "file" in declared:
+        is_same = [each.key for each in earlier.files] == [file_key]
+        if earlier.exact or not is_same:
+            result.exact = True
+        elif owner:
+            reason = f'root stays the owner of "{key}", and all can read it, as in its running pods'
+            service.warn(section, f"{reason}. To apply uid and gid, give it another name")
+            owner, mode = "", mode | 0o444
+    if owner:
         with located(f"{reading.project.source}: services.{service.name}.{section}"):
             result.options = str(volume_options.parse(owner, is_tmpfs=False))
     if declared.get("external"):
@@ -259,7 +264,7 @@ def _mount_file(service: ServiceReading, section: str, mount: Tree) -> None:
             name = names.object_name(declared["name"], "config")
     reading.take_name(f"{section}.{key}", ("Secret", name))
     result.secretName = name
-    file = result.files.add(key=f"{section}/{names.file_key(key)}", mode=mode)
+    file = result.files.add(key=file_key, mode=mode)
     service.values.files[file.key] = content
     _keep_template(service, file.key, declared)
     service.add_mount(result)

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
+from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec, ServiceMount
 from holdfast.api.features.applications.descriptions import Description
 from holdfast.api.messages import remove_where
 from holdfast.api.podsecurity.namespace_policy import NamespacePolicy
@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import (
         ApplicationService,
         ApplicationVolume,
-        ServiceMount,
         ServiceValues,
     )
     from holdfast.api.features.compose.folders import PackedFolder
@@ -143,11 +142,17 @@ class ServiceReading(NamedTuple):
     spec: ApplicationService
     values: ServiceValues
 
+    def earlier_mount(self, path: str) -> ServiceMount:
+        """Return what the release in effect mounts at a path, or else an empty message."""
+        services = (self.reading.options.previous or ApplicationSpec()).services
+        mounts = (mount for each in services if each.name == self.name for mount in each.mounts)
+        return next((mount for mount in mounts if mount.path == path), ServiceMount())
+
     def add_mount(self, mount: ServiceMount) -> None:
-        """Add a mount, in place of an earlier one at its path."""
+        """Add a mount, unless the service has it already. Another one at its path is refused."""
         mounts = self.spec.mounts
         if any(other.path == mount.path and other != mount for other in mounts):
-            self.warn("volumes", f"{mount.path} has several mounts, and only one of them is used")
+            self.refuse("volumes", f"{mount.path} has several mounts; remove all but one")
         remove_where(mounts, lambda other: other.path == mount.path)
         mounts.append(mount)
 

@@ -18,7 +18,7 @@ from holdfast.api.features.applications.service_workloads import template_of
 from holdfast.api.features.compose import short_forms
 from holdfast.api.features.compose.errors import located
 from holdfast.api.messages import remove_where
-from holdfast.api.objects.storage import claims
+from holdfast.api.objects.storage import claims, size_limits
 from holdfast.api.rpc.v1.sessions_pb2 import LogsRequest
 from holdfast.cli import interactive, streams
 from holdfast.cli.features.compose import progress, startup
@@ -140,6 +140,7 @@ async def _create_claim(cluster: ApplicationClient, name: str) -> None:
     claim.metadata.name = name
     claim.spec.accessModes.append("ReadWriteOnce")
     claim.spec.resources.requests.get_or_create("storage").string = CLAIM_SIZE
+    claim.metadata.annotations[size_limits.NOMINAL_SIZE] = CLAIM_SIZE
     await cluster.client.create(claims.CLAIMS, claim, cluster.namespace)
     progress.report("Volume", name, "Created")
 

@@ -24,7 +24,8 @@ from typing import TYPE_CHECKING, Any
 from holdfast.api import kinds
 from holdfast.api.kinds.columns.storage import class_of, node_of
 from holdfast.api.objects import conditions
-from holdfast.api.objects.storage import claims, csi_migration, directories, matching
+from holdfast.api.objects.quotas.names import CLAIMED, QUOTAS
+from holdfast.api.objects.storage import claims, csi_migration, directories, matching, size_limits
 from holdfast.control.cache.indexes import CLAIM, CLAIMS_AT, FREE, NODE_AT
 from holdfast.control.controllers import updates
 from holdfast.control.controllers.persistentvolume import data_sources, local_provisioner
@@ -62,6 +63,7 @@ class ClaimBinder:
             kinds.CUSTOM: data_sources.affected_copies,
             "pods": _pod_changed,
             "nodes": _disk_changed,
+            QUOTAS: _quota_changed,
         }
 
     def reconcile(self, view: ClusterView, key: ReconcileKey, now: float) -> Decision:
@@ -119,9 +121,35 @@ def _sync_bound(view: ClusterView, entry: CacheEntry, now: float) -> Decision:
     decision = updates.update_object(entry, copy_from_volume, "status")
     if decision.actions or not claims.is_builtin(volume.message):
         return decision
+    return _sync_built_in(view, entry, volume, now)
+
+
+def _sync_built_in(
+    view: ClusterView, entry: CacheEntry, volume: CacheEntry, now: float
+) -> Decision:
+    """Pass a bound claim's annotations on to its built-in volume, and report what that lacks."""
+    claim = entry.message
     if claim.metadata.annotations.get(directories.ACCEPT_LOSS) == "true":
         return _accept_loss(entry, volume)
+    nominal = claim.metadata.annotations.get(size_limits.NOMINAL_SIZE, "")
+    if nominal and any(map(_limits_storage, view.list(QUOTAS, entry.key.namespace))):
+        nominal = ""  # The quota counts requests, so a volume must not outgrow its own.
+    if nominal != volume.message.metadata.annotations.get(size_limits.NOMINAL_SIZE, ""):
+        return _set_nominal_size(volume, nominal)
     return _report_shortcomings(view, entry, volume, now)
+
+
+def _limits_storage(quota: CacheEntry | None) -> bool:
+    return quota is not None and CLAIMED in quota.message.spec.hard
+
+
+def _set_nominal_size(volume: CacheEntry, size: str) -> Decision:
+    def annotate(copy: core.PersistentVolume) -> None:
+        copy.metadata.annotations.pop(size_limits.NOMINAL_SIZE, None)
+        if size:
+            copy.metadata.annotations[size_limits.NOMINAL_SIZE] = size
+
+    return updates.update_object(volume, annotate)
 
 
 def _accept_loss(entry: CacheEntry, volume: CacheEntry) -> Decision:
@@ -433,6 +461,13 @@ def _disk_changed(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileK
         return ()
     references = [item.message.spec.claimRef for item in volumes]
     return [ReconcileKey(item.namespace, item.name) for item in references]
+
+
+def _quota_changed(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
+    """Return the claims of a namespace whose quota has begun or ceased to limit storage."""
+    if _limits_storage(update.old) == _limits_storage(update.new):
+        return ()
+    return [updates.key_of(each) for each in view.list(CLAIMS, update.entry.key.namespace)]
 
 
 def _disk_size(node: CacheEntry) -> Any:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api import quantity
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects.storage import claims, directories, matching, replicated
+from holdfast.api.objects.storage import claims, directories, matching, replicated, size_limits
 from holdfast.api.objects.storage.directories import DirectoryState
 
 if TYPE_CHECKING:
@@ -36,6 +36,8 @@ def build_volume(
     has_source = claims.source_kind(claim) is not None
     state = DirectoryState.POPULATING if has_source else DirectoryState.PENDING
     meta.annotations[directories.ANNOTATION] = state
+    if nominal := claim.metadata.annotations.get(size_limits.NOMINAL_SIZE):
+        meta.annotations[size_limits.NOMINAL_SIZE] = nominal
     size = claim.spec.resources.requests.get(matching.STORAGE)
     spec.capacity.get_or_create(matching.STORAGE).string = size.string if size else "0"
     spec.accessModes.extend(claim.spec.accessModes)

@@ -251,6 +251,7 @@ def _request_for(view: ClusterView, image: _Image) -> ImagePullRequest:
         request.user = service.user
     elif service is not None:
         request.numeric_user = service.user
+        request.own_user = descriptions.needs_image_user(service)
     if image.name.startswith(names.STORED_IMAGES):
         # A node's copy is not enough, because the pod may have to move.
         image.stored_digest = policy.find(view, namespace, names.image_name(image.name))[1].digest

@@ -62,11 +62,13 @@ class ImageInspector:
         user = request.user or request.numeric_user or _user_of(config)
         if request.user:
             describe_user(result, await self._read_accounts(status.id), user, is_requested=True)
-        elif user.partition(":")[2]:
+        elif request.own_user and not user:
+            result.user = "0:0"
+        elif request.own_user or user.partition(":")[2]:
             with contextlib.suppress(ContainerRuntimeError):  # Not every runtime shows the files.
                 database = await self._read_accounts(status.id)
                 is_own = not request.numeric_user
-                describe_user(result, database, user, is_requested=False, is_own=is_own)
+                describe_user(result, database, user, is_requested=request.own_user, is_own=is_own)
         return result
 
     async def _read_accounts(self, image_id: str) -> accounts.UserDatabase:

@@ -60,5 +60,7 @@ async def test_volumes_from_shares_named_and_anonymous_volumes_and_the_images():
     assert len(mounts["db"]) == 3
     assert mounts["reader"] == {path: (name, True) for path, (name, _) in mounts["db"].items()}
     assert mounts["app"] == mounts["reader"] | {"/anonymous": ("shop-data", False)}
-    status = await (await released(PulledImage(volumes=["/var/log"]), services)).finish()
-    assert "the VOLUME /var/log of db cannot be shared" in status.message
+    job = {"image": "db:1", "deploy": {"mode": "replicated-job"}}
+    services = {"db": job, "app": {"image": "app:1", "volumes_from": ["db"]}}
+    status = await (await released(PulledImage(volumes=["/rows"]), services)).finish()
+    assert "the VOLUME /rows of db cannot be shared" in status.message

@@ -58,9 +58,9 @@ def test_a_mount_has_its_owner_mode_and_flags(tmp_path, service, expected):
 
 @pytest.mark.parametrize(
     ("source", "facts", "mode"),
-    [("token", {}, 0o400), ("key", {}, 0o444), ("token", compiling.PORTABLE, 0o444)],
+    [("token", {}, 0o400), ("key", {}, 0o400), ("token", compiling.PORTABLE, 0o444)],
 )
-def test_a_secret_whose_owner_is_ignored_stays_readable(tmp_path, source, facts, mode):
+def test_a_secret_keeps_its_mode_unless_its_owner_is_ignored(tmp_path, source, facts, mode):
     result = compiled(tmp_path, {"secrets": [{"source": source, **OWNED}]}, **facts)
     assert template_of(result).spec.volumes[0].volumeSource.secret.items[0].mode == mode
     assert bool(result.warnings) == (mode != 0o400)

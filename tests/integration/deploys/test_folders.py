@@ -16,13 +16,16 @@ services:
   web:
     <<: *common
     user: "1234:99"
-    volumes: [./data:/data, ./state:/state:rw, ./site:/site:ro, ./data/uploads:/site/uploads]
+    volumes:
+      [./data:/data:rw, ./state:/state:rw, ./site:/site:ro, ./data/uploads:/site/uploads, ./pg:/pg,
+       ./a.key:/a.key:ro]
   proxy: {<<: *common, scale: 2, volumes: [./data/uploads:/www:ro]}
 """
 FILES = {
     "compose.yaml": PROJECT,
     "data/inbox": "letter",
     "data/uploads/first": "",
+    "a.key": "stand-in",
     "state": "seeded\n",
     "site/page": "one\n",
 }
@@ -33,6 +36,7 @@ def test_read_only_files_follow_each_release_and_writable_ones_are_seeded_once(o
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(text)
     (tmp_path / "data/inbox").chmod(0o600)
+    (tmp_path / "a.key").chmod(0o600)
     (tmp_path / "site/index").symlink_to("page")
 
     def deploy():
@@ -46,6 +50,7 @@ def test_read_only_files_follow_each_release_and_writable_ones_are_seeded_once(o
     try:
         assert deploy().count(" pushed ") == 3
         assert run("web", "stat -c '%u:%g %a' /data/inbox") == "1234:99 600\n"
+        assert run("web", "stat -c '%u:%g %a' /a.key /pg") == "1234:99 600\n1234:99 777\n"
         run("web", "rm /data/inbox; touch /site/uploads/second; echo written >/state")
         assert run("proxy", "ls /www") == "first\nsecond\n"
 

@@ -47,6 +47,12 @@ def can_write(path: Path, megabytes: int) -> bool:
     return not subprocess.run([*command, *options], capture_output=True, check=False).returncode
 
 
+def test_a_nominal_size_lifts_the_limit(disk: Path) -> None:
+    project_quotas.enforce(volume := new_volume(disk), 4 * MIB)
+    assert project_quotas.enforce(volume, None) is SizeLimitState.NOMINAL
+    assert can_write(volume / "file", 6)
+
+
 def test_a_volume_is_limited_to_its_size_until_it_is_expanded(disk: Path) -> None:
     volume, neighbor = new_volume(disk), new_volume(disk, "neighbor")
     assert project_quotas.enforce(volume, 4 * MIB) is SizeLimitState.ENFORCED

@@ -19,6 +19,7 @@ from holdfast.api.features.applications.service_workloads import (
 )
 from holdfast.api.features.gateway.gateway import COMPRESSION_ANNOTATION
 from holdfast.api.networking.v1.networking_pb2 import Ingress
+from holdfast.api.objects.storage import size_limits
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
@@ -32,6 +33,8 @@ class ExistingClaim(NamedTuple):
     """Its requested storage."""
     shared_class: str = ""
     """Its class if it is ReadWriteMany, or else ""."""
+    nominal_size: str = ""
+    """The request that it has only because a claim needs one, or ""."""
 
 
 class CompileFacts(NamedTuple):
@@ -102,7 +105,11 @@ class CompileFacts(NamedTuple):
 def _existing_claim(claim: PersistentVolumeClaim) -> ExistingClaim:
     size = claim.spec.resources.requests.get("storage")
     is_shared = "ReadWriteMany" in claim.spec.accessModes
-    return ExistingClaim(size.string if size else "", claim.spec.storageClassName * is_shared)
+    return ExistingClaim(
+        size.string if size else "",
+        claim.spec.storageClassName * is_shared,
+        claim.metadata.annotations.get(size_limits.NOMINAL_SIZE, ""),
+    )
 
 
 def _is_marked(workload: ServiceWorkload) -> bool:

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from holdfast.api.features.applications import names
+from holdfast.api.features.applications.compiler.volumes import options_of
 from holdfast.api.messages import remove_where
 from holdfast.api.objects.pods import runtime_options, sysctls
 from holdfast.api.objects.pods.runtime_options import Ulimit
@@ -47,8 +48,9 @@ def annotations_of(members: Sequence[PodDraft]) -> dict[str, str]:
             (_volume_name(device), device.permissions) for device in service.devices
         )
         volumes = {mount.mountPath: mount.name for mount in pod.container.volumeMounts}
-        for mount in (each for each in service.mounts if each.options):
-            annotations[runtime_options.VOLUME_OPTIONS + volumes[mount.path]] = mount.options
+        for mount in service.mounts:
+            if options := options_of(pod, mount):
+                annotations[runtime_options.VOLUME_OPTIONS + volumes[mount.path]] = options
         for key, value in _unsafe_sysctls(pod).items():
             if settings.setdefault(key, value) != value:
                 pod.refuse(

@@ -15,14 +15,15 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.features.applications import descriptions, names, placement
 from holdfast.api.features.applications.descriptions import VolumeOrigin
 from holdfast.api.objects import application_helpers, node_files
-from holdfast.api.objects.storage import colocation, replicated
+from holdfast.api.objects.pods.volume_options import VolumeOptions
+from holdfast.api.objects.storage import colocation, replicated, size_limits
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationVolume, ServiceMount
     from holdfast.api.features.applications.compiler.context import Compilation, PodDraft
 
 CLAIM_SIZE = "1Gi"
-"""The size of a new volume that names none."""
+"""What a new volume requests if it names no size. A built-in one may hold more."""
 SHARED_SIZE = "10Gi"
 """That of a replicated one. It is enforced, but takes no space until it is written."""
 FILES_BYTES_MAX = 1 << 20
@@ -104,15 +105,26 @@ while [ $# -gt 0 ]; do
 done
 """
 _OWNER_SCRIPT = 'echo "`$TOOLS id -u`:`$TOOLS id -g`" >"${TOOLS%/*}/owner"'
+# The arguments are the owner and the volumes. One that has files or an owner is left alone (I13).
+_GIVE_SCRIPT = """set -e
+owner=$1; shift
+for to; do
+  [ -z "`$TOOLS ls -A "$to" | $TOOLS grep -vx lost+found`" ] || continue
+  [ "`$TOOLS stat -c %u "$to"`" != 0 ] || $TOOLS chown "$owner" "$to"
+done
+"""
 
 
 def compile_mounts(pod: PodDraft) -> None:
     """Add the volumes and mounts of a service, and the objects that they refer to."""
-    mounts, filled, tools_index = pod.service.mounts, [], 0
+    mounts, filled, given, tools_index = pod.service.mounts, [], [], 0
     for mount in mounts:
         volume_mount = _mount(pod, mount)
         if _is_filled(pod.compilation, mount):
             filled.append(volume_mount)
+        is_unseeded = mount.volume and not pod.compilation.volumes[mount.volume].seed
+        if is_unseeded and descriptions.is_given_to_user(mount):
+            given.append(volume_mount)
         if mount.volume or _is_copy(mount) or _is_filled(pod.compilation, mount):
             tools_index = len(pod.spec.volumes)
     tools_image, seeding = pod.compilation.facts.tools_image, _seeding_containers(pod)
@@ -124,11 +136,20 @@ def compile_mounts(pod: PodDraft) -> None:
     if pod.needs_tools:
         pod.container.volumeMounts.add(name=_TOOLS, mountPath=TOOLS_DIRECTORY, readOnly=True)
     pod.spec.initContainers.extend(seeding)
+    if tools_image and given and _user_of(pod).uid:
+        pod.spec.initContainers.append(_giving_container(pod, given))
     if filled:
         pod.spec.initContainers.append(_filling_container(pod, filled))
     if pod.container.HasField("resources"):  # A quota may require them of all containers.
         for container in pod.spec.initContainers:
             container.resources.CopyFrom(pod.container.resources)
+
+
+def options_of(pod: PodDraft, mount: ServiceMount) -> str:
+    """Return the `VolumeOptions` of one of a service's mounts, as text."""
+    if mount.files and descriptions.is_given_to_user(mount) and (user := _user_of(pod)).uid:
+        return str(user)
+    return mount.options
 
 
 def colocate_claims(compilation: Compilation) -> None:
@@ -154,6 +175,13 @@ def tools_container(image: str) -> core.Container:
     )
 
 
+def _user_of(pod: PodDraft) -> VolumeOptions:
+    """Return as whom a service starts, as far as that is known. Root's ID may be None."""
+    user = pod.service.resolvedImage.user or pod.service.user
+    uid, gid = (int(each) if each.isdecimal() else None for each in user.partition(":")[::2])
+    return VolumeOptions(uid, gid)
+
+
 def _mount(pod: PodDraft, mount: ServiceMount) -> core.VolumeMount:
     sub_path = mount.subPath
     path = pod.compilation.volumes[mount.volume].hostPath.path if mount.volume else ""
@@ -170,7 +198,7 @@ def _mount(pod: PodDraft, mount: ServiceMount) -> core.VolumeMount:
     else:
         source = mount.source
     return pod.container.volumeMounts.add(
-        name=_add_volume(pod, source, mount.path, mount.options),
+        name=_add_volume(pod, source, mount.path, options_of(pod, mount)),
         mountPath=mount.path,
         readOnly=mount.readOnly or bool(mount.files) or None,
         subPath=sub_path or None,
@@ -230,6 +258,10 @@ def _add_claim(compilation: Compilation, volume: ApplicationVolume) -> None:
     claim.spec.resources.requests.get_or_create("storage").string = size or CLAIM_SIZE
     if shared_class:
         claim.spec.storageClassName = shared_class
+    elif not compilation.facts.is_portable and (volume.folder or not volume.size):
+        nominal = existing.nominal_size if existing else size or CLAIM_SIZE
+        if nominal:
+            claim.metadata.annotations[size_limits.NOMINAL_SIZE] = nominal
     compilation.add(key, volume.name, claim, volume.owner, is_shared=True)
 
 
@@ -316,6 +348,23 @@ def _filling_container(pod: PodDraft, mounts: Sequence[core.VolumeMount]) -> cor
     if has_tools:
         container.env.add(name="TOOLS", value=BUSYBOX)
         container.volumeMounts.add(name=_TOOLS, mountPath=TOOLS_DIRECTORY)
+    return container
+
+
+def _giving_container(pod: PodDraft, mounts: Sequence[core.VolumeMount]) -> core.Container:
+    """Return what gives each empty volume that replaces a folder to the service's user."""
+    user, busybox = _user_of(pod), "/bin/busybox"
+    container = core.Container(
+        name=application_helpers.OWNER,
+        image=pod.compilation.facts.tools_image,
+        imagePullPolicy="IfNotPresent",
+        command=[busybox, "sh", "-c", _GIVE_SCRIPT, "sh", f"{user.uid}:{user.gid or 0}"],
+        env=[core.EnvVar(name="TOOLS", value=busybox)],
+        securityContext=core.SecurityContext(runAsUser=0, runAsGroup=0),
+    )
+    for index, mount in enumerate(mounts):
+        container.command.append(path := f"/.compose/volumes/{index}")
+        container.volumeMounts.add(name=mount.name, mountPath=path, subPath=mount.subPath or None)
     return container
 
 

@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from holdfast.api.objects.storage import size_limits
 from tests.support.volumes import CLAIMS, VOLUMES, provisioned_world, resize_disk
 from tests.support.world import World
 
@@ -96,3 +97,27 @@ async def test_multi_node_claim_reports_that_its_volume_is_on_one_node(mode: str
     (condition,) = world.get(CLAIMS, "data").status.conditions
     assert f"requests {mode}, but its volume is a directory on node n1" in condition.message
     assert ("SingleNodeOnly", condition.message) in world.events
+
+
+async def test_a_nominal_size_is_no_limit_unless_it_is_raised_or_a_quota_counts_it() -> None:
+    world = await provisioned_world()
+
+    async def is_nominal() -> bool:
+        await world.settle(agents=False)
+        return size_limits.is_nominal(*world.all(VOLUMES, ""))
+
+    def request(size: str) -> Any:
+        return lambda claim: setattr(claim.spec.resources.requests.get("storage"), "string", size)
+
+    assert not await is_nominal()
+    nominal = {size_limits.NOMINAL_SIZE: "1Gi"}
+    await world.change(CLAIMS, "data", lambda claim: claim.metadata.annotations.update(nominal))
+    assert await is_nominal()
+    metadata = {"name": "team", "namespace": "default"}
+    quota = {"metadata": metadata, "spec": {"hard": {"requests.storage": "50Gi"}}}
+    await world.create("resourcequotas", quota)
+    assert not await is_nominal()
+    await world.delete("resourcequotas", "team")
+    assert await is_nominal()
+    await world.change(CLAIMS, "data", request("5Gi"))
+    assert not await is_nominal()
