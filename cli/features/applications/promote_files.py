@@ -9,16 +9,15 @@ import contextlib
 import os
 import posixpath
 import stat
-import subprocess
 from collections.abc import Callable, Collection, Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from holdfast.api import _subprocesses
 from holdfast.api.errors import ApiError
 from holdfast.api.escapes import printable
 from holdfast.api.features.applications import names
 from holdfast.api.features.compose.errors import invalid
+from holdfast.cli.features.compose import repositories
 from holdfast.cli.features.compose.files import LocalFiles
 
 if TYPE_CHECKING:
@@ -27,8 +26,6 @@ if TYPE_CHECKING:
     from holdfast.api.features.compose.folders import FolderScan
     from holdfast.api.features.compose.loader import BoundFile
     from holdfast.api.features.compose.projects import ComposeProject
-
-GIT_TIMEOUT_S = 30.0
 
 
 class PromotedFiles(LocalFiles):
@@ -100,12 +97,10 @@ class PromotedFiles(LocalFiles):
 
 def _tracked_files(directory: str) -> Iterator[str]:
     """Yield the real paths of the files in a folder's repository, if it has one."""
-    command = ["git", "-C", directory, "ls-files", "-z", "--recurse-submodules", ":/"]
-    with contextlib.suppress(OSError, subprocess.SubprocessError):
-        listing = _subprocesses.output_of(*command, timeout_s=GIT_TIMEOUT_S)
-        root = os.path.realpath(directory)
-        for name in filter(None, listing.split("\0")):
-            yield posixpath.normpath(posixpath.join(root, name))
+    listing = repositories.ask(directory, "ls-files", "-z", "--recurse-submodules", ":/")
+    root = os.path.realpath(directory)
+    for name in filter(None, listing.split("\0")):
+        yield posixpath.normpath(posixpath.join(root, name))
 
 
 def _declared_files(

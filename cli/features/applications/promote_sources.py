@@ -234,7 +234,7 @@ async def _open_project(
     images = {s.name: s.build.name or s.image for s in spec.services if s.name not in own_images}
     stored, files = (await variables.read_stored(application)).values, LocalFiles()
     substitution = ImageSubstitution(images, promotion.own_variables(stored, promoted.description))
-    project = await known_values.load_project(
+    project = await known_values.load_for_release(
         application,
         replace(loading, rewrite=substitution),
         files,

@@ -66,9 +66,10 @@ def held_by(view: ClusterView, holder: CacheEntry) -> list[DeletedVolumeEntry]:
 
 def is_listed(view: ClusterView, handle: str) -> bool:
     """Return whether a Node or the StoragePool lists a deleted volume that has no object."""
+    holders: list[CacheEntry] = [*view.list("nodes"), *view.list(pools.RESOURCE)]
     return any(
         each.record.handle == handle
-        for holder in (*view.list("nodes"), *view.list(pools.RESOURCE))
+        for holder in holders
         if handle in holder.message.metadata.annotations.get(deleted.ANNOTATION, "")
         for each in held_by(view, holder)
     )

@@ -30,7 +30,8 @@ def test_a_user_promotes_only_between_their_own_namespaces(shared_cluster, files
     try:
         ada = add("till-ada", "-n", STAGING, "-n", PRODUCTION, "--context-name=near")
         bob = add("till-bob", "-n", PRODUCTION)
-        (files / ".env").write_text("TAG=2\nMODE=test")
+        (files / ".env").write_text("TAG=9\nMODE=laptop")
+        ada.run("app", "set", "--to", "staging", "TAG=2", "MODE=test")
         ada.run("deploy", "--to", "staging", "--context=near")
         ada.run("app", "set", "--to", "production", "MODE=live")
         promote = "app", "promote", "--from", "staging", "--to", "production"

@@ -53,7 +53,7 @@ def user(lab, *kubeconfigs):
 
 
 def test_production_runs_what_staging_ran_even_after_staging_is_gone(lab, folder, tmp_path):
-    files = {"Dockerfile": DOCKERFILE, "compose.yaml": PROJECT, ".env": "COLOR=red\n"}
+    files = {"Dockerfile": DOCKERFILE, "compose.yaml": PROJECT}
     files |= {"large/ballast": "x" * 200_000, "large/version": "1\n", "small/version": "1\n"}
     for name, text in files.items():
         (folder / name).parent.mkdir(exist_ok=True)
@@ -67,6 +67,7 @@ def test_production_runs_what_staging_ran_even_after_staging_is_gone(lab, folder
     def shown(environment):
         return ada(clone, "compose", "--to", environment, "exec", "web", "/bin/sh", "-c", SHOW)
 
+    ada(folder, "app", "set", "--to=staging", "COLOR=red")
     ada(folder, "deploy", "--to=staging", "--build-arg=VERSION=1")
     (clone / ".env").write_text("COLOR=laptop\n")
     ada(clone, "app", "set", "--to=production", "COLOR=blue")

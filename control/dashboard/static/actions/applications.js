@@ -265,7 +265,7 @@ export function RemoveApplicationDialog({ target, summary, onClose }) {
       disabled=${values.confirmation.trim() !== target.name} run=${run} onClose=${onClose}>
       <p>This deletes all services of <strong>${target.name}</strong> in <strong>${target.namespace}</strong>, with their hosts, certificates, releases and built images. You cannot undo it.</p>
       <${Checkbox} checked=${deleteData} onChange=${setDeleteData}>Also delete the volumes and the variables${volumes && html`<code class="muted">${volumes}</code>`}<//>
-      ${deleteData ? html`<${Notice}>Built-in volumes stay for 7 days below the list of claims, unless the disk fills. Only a backup can bring the variables and other data back.<//>` : html`<p class="muted">The volumes and the variables are kept, and the next deploy uses them.</p>`}
+      ${deleteData ? html`<${Notice}>Built-in volumes stay for 7 days below the list of claims, unless the disk fills. The stored variables come back with them. Only a backup can bring other data back.<//>` : html`<p class="muted">The volumes and the variables are kept, and the next deploy uses them.</p>`}
       <${Field} label="Type ${target.name} to confirm" ...${field("confirmation")} />
       ${isRemoving && html`<p role="status">Waiting for the pods to stop. Keep this page open until it ends.</p>`}
     <//>
