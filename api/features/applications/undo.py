@@ -133,7 +133,7 @@ def _with_present_variables(
     target: Description, current: Description, successors: Mapping[str, str]
 ) -> Description:
     """Return an undo's target with the present stored variables and overrides of variables."""
-    result = _with_stored_files(target, current)
+    result = stored_variables.with_files_of(target, current)
     for override in target.overrides.variables:
         if override.service in successors:
             overrides.clear_variable(result, override.service, override.name)
@@ -148,18 +148,6 @@ def _with_present_variables(
             value = descriptions.values_of(current, override.service).overrides.get(override.name)
             for service in {former.get(override.service, override.service), override.service}:
                 overrides.set_variable(result, service, override.name, value)
-    return result
-
-
-def _with_stored_files(target: Description, current: Description) -> Description:
-    """Return a copy of an undo's target with the present record of which env file stored what."""
-    result = overrides.editable(target)
-    files = {each.path: each for each in target.values.envFiles}
-    files |= {each.path: each for each in current.values.envFiles if each.storedAs}
-    result.values.ClearField("envFiles")
-    result.values.envFiles.extend(files.values())
-    result.values.ClearField("interpolationFiles")
-    result.values.interpolationFiles.extend(current.values.interpolationFiles)
     return result
 
 

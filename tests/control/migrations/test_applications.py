@@ -285,7 +285,7 @@ async def test_an_undo_returns_to_what_an_old_release_had_made(
         metadata = {"name": images.object_name(image), "namespace": "default"}
         stored = {"metadata": metadata, "spec": {"image": image, "blobs": blobs}}
         await shop.world.create(images.RESOURCE, stored)
-    await shop.undo(number, "Restore")
+    await shop.undo(number, "Restore", allowHostRemoval=True)
     await succeed(shop)
 
     live = shop.live

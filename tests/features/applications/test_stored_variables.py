@@ -192,10 +192,12 @@ async def test_a_deploy_does_not_release_a_value_that_was_taken_back_while_it_bu
 
 
 @pytest.mark.parametrize("make", [project, with_env_file])
-@pytest.mark.parametrize("how", ["staged", "set"])
+@pytest.mark.parametrize("how", ["deploy", "set"])
 async def test_a_failed_release_does_not_bring_an_old_password_back(shop, make, how):
     await deploy(shop, make(), DOTENV)
-    await (shop.stage if how == "staged" else shop.set)({"PASSWORD": b"new"})
+    await (shop.stage if how == "deploy" else shop.set)({"PASSWORD": b"new"})
+    if how == "deploy":
+        await shop.deploy(shop.describe(make("app:2")))
     name, seen = await shop.deploy(shop.describe(make("broken"))), set()
     shop.world.cache.subscribe("secrets", lambda _: seen.add(shop.variable("web", "URL")))
     await shop.finish()

@@ -136,6 +136,8 @@ class Expectation:
     """What a failure returns to. Without it, the objects of a failed release stay."""
     good_number: int = 0
     succeeded: dict[int, State] = field(default_factory=dict)
+    served: dict[int, State] = field(default_factory=dict)
+    """Those that have succeeded, and those that were all ready when the next one took over."""
     unconfirmed: list[Command] = field(default_factory=list)
     """The command of the unfinished release, after those that it has taken over from."""
     owed: list[Command] = field(default_factory=list)
@@ -165,23 +167,22 @@ class Expectation:
         """Take the start of a release. `has_served` says that the one before it was all ready."""
         wanted = self._wanted_by(command)
         assert wanted is not None, f"what must be refused is released: {command}"
-        if self.good is None and has_served:
-            self._confirm()
+        if has_served:
+            self.served[self.number] = self.state
+            undos = (each for each in self.unconfirmed if each.verb == "undo")
+            if self.good is None or any(each.target < self.good_number for each in undos):
+                self._confirm()
         self._write_store(command, wanted, has_served=has_served)
         self.state, self.number = wanted, number
         self.unconfirmed.append(command)
         self.tried.add(wanted.database)
 
     def _write_store(self, command: Command, wanted: State, *, has_served: bool) -> None:
-        """A rotated password is a part of what a failure returns to."""
+        """A password with which all pods were ready is a part of what a failure returns to."""
         released = self.state.stored if self.state else {}
         named = {} if command.services else dict(command.variables)
         named |= command.values.storing if command.values else {}
-        password, is_staged = None, self.store.get("PASSWORD") != released.get("PASSWORD")
-        if has_served and self.unconfirmed and self.unconfirmed[-1].verb == "set":
-            password = released.get("PASSWORD")
-        if is_staged and command.verb not in ("undo", "copy") and "PASSWORD" not in named:
-            password = self.store["PASSWORD"]
+        password = released.get("PASSWORD") if has_served else None
         if password and self.good and password != self.good.stored.get("PASSWORD"):
             self.good = self.good.with_stored(self.good.stored | {"PASSWORD": password})
             self.overwritten.pop("PASSWORD", None)
@@ -214,7 +215,7 @@ class Expectation:
             if self.good is not None and self.good_number in self.succeeded:
                 broken -= self.good.broken(converted)
             assert not broken, f"the result is untrue: a success, but these cannot run: {broken}"
-        self.succeeded[number] = state
+        self.succeeded[number] = self.served[number] = state
         self._confirm()
 
     def note_database(self, image: Image) -> None:
@@ -227,7 +228,7 @@ class Expectation:
             self.owed.remove(command)
         state = self.state
         if command.verb == "undo":
-            target = self.succeeded.get(command.target) if command.current == self.number else None
+            target = self.served.get(command.target) if command.current == self.number else None
             return target and _undone(command, target, state)
         if command.verb == "copy":
             return state

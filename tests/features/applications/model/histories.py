@@ -171,6 +171,7 @@ class History:
         project, published = self._project, self._machine.images.published
         verb, detaches = "up" if self._rng.random() < 0.2 else "deploy", self._must_detach(project)
         options = ReleaseOptions(unwatched=verb == "up", allowDetach=detaches)
+        options.allowServiceRemoval = True
         images = published[project.code], published[project.database]
         known = self._client.known(is_deploy=verb == "deploy")
         loaded, values = self._load(project, known)
@@ -276,7 +277,7 @@ class History:
             self._note(f"{name} is staged")
 
     async def _undo(self) -> None:
-        known = self._expected.succeeded
+        known = self._expected.served
         try:
             choice = self._values_rng.choice(("", "", "Restore"))
             request = self._client.undoing(self._rng.choice((0, 0, *sorted(known)[-3:])), choice)
@@ -404,7 +405,7 @@ class History:
             self._check_programs()
         kept = await self._machine.collect_images(self._client.namespace)
         for number in (release.status.number for release in self._client.history):
-            if state := self._expected.succeeded.get(number):
+            if state := self._expected.served.get(number):
                 assert state.code.digest in kept, f"the image of release {number} is gone"
 
     def _check_programs(self) -> None:
