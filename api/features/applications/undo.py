@@ -88,8 +88,12 @@ def undone(
             " earlier value may no longer work. Add --variables keep to keep the present values, or"
             " --variables restore to return to the earlier ones.",
         )
-    has_no_code = bool(since) and all(map(_is_kept, since))
-    if kept and has_no_code and not request.options.restoresData:
+    # A deploy that has stored the values of an env file may have changed nothing else.
+    rest = [each for each in since if not _is_kept(each)]
+    has_no_code = not rest or (
+        all(each.spec.storedVariables for each in rest) and _effect(description) == _effect(current)
+    )
+    if kept and since and has_no_code and not request.options.restoresData:
         raise _nothing_to_undo(history, number, "variables", kept)
     return UndoneDescription(description, kept)
 
@@ -98,6 +102,19 @@ def _is_kept(release: ApplicationRelease) -> bool:
     """Return whether a release has only changed variables or added hosts."""
     spec = release.spec
     return spec.HasField("overrides") and not any(each.removed for each in spec.overrides.hosts)
+
+
+def _effect(description: Description) -> object:
+    """Return what the services of a description run with, without where the values come from."""
+    spec = description.spec
+    return spec, [
+        (
+            descriptions.variables_of(description, each.name),
+            descriptions.commands_of(description, each.name),
+            dict(descriptions.values_of(description, each.name).files),
+        )
+        for each in spec.services
+    ]
 
 
 def _only_adds_hosts(release: ApplicationRelease) -> bool:
@@ -112,7 +129,8 @@ def _nothing_to_undo(
         f"only {noun} have changed since release {target}, and an undo keeps them:"
         f" {phrases.join_first(kept, _NAMED_MAX)}. {_REMEDIES[noun]}"
     )
-    changing = [each for each in history if not (_is_kept(each) or records.was_rolled_back(each))]
+    earlier = (each for each in history if each.status.number <= target)
+    changing = [each for each in earlier if not (_is_kept(each) or records.was_rolled_back(each))]
     if changing and not changing[-1].spec.HasField("undo"):
         number = changing[-1].status.number
         if before := records.served_before(history, number):

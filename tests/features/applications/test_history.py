@@ -7,6 +7,7 @@ from holdfast.api.backups.v1.backups_pb2 import Backup
 from holdfast.api.errors import ApiError
 from holdfast.api.features.applications import operations, overrides, records
 from holdfast.api.features.backups import backups
+from holdfast.api.features.compose.value_rule import ValueAnswer
 from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.cli.features.applications import data_offers
 from holdfast.cli.features.applications.release_text import plan_lines
@@ -80,6 +81,18 @@ async def test_an_undo_that_would_only_keep_a_host_names_the_release_with_other_
     await ended(shop, add_host(shop))
     status = await ended(shop, shop.undo())
     assert status.phase == "Refused" and "release 2, give the number 1" in status.message
+
+
+@pytest.mark.parametrize(("image", "phase"), [("app:1", "Refused"), ("app:2", "Succeeded")])
+async def test_an_undo_of_a_deploy_that_only_stored_values_says_so(image, phase):
+    shop = await Shop.create()
+    for code, content in (("app:1", "LEVEL=1"), (image, "LEVEL=2")):
+        web = {"web": {"image": code, "restart": "always", "env_file": ".env"}}
+        described = shop.describe(web, {".env": content}, answer=ValueAnswer.REPLACE)
+        await ended(shop, shop.deploy(described))
+    status = await ended(shop, shop.undo())
+    assert status.phase == phase
+    assert ("add --variables restore" in status.message) == (phase == "Refused")
 
 
 async def test_an_undo_that_was_taken_over_is_offered_and_can_be_returned_to(shop):

@@ -157,6 +157,12 @@ class Expectation:
         """Take the result of a command that gets no release."""
         wanted = self._wanted_by(command)
         if phase == "Refused":
+            # An undo says so if it would keep all that a deploy has changed.
+            keeps = (
+                wanted and command.target and self.served[command.target].stored != wanted.stored
+            )
+            if keeps and wanted.programs == self.state.programs:
+                return
             assert wanted is None or self._detaches(command, wanted), "a sound command is refused"
         else:
             is_late = command.verb == "undo" and wanted is None
