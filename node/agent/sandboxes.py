@@ -41,7 +41,7 @@ async def run(deps: NodeDependencies, pod: core.Pod, attempt: int) -> Sandbox:
     if attempt:
         await _retire_earlier(deps, pod)
     if spec.port_mappings and not pod.spec.hostNetwork:
-        # This follows the retirement, because CRI-O holds the ports of an earlier sandbox open.
+        # This follows the retirement, because a runtime may hold an earlier sandbox's ports open.
         node = deps.node_context
         addresses = (node.host_ip, *node.additional_ips)
         await asyncio.to_thread(
