@@ -303,8 +303,8 @@ DIFFERENCES = (
         "The program gets what the file says.",
     ),
     ListedDifference(
-        "[Stored variables](environments.md#variables) win over the shell and `.env`, and a missing"
-        " value comes from the last release.",
+        "[Stored variables](environments.md#variables) win over the shell and `.env`. For a"
+        " deployed project, a disagreement stops the command.",
         "Everyone who deploys gets the same result.",
     ),
     ListedDifference(
