@@ -134,6 +134,11 @@ class DeployOptions:
         given = {"--build": self.build, "--build-arg": self.build_args, "--no-cache": self.no_cache}
         return "--builder" if self.builder else next(filter(given.get, given), "")
 
+    def announce(self, target: ClusterTarget, application: ApplicationClient) -> None:
+        """Name the application before any question about it, unless only manifests are printed."""
+        if not (self.is_dry_run and self.release.manifests):
+            session.announce(target, application.namespace, application.title)
+
     def report_push(self, summary: str) -> None:
         """Print a line that must not get into the output of `-o`."""
         click.echo(summary, err=not self.release.is_text)
@@ -261,8 +266,6 @@ def command(target: ClusterTarget, folder: Path | None, **flags: Any) -> None:
 
     async def work(client: Client) -> None:
         application, source = await locate(client, settings)
-        if not (options.is_dry_run and options.release.manifests):
-            session.announce(target, application.namespace, application.title)
         request = await preparation.prepare(
             application, source, settings, warn, is_offline=options.release.dry_run == "client"
         )
@@ -363,6 +366,7 @@ def _read_project(
     ) -> tuple[ApplicationClient, ApplicationSource]:
         application = await lifecycle.locate(client, chosen.cluster, chosen.name, ProjectUse.DEPLOY)
         await chosen.check_name(application := chosen.annotate(application))
+        options.announce(chosen.cluster, application)
         files = LocalFiles()
         with _naming_the_override(loading):
             project = await known_values.load_for_release(
@@ -409,6 +413,7 @@ def _read_site(
         client: Client, settings: ReleaseOptions
     ) -> tuple[ApplicationClient, ApplicationSource]:
         application = await applications.locate(client, site.namespace, site.name, is_site=True)
+        options.announce(target, application)
         # The leader takes these from what is in effect when the release's turn comes.
         given = site._replace(variables=None if env_text is None else {})
         settings.keptSettings.extend(given.omitted)

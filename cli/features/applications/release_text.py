@@ -42,10 +42,12 @@ def plan_lines(release: ApplicationRelease, width: int | None = None) -> list[st
     entries = [(f"  {name:{column}}  ", text) for name, text in rows.items() if text]
     if unchanged := [name for name in rows if not rows[name]]:
         entries.append(("  Unchanged: ", ", ".join(unchanged)))
+    is_new = all(each.action == ServiceAction.ADDED for each in status.services)
+    stored = release.spec.storedVariables if status.services else ()  # Only then is there a plan.
     entries += [
         (f"  {head}: ", phrases.join_first(listed, _VARIABLES_MAX))
         for head, listed in (
-            ("Stores in the cluster", release.spec.storedVariables),
+            ("Stores the variables" if is_new else "Updates the stored variables", stored),
             ("Keeps the stored values of", status.keptVariables),
             ("Takes from the last release", status.reusedVariables),
             ("Releases the staged values of", status.stagedVariables),

@@ -46,7 +46,7 @@ def test_a_refusal_has_a_flag_for_each_answer(team, files):
     (files / "defaults.env").write_text("LEVEL=info")
     (files / ".env").write_text("KEY=live")
     commit(files, "compose.yaml", "defaults.env")
-    assert "  Stores in the cluster: KEY\n" in team.run("deploy")
+    assert "adds KEY, LEVEL\n  Stores the variables: KEY\n" in team.run("deploy")
     (files / "defaults.env").write_text("LEVEL=warn")
     (files / ".env").write_text("KEY=dev")
     for command in (["deploy"], ["deploy", "--dry-run"], ["compose", "up", "-d"]):
@@ -83,7 +83,7 @@ def test_a_sites_env_file_follows_the_same_rule(team, files):
         site = "--name=web", "--image=web:1", f"--host={team.namespace}.test", "--port=80"
         return team.attempt("deploy", *site, "--issuer=none", "--env-file=site.env", "-d", *flags)
 
-    assert "Stores in the cluster: KEY, TOKEN" in deploy("KEY=live\nTOKEN=1").out
+    assert "Stores the variables: KEY, TOKEN" in deploy("KEY=live\nTOKEN=1").out
     result = deploy("KEY=dev")
     assert result.code == 1
     assert "site.env would change KEY\n  site.env would remove TOKEN\n" in result.err
