@@ -71,6 +71,22 @@ def why_too_old(subject: str, version: str) -> str:
     )
 
 
+def why_leader_too_old(version: str) -> str:
+    """Return why this program must not change applications under a leader of `version`, or "".
+
+    A release's values travel in Secrets, in which an older leader would ignore what it does not
+    know. A version that does not start with MAJOR.MINOR is unknown, and passes.
+    """
+    leader, own = _minor_release(version), _minor_release(BASE_VERSION)
+    if leader is None or own is None or leader >= own:
+        return ""
+    return (
+        f"the cluster runs holdfast {version.removeprefix('v')[:64]}, so this `holdfast` of "
+        f"{BASE_VERSION} cannot change applications: upgrade the control nodes first, or use the "
+        "cluster's version"
+    )
+
+
 def why_format_too_old(storage_format: int) -> str:
     """Return why a cluster that writes this format cannot start a rolling upgrade, or ""."""
     if storage_format >= OLDEST_FORMAT:

@@ -4,7 +4,7 @@ It needs root and valgrind. The counts are those of the control node, HAProxy or
 space, which runs about fifty times slower meanwhile. The control node and its hollow nodes run in
 `lockstep`, so that the counts do not depend on the machine's speed or load.
 
-`--against` runs this same file in the other commit, so use only helpers that 5717ef38 has.
+`--against` runs this same file in the other commit, so use only helpers that the last release has.
 """
 
 from __future__ import annotations

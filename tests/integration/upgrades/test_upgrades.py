@@ -1,7 +1,7 @@
-"""Upgrade a cluster from each released commit, under a database's writes and HTTP requests.
+"""Upgrade a cluster from the last release, under a database's writes and HTTP requests.
 
-The programs restart in the order of docs/guides/upgrade.md. The requests go to a Service, and also
-to an Ingress as soon as the installed release has a gateway.
+The programs restart in the order of docs/guides/upgrade.md. The requests go to a Service and to an
+Ingress.
 """
 
 from __future__ import annotations

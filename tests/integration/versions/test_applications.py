@@ -98,7 +98,7 @@ class DeployedProject:
 
     def assert_undo_replaces_only_web(self) -> None:
         before = self.pods()
-        self._lab.holdfast("app", "undo")
+        self._lab.holdfast("app", "undo", "1")
         after = self.pods()
         assert (before["web"][1], after["web"][1]) == ("app:2", "app:1")
         assert after["db"] == before["db"]
@@ -126,6 +126,8 @@ def test_a_project_of_the_last_release_is_deployed_unchanged_and_undone(
     project = deployed_twice(lab, old, tmp_path)
     pods = project.pods()
     assert project.variables() == VARIABLES
+    with pytest.raises(AssertionError, match="upgrade the control nodes first"):
+        project.deploy(CURRENT)
 
     for program, name in ((lab.members["c1"], "control"), (lab.agents[0], "node")):
         program.stop()
@@ -133,6 +135,9 @@ def test_a_project_of_the_last_release_is_deployed_unchanged_and_undone(
     for client in (CURRENT, old, CURRENT):
         project.deploy(client)
         assert project.pods() == pods, f"after a deploy with the {client.name} client"
+    # These deploys have changed where the values are stored, so they are releases too.
+    lab.holdfast("app", "undo")
+    assert project.pods() == pods
     assert project.variables() == VARIABLES
     project.assert_undo_replaces_only_web()
 
