@@ -261,6 +261,8 @@ def test_a_claim_that_replaced_a_bind_mount_stays(team):
     team.run(*up)
     (team.files / "storage").mkdir()
     (team.files / "storage/logo").touch()
+    assert "`./storage:/storage:rw` to keep the volume" in team.attempt(*up).err
+    team.write({"app": {"image": "app", "restart": "always", "volumes": ["./storage:/storage:rw"]}})
     again = team.attempt(*up)
     assert planned(again.out) == {"app": ""} and "are not deployed" in again.err
     assert "--allow-detach" in team.attempt(*up, "--bind-mounts=host").err
