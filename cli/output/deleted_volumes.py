@@ -44,11 +44,10 @@ async def of_claims(client: Client, names: Mapping[str, Collection[str]]) -> Del
 
     kept, without_room = {}, []
     for namespace, wanted in names.items():
+        named = () if "" in wanted else wanted
         with tolerating(Reason.FORBIDDEN, Reason.BAD_REQUEST, Reason.METHOD_NOT_ALLOWED):
-            for claim in await deleted_volumes.preview(
-                client, namespace, () if "" in wanted else wanted
-            ):
-                if "" not in wanted and claim.name not in wanted:
+            for claim in await deleted_volumes.preview(client, namespace, named):
+                if named and claim.name not in named:
                     continue
                 if claim.outcome == deleted.ReclaimOutcome.KEPT:
                     kept[claim.volume_name] = namespace

@@ -50,7 +50,7 @@ class PromotedFiles(LocalFiles):
             return super().read(path)
         shown = printable(posixpath.relpath(path, self._directory))
         if (contents := self._deployed.get(path)) is None:
-            raise invalid("", f"Git does not track {shown}, {self._refusal}")
+            raise invalid("", f"Git does not track {shown}, {self._rejection}")
         with contextlib.suppress(ApiError):
             if super().read(path) != contents:
                 self._warn(f"{self._environment} keeps its {shown}, because Git does not track it")
@@ -76,7 +76,7 @@ class PromotedFiles(LocalFiles):
         for entry in found.entries:
             if not (stat.S_ISDIR(entry.mode) or str(root / entry.path) in self._tracked):
                 subject = f"has {printable(entry.path)}, which" if entry.path else "is a file that"
-                raise ValueError(f"{subject} Git does not track, {self._refusal}")
+                raise ValueError(f"{subject} Git does not track, {self._rejection}")
         return found
 
     def stays(self, mount: ServiceMount) -> bool:
@@ -90,7 +90,7 @@ class PromotedFiles(LocalFiles):
         return True
 
     @property
-    def _refusal(self) -> str:
+    def _rejection(self) -> str:
         name = self._environment
         return f"so no promotion reads it: commit it, or run `holdfast deploy --to {name}` once"
 

@@ -112,17 +112,17 @@ def plan_return(
     if is_foreign or sum(map(len, (present | restored).values())) > DATA_BYTES_MAX:
         restored = {}
     withheld = {name: kept[name] for name in kept if (present | restored).get(name) != kept[name]}
-    aside = Secret(type="Opaque", data=withheld)
-    aside.metadata.namespace, aside.metadata.name = namespace, f"{record.name}-variables"
-    aside.metadata.ownerReferences.add(
+    earlier = Secret(type="Opaque", data=withheld)
+    earlier.metadata.namespace, earlier.metadata.name = namespace, f"{record.name}-variables"
+    earlier.metadata.ownerReferences.add(
         apiVersion="v1",
         kind="PersistentVolumeClaim",
         name=claim.metadata.name,
         uid=claim.metadata.uid,
     )
     stored.data.update(restored)
-    intents = [_merged(view, each) for each in (stored, aside) if each.data]
-    name = aside.metadata.name if withheld else ""
+    intents = [_merged(view, each) for each in (stored, earlier) if each.data]
+    name = earlier.metadata.name if withheld else ""
     return VariablesReturn(intents, sorted(restored), sorted(withheld), name)
 
 

@@ -316,7 +316,7 @@ async def test_the_variables_come_back_with_the_volume(team):
     assert team.world.get("secrets", STORED).metadata.labels == descriptions.labels_of(SHOP)
 
 
-async def test_a_value_that_was_stored_since_stays_and_the_earlier_one_is_put_aside(team):
+async def test_a_value_that_was_stored_since_stays_and_the_earlier_one_is_saved(team):
     name = await team.delete_project(KEY=b"old", SAME=b"1", LOST=b"2")
     await team.store(KEY=b"new", SAME=b"1")
     await team.provision()
