@@ -8,7 +8,10 @@ import subprocess
 import sys
 from collections.abc import Iterator
 
+import psutil
 import pytest
+
+from tests.support.waiting import until
 
 PROGRAM = """
 import asyncio, click
@@ -49,6 +52,8 @@ def test_only_a_listed_answer_counts(asking: tuple[subprocess.Popen[bytes], int]
 
 def test_one_interrupt_ends_the_question(asking: tuple[subprocess.Popen[bytes], int]) -> None:
     process, _ = asking
+    # Python would miss a signal that comes between its prompt and its read.
+    until(lambda: psutil.Process(process.pid).status() == psutil.STATUS_SLEEPING, "the read")
     process.send_signal(signal.SIGINT)
     assert b"Aborted" in process.communicate(timeout=30)[1]
 
