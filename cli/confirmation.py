@@ -34,14 +34,14 @@ def confirm(question: str, *, yes: bool, action: str, flag: str = "--yes") -> No
         click.confirm(question, abort=True, err=True)
 
 
-def choose(question: str, answers: Mapping[str, str], *, refusal: str) -> str:
+def choose(question: str, answers: Mapping[str, str], *, rejection: str) -> str:
     """Ask until the user types one of the keys of `answers`, and return it. There is no default.
 
-    The values say what each answer does. Raises click.UsageError with `refusal`, which should name
+    The values say what each answer does. Raises click.UsageError with `rejection`, which names
     a flag for each answer, if there is no terminal, and click.Abort at Ctrl-C or Ctrl-D.
     """
     if not can_ask():
-        raise click.UsageError(f"nothing was changed: {refusal}")
+        raise click.UsageError(f"nothing was changed: {rejection}")
     width = max(map(len, answers))
     lines = (f"  {answer:{width}}  {effect}" for answer, effect in answers.items())
     click.echo("\n".join((question, *lines)), err=True)

@@ -19,7 +19,7 @@ from holdfast.cli import confirmation
 
 async def ask():
     answers = {"keep": "keep the stored values", "store": "store those of the file"}
-    print(confirmation.choose("They differ.", answers, refusal="add --keep or --store"))
+    print(confirmation.choose("They differ.", answers, rejection="add --keep or --store"))
 
 click.command()(lambda: asyncio.run(ask()))()
 """

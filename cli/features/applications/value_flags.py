@@ -45,4 +45,4 @@ def answer(disagreements: Collection[Disagreement]) -> ValueAnswer:
     text = value_rule.describe(disagreements)
     question = f"{text[0].upper()}{text[1:]}\nWhich values should this release have?"
     effects = {each.value: effect for each, effect in _EFFECTS.items()}
-    return ValueAnswer(confirmation.choose(question, effects, refusal=refusal.message))
+    return ValueAnswer(confirmation.choose(question, effects, rejection=refusal.message))
