@@ -173,8 +173,6 @@ def _obstacles(
             [taint], shape.spec.tolerations
         ):
             yield _taint_steps(taint, name)
-    if filters.is_too_old(shape, node):
-        yield ()
     if shape.selects_nodes:
         yield from _selector_steps(shape.spec, table.node_labels[slot], name)
     yield from _shortages(table, shape, slot, search)
