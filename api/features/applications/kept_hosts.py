@@ -12,7 +12,6 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from holdfast.api.features.applications import descriptions, overrides
-from holdfast.api.messages import remove_where
 
 if TYPE_CHECKING:
     from holdfast.api.features.applications.descriptions import Description
@@ -31,7 +30,8 @@ def add(target: Description, current: Description, successors: Mapping[str, str]
             continue
         present, http = descriptions.hosts_of(current, successors[service.name]), service.http
         new = [host for host in (*present.hosts, *present.redirects) if host not in known]
-        remove_where(target.overrides.hosts, lambda each, new=new: each.host in new)
+        for removal in [each for each in target.overrides.hosts if each.host in new]:
+            target.overrides.hosts.remove(removal)
         for host in new:
             redirects = host in present.redirects
             if host in overridden:

@@ -264,12 +264,12 @@ def _not_rolled_back(history: Sequence[ApplicationRelease]) -> list[ApplicationR
 
 def undone_by(history: Sequence[ApplicationRelease]) -> dict[int, int]:
     """Return the number of each release that was undone, with that of the first undo past it."""
-    standing = _not_rolled_back(history)
+    remaining = _not_rolled_back(history)
     return {
         each.status.number: undo.status.number
-        for undo in reversed(standing)
+        for undo in reversed(remaining)
         if undo.spec.HasField("undo")
-        for each in standing
+        for each in remaining
         if undo.spec.undo.target < each.status.number < undo.status.number
     }
 

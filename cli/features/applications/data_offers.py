@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import times
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.applications import objects, operations, overrides, records
+from holdfast.api.features.applications import objects, overrides, records
 from holdfast.api.features.applications.names import CLAIM
 from holdfast.api.features.applications.records import ReleasePhase, StepPurpose
 from holdfast.api.features.backups import backups
@@ -70,7 +70,8 @@ def writer_of(history: Sequence[ApplicationRelease], backup: Backup, flags: str)
     begun = [
         each
         for each in takewhile(lambda each: each.status.backup != name, history)
-        if operations.time_of(each).seconds < taken_at or each.status.since.seconds <= taken_at
+        if each.metadata.creationTimestamp.seconds < taken_at
+        or each.status.since.seconds <= taken_at
     ]
     is_own = any(each.status.backup == name for each in history)
     if begun and (writer := records.in_effect(begun)) and records.has_served(writer):
