@@ -83,7 +83,9 @@ def refuse_secrets(reading: ProjectReading, values: ApplicationValues) -> None:
     used = {name: environment[name] for name in values.fixed if name in environment}
     used |= {name: text for each in [*used.values()] for name, text in _references(each)}
     secrets = {name: secret for name in sorted(used) if (secret := _secret_in(name, used[name]))}
-    for path, text in _texts(reading.spec, "") if secrets else ():
+    if not secrets:
+        return
+    for path, text in _texts(reading.spec, ""):
         for name in (name for name, secret in secrets.items() if secret in text):
             reading.refuse(
                 path,

@@ -88,7 +88,9 @@ def check_top_level(reading: ProjectReading) -> None:
     """Refuse a setting at the top of the file, unless that may be the anchor of a service's."""
     given, services = reading.project.model.get(EXTENSION), reading.project.services.values()
     used = {key for service in services for key in service.get(EXTENSION, ())}
-    for key in given if isinstance(given, dict) else ():
+    if not isinstance(given, dict):
+        return
+    for key in given:
         near = difflib.get_close_matches(key, ServiceSettings._fields, 1, 0.85)
         if near and key not in used:
             place = f"services.NAME.{EXTENSION}.{near[0]}"
