@@ -6,7 +6,7 @@ tiny random term, drawn once per shape, keeps ties from always going to the firs
 
 A shape is a set of scheduling requirements that equal pods share. A pod's traits are the namespace
 and labels that affinity rules match. A slot is a node's index in the scheduler's per-node arrays.
-A node class is a group of nodes with the same cordon state, taints and agent features.
+A node class is a group of nodes with the same cordon state and taints.
 
 Pure module: no I/O, clock or randomness.
 """
