@@ -177,7 +177,9 @@ def blanked_values(
             if value not in reported and (previous is not None or templates.is_private(value)):
                 reported.add(value)
                 yield f"services.{name}.{key}: {value} is not set here. {_advice(value)}"
-        for unset in () if is_meant else descriptions.unset_references(description, name):
+        if is_meant:
+            continue
+        for unset in descriptions.unset_references(description, name):
             if previous is not None and unset.missing in missing:
                 continue
             if unset.key != "command":

@@ -175,6 +175,25 @@ def with_files_of(target: Description, current: Description) -> Description:
     return result
 
 
+def without_ended_shell(target: Description, current: Description) -> Description:
+    """Return an undo's target without the shell's values that the running release does not have.
+
+    Such a value was meant for one release, so it returns only if the target cannot do without it.
+    """
+    for name in sorted(target.values.shell.keys() - current.values.shell.keys()):
+        result = overrides.editable(target)
+        del result.values.shell[name]
+        for own in result.values.services:
+            own.references.pop(name, None)
+        if name in current.values.stored:
+            target = result
+        elif all(_has_default(result, each.name, name) for each in result.spec.services):
+            for own in result.values.services:
+                _expand(own)
+            target = result
+    return target
+
+
 def removed(description: Description, name: str, observed: ObservedApplication) -> Description:
     """Return a description without a value, whether that is stored or is the last release's.
 

@@ -151,7 +151,8 @@ def _with_present_variables(
     target: Description, current: Description, successors: Mapping[str, str]
 ) -> Description:
     """Return an undo's target with the present stored variables and overrides of variables."""
-    result = stored_variables.with_files_of(target, current)
+    result = stored_variables.without_ended_shell(target, current)
+    result = stored_variables.with_files_of(result, current)
     for override in target.overrides.variables:
         if override.service in successors:
             overrides.clear_variable(result, override.service, override.name)

@@ -72,9 +72,9 @@ def _stale(
         if stored.get(name) not in (None, update.earlier.get(name), values.shell[name]):
             yield name
     earlier = {each.path: each for each in update.earlierFiles}
-    present = {
-        each.path: still_stored(each, stored) for each in (previous.envFiles if previous else ())
-    }
+    if previous is None:
+        return
+    present = {each.path: still_stored(each, stored) for each in previous.envFiles}
     for own in values.envFiles:
         if own.path in present and present[own.path] not in (earlier.get(own.path), own):
             yield own.path

@@ -152,7 +152,9 @@ class ValueLedger:
         if not (is_possible and (is_trusted or (earlier is not None and earlier.takesStored))):
             return False
         new = self._uses.replaced.setdefault(path, {})
-        for name, value in file.assigned.items() if file and not file.is_tracked else ():
+        if file is None or file.is_tracked:
+            return True
+        for name, value in file.assigned.items():
             sources = ValueSources(cluster.stored.get(name), untracked=value)
             if self._decide_line(path, name, sources).origin is ValueOrigin.UNTRACKED:
                 new[name] = value
@@ -227,5 +229,5 @@ class ValueLedger:
         if self._problems:
             raise invalid_keys("", [*self._problems])
         if self.disagreements:
-            raise value_rule.refusal(self.disagreements)
+            raise value_rule.rejection(self.disagreements)
         value_records.describe(self._uses, self._cluster, values)

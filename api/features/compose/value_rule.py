@@ -124,7 +124,7 @@ def describe(disagreements: Iterable[Disagreement]) -> str:
     return "\n  ".join(("this machine and the cluster disagree about values:", *lines))
 
 
-def refusal(disagreements: Iterable[Disagreement]) -> ApiError:
+def rejection(disagreements: Iterable[Disagreement]) -> ApiError:
     """Return the error for a deploy whose author has given no answer."""
     advice = f"Add {KEEP_FLAG} for the cluster's values, or {REPLACE_FLAG} for this machine's."
     return ApiError(Reason.BAD_REQUEST, f"{describe(disagreements)}\n{advice}")

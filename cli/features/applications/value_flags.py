@@ -39,10 +39,10 @@ def answer(disagreements: Collection[Disagreement]) -> ValueAnswer:
     given: ValueAnswer | None = click.get_current_context().meta.get(_ANSWER)
     if given is not None:
         return given
-    refusal = value_rule.refusal(disagreements)
+    rejection = value_rule.rejection(disagreements)
     if not confirmation.can_ask():
-        raise refusal
+        raise rejection
     text = value_rule.describe(disagreements)
     question = f"{text[0].upper()}{text[1:]}\nWhich values should this release have?"
     effects = {each.value: effect for each, effect in _EFFECTS.items()}
-    return ValueAnswer(confirmation.choose(question, effects, rejection=refusal.message))
+    return ValueAnswer(confirmation.choose(question, effects, rejection=rejection.message))

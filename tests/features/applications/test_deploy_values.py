@@ -108,6 +108,18 @@ async def test_a_value_of_the_shell_counts_for_one_release(shop):
     await deploy(shop, described)  # The default is the same.
 
 
+async def test_an_undo_brings_back_only_the_shells_values_that_every_release_has(shop):
+    variables_of_web = {"RESET": "${RESET:-no}", "COMMIT": "${COMMIT:-none}"}
+    shell = {"RESET": "yes", "COMMIT": "1"}
+    await deploy(shop, web(environment=variables_of_web), shell=shell)
+    await deploy(
+        shop, web("app:2", environment=variables_of_web), shell={"COMMIT": "2"}, answer=REPLACE
+    )
+    await shop.undo()
+    assert (await shop.finish()).phase == SUCCEEDED
+    assert variables(shop) == {"RESET": "no", "COMMIT": "1"}
+
+
 async def test_the_shell_overrules_a_stored_value_only_when_told_and_only_once(shop):
     described = web(environment={"VERSION": "${VERSION:?}"})
     await shop.stage({"VERSION": b"1"})

@@ -57,7 +57,7 @@ def test_a_first_deploy_only_adds_unasked(sources, objection, _kept, _replaced):
 
 def test_a_refusal_names_the_variables_and_both_flags():
     found = [Disagreement(Objection.CHANGES, ".env", name) for name in ("B", "A")]
-    assert value_rule.refusal([*found, Disagreement(Objection.MISSING, "", "TAG")]).message == (
+    assert value_rule.rejection([*found, Disagreement(Objection.MISSING, "", "TAG")]).message == (
         "this machine and the cluster disagree about values:\n"
         "  the last release had TAG from the shell, and this one would not\n"
         "  .env would change A, B\n"

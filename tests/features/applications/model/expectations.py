@@ -62,9 +62,9 @@ class State(NamedTuple):
         names, present = self.project.names, current.project.names
         former = {present[role]: names[role] for role in names.keys() & present.keys()}
         left = {name: own for name, own in self.variables.items() if name not in former.values()}
-        result = self._replace(variables=left, is_compared=current.is_compared).with_stored(
-            current.stored
-        )
+        shell = {name: value for name, value in self.shell.items() if name in current.shell}
+        result = self._replace(variables=left, shell=shell, is_compared=current.is_compared)
+        result = result.with_stored(current.stored)
         for name, own in current.variables.items():
             if name in former or name not in former.values():
                 for service in (former.get(name, name), name):
