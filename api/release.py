@@ -25,7 +25,9 @@ FIRST = 1
 """The format of release 0.1.0."""
 OLDEST_FORMAT = 13
 """The format of `OLDEST_VERSION`, which a cluster must write before a rolling upgrade."""
-KNOWN = 13
+STORED_ENV_FILES = 14
+"""The format from which releases have the values of env files in stored variables."""
+KNOWN = 14
 """The newest format that this program reads and writes."""
 
 
@@ -71,19 +73,17 @@ def why_too_old(subject: str, version: str) -> str:
     )
 
 
-def why_leader_too_old(version: str) -> str:
-    """Return why this program must not change applications under a leader of `version`, or "".
+def why_no_deploy(storage_format: int) -> str:
+    """Return why this program cannot deploy to a cluster that writes this format, or "".
 
-    A release's values travel in Secrets, in which an older leader would ignore what it does not
-    know. A version that does not start with MAJOR.MINOR is unknown, and passes.
+    The previous release, to which that cluster can still return, would lose a deploy's variables.
     """
-    leader, own = _minor_release(version), _minor_release(BASE_VERSION)
-    if leader is None or own is None or leader >= own:
+    if storage_format >= STORED_ENV_FILES:
         return ""
     return (
-        f"the cluster runs holdfast {version.removeprefix('v')[:64]}, so this `holdfast` of "
-        f"{BASE_VERSION} cannot change applications: upgrade the control nodes first, or use the "
-        "cluster's version"
+        f"the cluster writes data format {storage_format}, and a deploy of holdfast {BASE_VERSION}"
+        f" needs {STORED_ENV_FILES}: upgrade the cluster and run `holdfast upgrade finish`, or use"
+        " the earlier `holdfast` until then"
     )
 
 

@@ -44,10 +44,9 @@ def test_an_older_version_gets_the_step_to_take() -> None:
     )
 
 
-def test_only_an_older_leader_keeps_a_client_from_changing_applications() -> None:
-    assert "upgrade the control nodes first" in release.why_leader_too_old("0.5.0+gbbd23dd5")
-    for version in (release.BASE_VERSION, "1.0.0", "unknown"):
-        assert release.why_leader_too_old(version) == ""
+def test_a_deploy_waits_for_its_format():
+    assert "holdfast upgrade finish" in release.why_no_deploy(release.OLDEST_FORMAT)
+    assert release.why_no_deploy(release.KNOWN) == ""
 
 
 def test_an_upgrade_starts_from_the_oldest_release_and_its_format() -> None:

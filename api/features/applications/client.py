@@ -38,7 +38,7 @@ from holdfast.api.features.gateway import exposure, gateway
 from holdfast.api.objects.application_labels import SITES, application_in, holds_variables
 from holdfast.api.objects.storage import claims, replicated
 from holdfast.api.podsecurity.namespace_policy import NamespacePolicy
-from holdfast.api.release import why_leader_too_old
+from holdfast.api.release import why_no_deploy
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -204,7 +204,7 @@ class ApplicationClient:
         return plan
 
     async def check_changeable(self) -> None:
-        """Raise ApiError if Applications are unreadable or being migrated, or the leader is old."""
+        """Raise ApiError if the user may not read Applications, or they are being migrated."""
         client, namespace = self.client, self.namespace
         await client.list(APPLICATIONS, namespace, limit=1)
         # Only the server knows whether its migration is over, and it says so to any request.
@@ -214,8 +214,11 @@ class ApplicationClient:
             probe.spec.application = probe.spec.description.name = f"check-{secrets.token_hex(5)}"
             with tolerating(Reason.NOT_FOUND):
                 await client.create(RELEASES, probe, namespace, dry_run=True)
-        # That write has led the client to the leader, which therefore gives this answer.
-        if obstacle := why_leader_too_old((await client.status()).version):
+
+    async def check_deployable(self) -> None:
+        """Like `check_changeable`, but also raise ApiError if the cluster's format is too old."""
+        _, status = await asyncio.gather(self.check_changeable(), self.client.status())
+        if obstacle := why_no_deploy(status.format):
             raise ApiError(Reason.BAD_REQUEST, obstacle)
 
     async def submit(self, request: ReleaseRequest, *, dry_run: bool = False) -> ApplicationRelease:

@@ -36,6 +36,7 @@ from holdfast.api.features.applications.records import ReleaseBasis
 from holdfast.api.features.applications.undo import undone
 from holdfast.api.messages import copy_of, remove_where
 from holdfast.api.names import STORED_IMAGES, image_repository
+from holdfast.api.release import BASE_VERSION
 
 if TYPE_CHECKING:
     from holdfast.api.features.applications.observation import ObservedApplication
@@ -194,6 +195,13 @@ def _described(
         if previous is not None:
             raise ApiError(Reason.CONFLICT, "spec.options.adopts: the application has releases")
         return NextDescription(Description(request.description, values, request.overrides))
+    is_compared = values.compared or request.description.valuesFrom
+    if previous is not None and previous.values.compared and not is_compared:
+        raise ApiError(
+            Reason.CONFLICT,
+            "this deploy has not compared its values with the stored ones: run it again, with"
+            f" holdfast {BASE_VERSION} or later",
+        )
     named, released = stored_variables.named_in(request), previous and previous.values
     previous = previous or _NOTHING
     present = stored_variables.present(request.description, observed, previous.values.stored)

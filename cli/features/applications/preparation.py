@@ -85,7 +85,7 @@ async def prepare(
     says that nothing is built or changed before the release, only the leader plans it.
     """
     if not is_offline:
-        await application.check_changeable()
+        await application.check_deployable()
     previous = await operations.latest_description(application)
     state = DeployedState(previous, await application.observe())
     is_checked = is_harmless is None or not is_harmless(state)

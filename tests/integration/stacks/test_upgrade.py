@@ -152,6 +152,7 @@ def test_an_upgraded_application_loses_no_request_and_is_changed_and_undone(
 
             holdfast("app", "set", "COLOR=green", "--service=code")
             expect("second green")
+            holdfast("upgrade", "finish")
             holdfast("deploy", write_project(tmp_path, "third"))
             expect("third green")
             holdfast("app", "undo", "1", "--variables=restore")

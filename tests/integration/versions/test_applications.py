@@ -126,16 +126,24 @@ def test_a_project_of_the_last_release_is_deployed_unchanged_and_undone(
     project = deployed_twice(lab, old, tmp_path)
     pods = project.pods()
     assert project.variables() == VARIABLES
-    with pytest.raises(AssertionError, match="upgrade the control nodes first"):
+    too_early = "run `holdfast upgrade finish`"
+    with pytest.raises(AssertionError, match=too_early):
         project.deploy(CURRENT)
 
     for program, name in ((lab.members["c1"], "control"), (lab.agents[0], "node")):
         program.stop()
         program.start(CURRENT, name)
-    for client in (CURRENT, old, CURRENT):
-        project.deploy(client)
-        assert project.pods() == pods, f"after a deploy with the {client.name} client"
-    # These deploys have changed where the values are stored, so they are releases too.
+    project.deploy(old)
+    with pytest.raises(AssertionError, match=too_early):
+        project.deploy(CURRENT)
+    assert f"data format {release.KNOWN}" in lab.holdfast("upgrade", "finish")
+    (tmp_path / ".env").unlink()
+    project.deploy(CURRENT)
+    assert project.pods() == pods
+    assert lab.holdfast("app", "variables", "--stored").split() == ["DB_PASSWORD", "SECRET_KEY"]
+    with pytest.raises(AssertionError, match="has not compared its values"):
+        project.deploy(old)
+    # That deploy has changed where the values are stored, so it is a release too.
     lab.holdfast("app", "undo")
     assert project.pods() == pods
     assert project.variables() == VARIABLES

@@ -160,8 +160,6 @@ async def test_format_is_raised_and_older_releases_are_rejected(
     first.stop()
     steps = [(IMPATIENT, old, release.KNOWN), (NEXT, CURRENT, release.KNOWN + 1)]
     for build, older_build, data_format in steps:
-        if data_format == release.OLDEST_FORMAT:
-            continue  # The last release writes this format too.
         first.start(build)
         async with client(local_cluster) as api:
 

@@ -111,7 +111,8 @@ async def release(
     `find_problems` returns field errors about hosts from the cache. It is called only if the user
     may make the release and its Ingress, because the cache bypasses authorization.
     """
-    await application.check_changeable()
+    is_deploy = request.spec.HasField("description")
+    await (application.check_deployable if is_deploy else application.check_changeable)()
     await application.submit(request, dry_run=True)
     # The leader would refuse the same, but without the reason by which a form finds the field.
     basis = await application.basis(request.spec, await application.history())
