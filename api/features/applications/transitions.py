@@ -36,7 +36,6 @@ from holdfast.api.features.applications.records import ReleaseBasis
 from holdfast.api.features.applications.undo import undone
 from holdfast.api.messages import copy_of, remove_where
 from holdfast.api.names import STORED_IMAGES, image_repository
-from holdfast.api.release import BASE_VERSION
 
 if TYPE_CHECKING:
     from holdfast.api.features.applications.observation import ObservedApplication
@@ -195,14 +194,9 @@ def _described(
         if previous is not None:
             raise ApiError(Reason.CONFLICT, "spec.options.adopts: the application has releases")
         return NextDescription(Description(request.description, values, request.overrides))
-    is_compared = values.compared or request.description.valuesFrom
-    if previous is not None and previous.values.compared and not is_compared:
-        raise ApiError(
-            Reason.CONFLICT,
-            "this deploy has not compared its values with the stored ones: run it again, with"
-            f" holdfast {BASE_VERSION} or later",
-        )
     named, released = stored_variables.named_in(request), previous and previous.values
+    if not request.description.valuesFrom:
+        value_updates.check_compared(values, released)
     previous = previous or _NOTHING
     present = stored_variables.present(request.description, observed, previous.values.stored)
     stored = value_updates.updated(present, named, values, released)
@@ -247,11 +241,7 @@ def _described(
     if options.forceConflicts:
         stored = _without_ended(stored, description, previous)
     description = stored_variables.applied(description, stored, settled={*named, *sources.shell})
-    # Its value is in the request, and may be one that a rollback has taken back meanwhile.
-    for name in sorted(values.stored.keys() - description.values.stored.keys()):
-        if stored_variables.is_referred(description, name):
-            message = f"{name} is no longer stored, as it was when the deploy began: deploy again"
-            raise ApiError(Reason.CONFLICT, message)
+    _check_still_stored(description, values)
     kept = stored_variables.overruled(description, selected)
     kept.update(name for name in values.kept if name in description.values.stored)
     if orphans:
@@ -266,6 +256,14 @@ def _described(
         or descriptions.workload_of(description.spec, service) not in observed.own
     ]
     return NextDescription(description, warnings, unresolved, sorted(kept), [*values.reused])
+
+
+def _check_still_stored(description: Description, values: ApplicationValues) -> None:
+    """Refuse a request that has used a stored value which a rollback has taken back since."""
+    for name in sorted(values.stored.keys() - description.values.stored.keys()):
+        if stored_variables.is_referred(description, name):
+            message = f"{name} is no longer stored, as it was when the deploy began: deploy again"
+            raise ApiError(Reason.CONFLICT, message)
 
 
 def _without_ended(

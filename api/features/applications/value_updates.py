@@ -14,11 +14,22 @@ from typing import TYPE_CHECKING
 from holdfast.api import phrases
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.messages import copy_of
+from holdfast.api.release import BASE_VERSION
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationValues, EnvFileValues
 
 _NAMED_MAX = 5
+
+
+def check_compared(values: ApplicationValues, previous: ApplicationValues | None) -> None:
+    """Raise ApiError if a request has skipped the comparison that an earlier deploy has made."""
+    if previous is not None and previous.compared and not values.compared:
+        raise ApiError(
+            Reason.CONFLICT,
+            "this deploy has not compared its values with the stored ones: run it again, with"
+            f" holdfast {BASE_VERSION} or later",
+        )
 
 
 def updated(
