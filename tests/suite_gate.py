@@ -56,6 +56,12 @@ GATE = (
         ),
     ),
     _short(
+        "release-histories",
+        1,
+        "100 generated histories of releases",
+        commands=("python -m tests.features.applications.model --seeds {seed}00..{seed}99",),
+    ),
+    _short(
         "instructions",
         4,
         "one round of instruction counts beside the last release's",
@@ -232,6 +238,7 @@ GATE = (
 
 PROMISES = {
     "seeds": (1, 2, 3, 8),
+    "release-histories": (20, 22, 23),
     "conformance": (10,),
     "gateway": (6,),
     "deploys": (15,),
