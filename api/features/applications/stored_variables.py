@@ -134,6 +134,7 @@ def applied(
         values.shell.pop(name, None)
     for record in (*values.envFiles, *values.interpolationFiles):
         record.CopyFrom(still_stored(record, stored))
+    remove_where(values.interpolationFiles, lambda each: not (each.storedAs or each.lines))
     for described in result.spec.services:
         _fill(result, described, stored)
     for override in description.overrides.variables:

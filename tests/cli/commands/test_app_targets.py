@@ -148,10 +148,10 @@ def test_variables_stay_until_the_data_is_deleted(production, files):
     assert "set KEY" in production.run("app", "releases")
 
     write(files, production.namespace, [], ["other"])
-    production.run(*DEPLOY)
+    production.run(*DEPLOY, "--remove-orphans")
     production.run("apply", "--prune", "--all", "-f-", stdin=OTHER)
     write(files, production.namespace, [])
-    production.run(*DEPLOY)
+    production.run(*DEPLOY, "--remove-orphans")
     assert variables() == "KEY=secret\n"
 
     assert "app remove --delete-data" in production.attempt("app", "remove").err

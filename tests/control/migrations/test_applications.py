@@ -231,7 +231,8 @@ async def test_overrides_and_edits_survive_the_next_deploy() -> None:
     shop = await migrated("project")
     project = shop_files("app:3")["compose.yaml"]
     project["services"]["web"]["x-holdfast"].pop("release")
-    await shop.deploy(describe(project.pop("services"), {"PASSWORD": "hunter2"}, **project))
+    description = describe(project.pop("services"), {"PASSWORD": "hunter2"}, **project)
+    await shop.deploy(description, allowServiceRemoval=True)
     await succeed(shop)
 
     live = shop.live

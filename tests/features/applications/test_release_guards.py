@@ -171,8 +171,9 @@ async def test_replicas_need_a_mount_at_the_volume_of_their_image(shop, has_run_
         await shop.finish()
     status = shop.status(await shop.deploy({"db": store | {"scale": 2}}))
     assert status.phase == ReleasePhase.REFUSED
-    assert "/rows" in status.message and "/var/cache" not in status.message
-    await shop.deploy({"db": store | {"scale": 2, "volumes": ["data:/rows"]}}, allowDetach=True)
+    assert "/rows" in status.message and "/var/cache" in status.message
+    mounts = {"volumes": ["data:/rows"], "tmpfs": "/var/cache"}
+    await shop.deploy({"db": store | mounts | {"scale": 2}}, allowDetach=True)
     assert (await shop.finish()).phase == ReleasePhase.SUCCEEDED
 
 

@@ -397,7 +397,7 @@ async def test_the_volume_of_an_image_outlasts_set_and_a_rename():
     store = {"image": "db:1", "restart": "always", "volumes": ["data:/data:nocopy"]}
     await shop.deploy({"db": store})
     first = claims()
-    assert len([*filter(None, first)]) == 2
+    assert len([*filter(None, first)]) == 3
     await shop.set({"DEBUG": b"0"})
     assert claims() == first
     await shop.deploy({"postgres": store})

@@ -142,7 +142,7 @@ def _service(project: Project, role: str) -> dict[str, object]:
         service["build"] = "."
     else:
         service |= {"image": project.code, "pull_policy": project.source}
-    media = [f"{project.media}:{MEDIA}"] if role in project.media_roles else []
+    media = [f"{project.media}:{MEDIA}:rw"] if role in project.media_roles else []
     service["volumes"] = [f"./settings:{SETTINGS}:ro", *media]
     unknown = {"TOKEN": "${TOKEN}"} if project.has_unknown_value else {}
     service["environment"] = {"COLOR": "${COLOR}", "URL": "db://${PASSWORD}", **unknown}

@@ -226,8 +226,8 @@ async def test_maintenance_spares_challenges_and_grpc_is_streamed(world: Ingress
         (rule.compresses, rule.HasField("maintenance"), rule.streams_requests)
         for rule in world.rules("a")
     ] == [(True, True, False), (True, False, False), (True, True, True)]
-    switches |= {"ssl-passthrough": "true", "proxy-request-buffering": "off"}
-    await world.apply(ingress("a", nginx=switches))
-    (rule,) = world.rules("a")
-    assert rule.streams_requests and not rule.HasField("maintenance")
+    await world.apply(ingress("a", nginx={"proxy-request-buffering": "off"}))
+    assert [rule.streams_requests for rule in world.rules("a")] == [True]
+    await world.apply(ingress("a", nginx=switches | {"ssl-passthrough": "true"}))
+    assert [rule.status for rule in world.rules("a")] == [503]
     assert world.reasons("a") == ["InvalidAnnotation"]
