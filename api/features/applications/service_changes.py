@@ -69,9 +69,13 @@ def summarize(
     """Return the change of each service, in order of name. `previous` is what the plan follows."""
     planned = _PlannedServices(plan, previous)
     found = [planned.change_of(name) for name in sorted({*planned.old, *planned.new})]
-    cause = "it is not selected" if options.unwatched else "no --profile enables it"
-    for change in (each for each in found if each.name in options.inactiveServices):
-        change.details.append(f"is not updated from the files, because {cause}")
+    left_out = [each for each in found if each.name in options.inactiveServices]
+    if options.unwatched:  # `compose up` speaks only of the services that it was asked to start.
+        return [
+            each for each in found if each not in left_out or each.action != ServiceAction.UNCHANGED
+        ]
+    for change in left_out:
+        change.details.append("is not updated from the files, because no --profile enables it")
     return found
 
 

@@ -119,7 +119,8 @@ def test_without_a_terminal_deployed_data_needs_yes(production, command):
         assert "add --yes" in production.refused(*command.split(), stdin="y\n", code=2)
         assert names(production) == before
         production.run("compose", "down")
-    assert "holdfast volume adopt" in production.attempt(*command.split(), "--yes").err
+    # No pod has used the claim, so it has no volume that could be taken back.
+    assert "holdfast volume adopt" not in production.attempt(*command.split(), "--yes").err
     assert not names(production)
 
 

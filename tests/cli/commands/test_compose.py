@@ -26,9 +26,13 @@ configs: {motd: {content: hello}}
 """
 REFUSED_KEYS = {
     "tricky/forms": """
-services: {a: {deploy: {resources: {reservations: !reset null}}}}
+services:
+  a:
+    deploy: {resources: {reservations: !reset null}}
+    ports: !override ["80", "8000-8001:80-81", "9000-9002:90", "[::1]:6:6/udp", "2:1", "22:22"]
 networks: {n: {driver_opts: !reset null}}
-"""
+""",
+    "tricky/overrides": "services: {web: {logging: !reset null, command: serve}}",
 }
 """The files that remove what a project has only for the loader's sake."""
 KINDS = "deployments,services,configmaps,secrets,networkpolicies,pvc"
@@ -43,7 +47,8 @@ def _names(cluster: HollowCluster) -> set[str]:
 @pytest.mark.parametrize("name", corpus.PROJECTS)
 def test_the_converted_objects_are_accepted(local_cluster: HollowCluster, name: str) -> None:
     directory = f"--project-directory={corpus.ROOT / name}"
-    files = ("-f", str(corpus.ROOT / name / "compose.yaml"), "-f", "-") * (name in REFUSED_KEYS)
+    own = sorted((corpus.ROOT / name).glob("compose*.yaml"), reverse=True)
+    files = (*(f"--file={path}" for path in own), "-f", "-") * (name in REFUSED_KEYS)
     convert = ("compose", directory, *files, "convert", "-n", local_cluster.namespace)
     text = local_cluster.run(*convert, stdin=REFUSED_KEYS.get(name, ""))
     lines = local_cluster.run("apply", "--dry-run=server", "-f", "-", stdin=text).splitlines()
