@@ -162,7 +162,9 @@ def test_run_starts_only_the_dependencies(shop: Shop) -> None:
     assert not shop.cluster.items("pods", "-l", "compose.holdfast.dev/service=db-run")
 
     shop.out("run -d --rm tool")
-    assert "tool" in shop.out("create db").partition("Unchanged:")[2]
+    generation = shop.cluster.get("deployment/tool")["metadata"]["generation"]
+    assert "tool" not in shop.out("create db")
+    assert shop.cluster.get("deployment/tool")["metadata"]["generation"] == generation
     shop.out("down")
     assert not shop.cluster.items("deployments")
 
