@@ -14,7 +14,6 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-import contextlib
 import re
 from collections.abc import Collection, Iterator, Mapping
 from typing import TYPE_CHECKING
@@ -27,6 +26,7 @@ from holdfast.api.features.applications.descriptions import SITE, Description
 from holdfast.api.features.applications.records import ObjectChange
 from holdfast.api.features.applications.templates import to_bytes, to_text
 from holdfast.api.features.applications.value_updates import still_stored
+from holdfast.api.features.applications.variable_uses import VariableUses, used_names
 from holdfast.api.messages import remove_where
 
 if TYPE_CHECKING:
@@ -76,7 +76,7 @@ def by_service(request: ApplicationReleaseSpec, description: Description) -> lis
     found = [each for each in request.overrides.variables if each.service]
     if named := named_in(request).difference(request.storedVariables):
         found += (each for each in description.overrides.variables if each.name in named)
-        uses = _Uses(description)
+        uses = VariableUses(description)
         found += (
             VariableOverride(service=service, name=name)
             for service in uses.values
@@ -144,35 +144,13 @@ def applied(
             overrides.clear_variable(result, service, name)
             if name in stored:
                 overrides.set_variable(result, service, name, stored[name])
-    uses = _Uses(result)
+    uses = VariableUses(result)
     for name in sorted(stored.keys() - values.shell.keys()):
         for service in uses.recipients(name, is_new=name in new, is_named=name in named):
             if uses.fills_itself(service, name):
                 overrides.clear_variable(result, service, name)
             else:
                 overrides.set_variable(result, service, name, stored[name])
-    return result
-
-
-def with_files_of(target: Description, current: Description) -> Description:
-    """Return a copy of an undo's target that remembers the env files as the cluster has them now.
-
-    Its services keep the variables that those files no longer have, which their code may need.
-    """
-    result, newer = overrides.editable(target), current.values
-    files = {each.path: each for each in (*target.values.envFiles, *newer.envFiles)}
-    result.values.ClearField("envFiles")
-    result.values.envFiles.extend(files.values())
-    result.values.ClearField("interpolationFiles")
-    result.values.interpolationFiles.extend(newer.interpolationFiles)
-    result.values.ClearField("compared")
-    if newer.compared:
-        result.values.compared = True
-    for own in result.values.services:
-        gone = {name for name, key in own.storedAs.items() if key not in newer.stored}
-        own.inherited[:] = sorted({*own.inherited, *gone})
-        for name in gone:
-            del own.storedAs[name]
     return result
 
 
@@ -200,7 +178,11 @@ def removed(description: Description, name: str, observed: ObservedApplication) 
 
     A reference with a default gets that. A variable of the application's own code goes.
     """
-    uses, result, spec = _Uses(description), overrides.editable(description), description.spec
+    uses, result, spec = (
+        VariableUses(description),
+        overrides.editable(description),
+        description.spec,
+    )
     code = [each for each in spec.services if each.name in uses.code]
     has_it = any(
         name in uses.variables[each.name] or name in overrides.live_variables(spec, each, observed)
@@ -251,7 +233,7 @@ def _has_default(description: Description, service: str, name: str) -> bool:
 
 def check_used(description: Description, named: Collection[str]) -> None:
     """Ask for a service if it is unclear which ones are to get a variable that none refers to."""
-    uses = _Uses(description)
+    uses = VariableUses(description)
     if not all(map(uses.is_used, named)):
         overrides.code_services(description.spec)
 
@@ -265,26 +247,6 @@ def overruled(description: Description, services: Collection[str]) -> set[str]:
         if service in services and described[service].get(name, value) != value:
             found.add(name)
     return found
-
-
-def is_referred(description: Description, name: str) -> bool:
-    """Return whether a template of a description refers to a name."""
-    services = (service.name for service in description.spec.services)
-    used = (descriptions.names_used_by(description, service) for service in services)
-    return name in description.values.fixed or any(name in each for each in used)
-
-
-def used_names(description: Description) -> set[str]:
-    """Return the names that fill a reference, or hold a value of an env file."""
-    used = (descriptions.names_used_by(description, s.name) for s in description.spec.services)
-    return {*description.values.fixed, *_filed_names(description)}.union(*used)
-
-
-def _filed_names(description: Description) -> set[str]:
-    values = description.values
-    records = (*values.envFiles, *values.interpolationFiles)
-    mappings = (*(each.storedAs for each in records), *(own.storedAs for own in values.services))
-    return {key for each in mappings for key in each.values()}
 
 
 def database_passwords(description: Description) -> set[str]:
@@ -314,7 +276,7 @@ def unused_warnings(description: Description, released: Stored) -> list[str]:
     """Name the changed variables that no service has."""
     if not (changed := _changed(released, description)):
         return []
-    uses = _Uses(description)
+    uses = VariableUses(description)
     return [
         f"no service uses the stored variable {name}: refer to it as ${{{name}}}"
         for name in changed
@@ -334,7 +296,7 @@ def warnings_about(
     earlier, values = previous.values, description.values
     if not (changed := _changed(earlier.stored, description)):
         return
-    uses = _Uses(description)
+    uses = VariableUses(description)
     for name in changed:
         if name in values.fixed and not is_deploy:
             yield (
@@ -346,64 +308,6 @@ def warnings_about(
             for service, variables in uses.variables.items():
                 for key in sorted(key for key in variables if old in variables[key]):
                     yield f"{key} of {service} still has the earlier value of {name}"
-
-
-class _Uses:
-    """How the services of a description use each name."""
-
-    def __init__(self, description: Description) -> None:
-        spec = description.spec
-        self._fixed = {*description.values.fixed}
-        services = [
-            each.name for each in spec.services if spec.layout != SITE or each.name == spec.name
-        ]
-        self.values = {each: descriptions.values_of(description, each) for each in services}
-        self._templates = {
-            each: descriptions.variable_templates(description, each) for each in services
-        }
-        self._described = overrides.described_variables(description)
-        self._referred = _filed_names(description).union(
-            *(descriptions.names_used_by(description, each) for each in services)
-        )
-        records = description.values.envFiles
-        self._private = {key for each in records for n, key in each.storedAs.items() if n != key}
-        """The stored variables that belong to one env file."""
-        self._overridden = {(each.service, each.name) for each in description.overrides.variables}
-        self._inherited = {each: {*own.inherited} for each, own in self.values.items()}
-        self.variables = {
-            each: self._described[each] | dict(self.values[each].overrides) for each in services
-        }
-        self.code: set[str] = set()
-        """The services with the application's own code, if it is clear which those are."""
-        with contextlib.suppress(ApiError):
-            self.code = {each.name for each in overrides.code_services(spec)} & {*services}
-
-    def is_used(self, name: str) -> bool:
-        """Return whether a name fills a reference, or is a variable of a service."""
-        is_variable = any(name in each for each in self.variables.values())
-        return is_variable or name in self._referred or name in self._fixed
-
-    def fills_itself(self, service: str, name: str) -> bool:
-        """Return whether a service's variable refers to the value of its own name."""
-        is_followed = self.values[service].storedAs.get(name) == name
-        return is_followed or name in templates.names_in(self._templates[service].get(name) or "")
-
-    def recipients(self, name: str, *, is_new: bool, is_named: bool) -> set[str]:
-        """Return the services that get a stored variable into their environment now."""
-        heirs = {each for each, inherited in self._inherited.items() if name in inherited}
-        # Env files that give it different values mean different things by it.
-        if len({self._described[each].get(name) for each in heirs} - {None}) > 1:
-            heirs &= self.code
-        heirs |= {
-            each
-            for each, own in self.values.items()
-            if own.takesStored and name not in self._templates[each] and name not in self._private
-        }
-        if not is_new:
-            return {each for each in heirs if (each, name) not in self._overridden}
-        only_fills = name in self._referred or (name in self._fixed and not is_named)
-        filled = {each for each in self.values if self.fills_itself(each, name)}
-        return heirs | filled | (set() if only_fills else self.code)
 
 
 def _fill(description: Description, described: ApplicationService, stored: Stored) -> None:

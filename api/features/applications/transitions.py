@@ -30,6 +30,7 @@ from holdfast.api.features.applications import (
     stored_variables,
     templates,
     value_updates,
+    variable_uses,
 )
 from holdfast.api.features.applications.descriptions import Description, VolumeOrigin
 from holdfast.api.features.applications.records import ReleaseBasis
@@ -261,7 +262,7 @@ def _described(
 def _check_still_stored(description: Description, values: ApplicationValues) -> None:
     """Refuse a request that has used a stored value which a rollback has taken back since."""
     for name in sorted(values.stored.keys() - description.values.stored.keys()):
-        if stored_variables.is_referred(description, name):
+        if variable_uses.is_referred(description, name):
             message = f"{name} is no longer stored, as it was when the deploy began: deploy again"
             raise ApiError(Reason.CONFLICT, message)
 
@@ -278,7 +279,7 @@ def _without_ended(
         name
         for _, name in before - after
         if stored.get(name) == previous.values.stored.get(name)
-        if name not in stored_variables.used_names(description)
+        if name not in variable_uses.used_names(description)
     }
     return {name: value for name, value in stored.items() if name not in ended}
 

@@ -23,6 +23,7 @@ from holdfast.api.features.applications import (
 )
 from holdfast.api.features.applications.descriptions import SITE, Description
 from holdfast.api.features.applications.stored_variables import is_secret
+from holdfast.api.features.applications.variable_uses import is_referred
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import (
@@ -147,18 +148,40 @@ def _complete_sources(target: Description, current: Description) -> None:
     values.envFiles.extend(each for each in newer.envFiles if each.path not in paths)
 
 
+def _with_files_of(target: Description, current: Description) -> Description:
+    """Return a copy of an undo's target that remembers the env files as the cluster has them now.
+
+    Its services keep the variables that those files no longer have, which their code may need.
+    """
+    result, newer = overrides.editable(target), current.values
+    files = {each.path: each for each in (*target.values.envFiles, *newer.envFiles)}
+    result.values.ClearField("envFiles")
+    result.values.envFiles.extend(files.values())
+    result.values.ClearField("interpolationFiles")
+    result.values.interpolationFiles.extend(newer.interpolationFiles)
+    result.values.ClearField("compared")
+    if newer.compared:
+        result.values.compared = True
+    for own in result.values.services:
+        gone = {name for name, key in own.storedAs.items() if key not in newer.stored}
+        own.inherited[:] = sorted({*own.inherited, *gone})
+        for name in gone:
+            del own.storedAs[name]
+    return result
+
+
 def _with_present_variables(
     target: Description, current: Description, successors: Mapping[str, str]
 ) -> Description:
     """Return an undo's target with the present stored variables and overrides of variables."""
     result = stored_variables.without_ended_shell(target, current)
-    result = stored_variables.with_files_of(result, current)
+    result = _with_files_of(result, current)
     for override in target.overrides.variables:
         if override.service in successors:
             overrides.clear_variable(result, override.service, override.name)
     result = stored_variables.applied(result, dict(current.values.stored))
     for name, earlier in target.values.stored.items():
-        if name not in current.values.stored and stored_variables.is_referred(result, name):
+        if name not in current.values.stored and is_referred(result, name):
             result.values.references[name] = earlier.replace(b"$", b"$$")
     former = {other: name for name, other in successors.items()}
     # A service that was renamed has left its overrides of that time under its earlier name.
