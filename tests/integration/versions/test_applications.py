@@ -144,7 +144,7 @@ def test_a_project_of_the_last_release_is_deployed_unchanged_and_undone(
     with pytest.raises(AssertionError, match="has not compared its values"):
         project.deploy(old)
     # That deploy has changed where the values are stored, so it is a release too.
-    lab.holdfast("app", "undo")
+    assert "To take back release 2, give the number 1" in lab.refused("app", "undo")
     assert project.pods() == pods
     assert project.variables() == VARIABLES
     project.assert_undo_replaces_only_web()
