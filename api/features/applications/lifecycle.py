@@ -76,6 +76,8 @@ class LifecycleOptions(NamedTuple):
     killed."""
     with_dependents: bool = True
     """Whether a restart includes the services whose `depends_on` asks for that."""
+    discards_files: bool = False
+    """Whether the pods that a restart replaces start from their image again."""
 
     def kinds(self, *usual: str) -> tuple[str, ...]:
         """Return the kinds of workloads to which an operation applies."""
@@ -215,7 +217,8 @@ async def restart(
 
 def _replacement_patch(deployed: _Deployed, service: DeployedService, now: datetime) -> Tree:
     """Return the patch that replaces the pods. Those that stop first hand their files on."""
-    mark = RESTARTED_AT if deployed.application.is_site else kept_pods.RESTARTED_AT
+    discards_files = deployed.application.is_site or deployed.options.discards_files
+    mark = RESTARTED_AT if discards_files else kept_pods.RESTARTED_AT
     patch = history.restart_patch(service.workload.message, now, mark)
     if sole_writers.must_not_overlap(deployed.spec, service.key, deployed.trees):
         patch["spec"]["strategy"] = {"type": "Recreate", "rollingUpdate": None}

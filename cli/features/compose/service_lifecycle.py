@@ -161,7 +161,9 @@ async def start_dependencies(
         await observer.until_ready(observer.needed)
 
 
-async def restart(selection: ServiceSelection, grace_s: int | None, *, no_deps: bool) -> None:
+async def restart(
+    selection: ServiceSelection, grace_s: int | None, *, no_deps: bool, discards_files: bool = False
+) -> None:
     """Restart the chosen services, also those that do not run. Raises ApiError."""
     present = {each.key for each in selection.deployed}
     for service in (each for each in selection.chosen if not each.is_idle):
@@ -169,7 +171,12 @@ async def restart(selection: ServiceSelection, grace_s: int | None, *, no_deps: 
             if key not in present:  # The new pods would wait for it in vain.
                 message = f"{service.name} needs {key[1]}, which has been removed: use `compose up`"
                 raise ApiError(Reason.BAD_REQUEST, message)
-    options = LifecycleOptions(like_docker=True, grace_s=grace_s, with_dependents=not no_deps)
+    options = LifecycleOptions(
+        like_docker=True,
+        grace_s=grace_s,
+        with_dependents=not no_deps,
+        discards_files=discards_files,
+    )
     async with observing(selection, WAIT_S + (grace_s or 0)) as observer:
         observer.needed = needed_by(selection, selection.chosen if no_deps else selection.deployed)
         await lifecycle.restart(selection.cluster, _names(selection.chosen), observer, options)

@@ -242,9 +242,9 @@ class ProjectWatcher:
         click.echo(f"service(s) {_listed([name])} restarted")
 
     async def _replace_pods(self, name: str) -> None:
-        """Give a service that has exited new pods, which then get the files."""
+        """Give a service that has exited new pods, without the file that may have crashed it."""
         if (selection := await service_selection.select(await self._current(), [name])).chosen:
-            await service_lifecycle.restart(selection, None, no_deps=True)
+            await service_lifecycle.restart(selection, None, no_deps=True, discards_files=True)
 
     async def _execute(self, container: ProjectContainer, hook: WatchHook) -> None:
         wanted = ExecOverrides(user=hook.user, env=hook.environment, working_dir=hook.working_dir)

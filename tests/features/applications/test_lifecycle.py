@@ -7,6 +7,7 @@ import pytest
 from holdfast.api.errors import ApiError
 from holdfast.api.features.applications import lifecycle, stand_ins, status
 from holdfast.api.features.applications import services as deployed
+from holdfast.api.features.applications.lifecycle import LifecycleOptions
 from holdfast.api.objects import readiness
 from holdfast.api.objects.kept_pods import FILES_FROM
 from tests.features.applications.world_client import application_of
@@ -207,3 +208,12 @@ async def test_a_stand_in_leaves_although_its_host_name_is_the_first() -> None:
         assert len(shop.pods("worker")) == 2
     await shop.world.settle()
     assert [pod.metadata.uid for pod in shop.pods("worker")] == [original.metadata.uid]
+
+
+async def test_a_restart_that_discards_files_hands_none_on() -> None:
+    shop, application = await _deployed()
+    (old,) = shop.pods("db")
+    await lifecycle.restart(application, ["db"], options=LifecycleOptions(discards_files=True))
+    await shop.world.settle()
+    (new,) = filter(readiness.pod_active, shop.pods("db"))
+    assert new.metadata.uid != old.metadata.uid and FILES_FROM not in new.metadata.annotations

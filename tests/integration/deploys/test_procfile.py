@@ -38,7 +38,7 @@ def test_a_procfile_and_one_off_commands(folder, tmp_path):
         first = deploy(1, "COLOR='red'", "--host=shop.test", "--issuer=none", "--volume=/media")
         assert first.stdout.endswith("http://shop.test/\n"), first.stderr
         assert "migrated for red" in first.stderr
-        scale = "scale deployment/web-worker --replicas=1 -n shop"
+        scale = "app scale worker=1 -a web -n shop"
         assert f"holdfast {scale}" in first.stderr and ada(*scale.split()).returncode == 0
 
         failed = deploy(2, "COLOR=blue\nCRASH=1", "--replace-variables")

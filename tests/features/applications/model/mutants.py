@@ -79,7 +79,11 @@ MUTANTS = (
     ReleaseMutant(
         "a tag that has moved is not pulled",
         _UNTRUE,
-        Edit(f"{_API}/transitions.py", 'service.imagePullPolicy != "Always"', "True"),
+        Edit(
+            f"{_API}/transitions.py",
+            'service.imagePullPolicy != "Always" and not _may_be_pushed_again(service)',
+            "True",
+        ),
     ),
     ReleaseMutant(
         "a clone without .env blanks a variable",
