@@ -90,6 +90,7 @@ def validate_selector(selector: meta.LabelSelector, path: str, errors: FieldErro
 
 DELETION_COST = "controller.kubernetes.io/pod-deletion-cost"
 """On a pod: among equally ready replicas, a smaller scale deletes the lowest first."""
+ARCHITECTURE_LABEL = "kubernetes.io/arch"
 RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"
 """The annotation of a pod template by which `rollout restart` replaces the pods."""
 LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"

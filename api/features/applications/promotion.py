@@ -8,7 +8,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Container, Iterator, Mapping, Sequence
+from collections.abc import Collection, Container, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import phrases
@@ -21,19 +21,17 @@ from holdfast.api.features.applications import (
     transitions,
 )
 from holdfast.api.features.applications.descriptions import Description
+from holdfast.api.features.applications.promoted_files import deployed_files
 from holdfast.api.names import STORED_IMAGES, image_name, image_repository
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import (
         ApplicationRelease,
         ApplicationService,
-        ServiceMount,
     )
     from holdfast.api.features.applications.build_arguments import BuildArguments
 
 _NAMED_MAX = 5
-_DESTINATION = "destination:"
-"""Marks the services that `with_own_files` adds. No real one has a colon in its name."""
 
 
 class PromotionChoices(NamedTuple):
@@ -55,46 +53,6 @@ class PromotionSides(NamedTuple):
     running: Description | None
     """What is in effect in the destination."""
     name: str
-
-
-def deployed_files(
-    source: Description, service: str, path: str, folder: str
-) -> tuple[ServiceMount, dict[str, bytes]] | None:
-    """Return the mount that has a folder of the project at a path, and the contents of its files.
-
-    The service's own comes first. Files that look like secrets are values, and are not returned.
-    """
-    for each in sorted(source.spec.services, key=lambda each: each.name != service):
-        for mount in each.mounts:
-            is_offered = mount.plain or mount.source.HasField("image")
-            is_offered |= each.name.startswith(_DESTINATION)
-            if is_offered and (mount.path, mount.folder) == (path, folder):
-                contents = descriptions.values_of(source, each.name).files
-                return mount, {file.key: contents.get(file.key, b"") for file in mount.files}
-    return None
-
-
-def with_own_files(
-    source: Description, running: Description | None, stays: Callable[[ServiceMount], bool]
-) -> Description:
-    """Return `source`, in which `deployed_files` also finds folders of the destination.
-
-    Those are the folders that `source` does not offer, and for which `stays` holds.
-    """
-    if running is None:
-        return source
-    result = overrides.editable(source)
-    for service in running.spec.services:
-        name = _DESTINATION + service.name
-        result.spec.services.add(name=name).mounts.extend(
-            mount
-            for mount in service.mounts
-            if mount.folder and not deployed_files(source, service.name, mount.path, mount.folder)
-            if stays(mount)
-        )
-        files = descriptions.values_of(running, service.name).files
-        result.values.services.add(name=name).files.update(files)
-    return result
 
 
 def own_variables(stored: Mapping[str, bytes], source: Description) -> set[str]:

@@ -28,7 +28,7 @@ from holdfast.api.applications.v1.applications_pb2 import (
 )
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.escapes import printable
-from holdfast.api.features.applications import descriptions, names, promotion
+from holdfast.api.features.applications import descriptions, names, promoted_files
 from holdfast.api.features.applications.descriptions import VolumeOrigin
 from holdfast.api.features.applications.names import SEEDED_PATH
 from holdfast.api.features.compose import folders, private_keys
@@ -243,7 +243,7 @@ class BindMounts:
     def _promoted_files(self, bind: BindMount) -> tuple[ServiceMount, dict[str, bytes]] | None:
         if (source := self._options.promoted) is None:
             return None
-        return promotion.deployed_files(source, bind.service, bind.target, str(bind.folder))
+        return promoted_files.deployed_files(source, bind.service, bind.target, str(bind.folder))
 
     def _promoted_volume(self, root: PurePosixPath) -> ApplicationVolume | None:
         volumes = self._options.promoted.spec.volumes if self._options.promoted else ()

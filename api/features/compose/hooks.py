@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from holdfast.api import names
-from holdfast.api.features.applications.compiler.containers import has_named_user
+from holdfast.api.features.applications.users import has_named_user
 from holdfast.api.features.compose.projects import program_of
 
 if TYPE_CHECKING:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import Callable, Iterable
 
-from holdfast.api.features.applications.compiler.ingresses import parse_port, usual_port
+from holdfast.api.features.applications.http_ports import parse_port, usual_port
 from holdfast.api.features.compose import extension, short_forms
 from holdfast.api.features.compose.reading import ProjectReading, ServiceReading, Tree
 from holdfast.api.names import ip, search_domain, subdomain

@@ -18,13 +18,14 @@ from holdfast.api import names, quantity, times
 from holdfast.api.applications.v1.applications_pb2 import HealthSettings, ServiceValues
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.features.applications import health_checks, templates
-from holdfast.api.features.applications.compiler.containers import ARCHITECTURE_LABEL, ID
 from holdfast.api.features.applications.names import digest
 from holdfast.api.features.applications.templates import to_bytes
+from holdfast.api.features.applications.users import ID
 from holdfast.api.features.compose import extension, hooks
 from holdfast.api.features.compose.projects import ComposeProject, program_of
 from holdfast.api.features.compose.reading import ServiceReading, Tree
 from holdfast.api.features.compose.variables import InterpolatedText
+from holdfast.api.objects.labels import ARCHITECTURE_LABEL
 from holdfast.api.objects.pods import probes
 
 _COUNT_MAX = 2**31 - 1

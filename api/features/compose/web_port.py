@@ -17,12 +17,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import phrases
 from holdfast.api.features.applications import published_ports
-from holdfast.api.features.applications.compiler.ingresses import (
-    USUAL_PORTS,
-    parse_port,
-    usual_port,
-)
 from holdfast.api.features.applications.descriptions import ISSUER
+from holdfast.api.features.applications.http_ports import USUAL_PORTS, parse_port, usual_port
 from holdfast.api.features.compose import extension
 from holdfast.api.features.compose.schema import EXTENSION
 from holdfast.api.objects import port_grants

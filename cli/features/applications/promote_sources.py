@@ -21,6 +21,7 @@ from holdfast.api.features.applications import client as applications
 from holdfast.api.features.applications import (
     descriptions,
     operations,
+    promoted_files,
     promotion,
     records,
     variables,
@@ -261,7 +262,7 @@ async def _open_project(
         report_push=None if is_dry_run else _report_push,
         private_files=[*files.env_files(), *chosen.cluster.files],
         files=mounted,
-        promoted=promotion.with_own_files(promoted.description, running, mounted.stays),
+        promoted=promoted_files.with_own_files(promoted.description, running, mounted.stays),
         promoted_builds=built,
     )
     services = {name: project.services[name] for name in selected}

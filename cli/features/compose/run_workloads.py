@@ -15,7 +15,7 @@ import click
 from holdfast.api import phrases
 from holdfast.api.applications.v1.applications_pb2 import ReleaseOptions
 from holdfast.api.features.applications import descriptions, names, objects, records
-from holdfast.api.features.applications.compiler.containers import has_named_user
+from holdfast.api.features.applications.users import has_named_user
 from holdfast.cli import session
 from holdfast.cli.features.applications import one_off_pods, preparation, targets
 from holdfast.cli.features.compose import (

@@ -25,9 +25,9 @@ from holdfast.api.applications.v1.applications_pb2 import (
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.applications import descriptions, objects
-from holdfast.api.features.applications.compiler.containers import has_named_user
-from holdfast.api.features.applications.compiler.ingresses import usual_port
+from holdfast.api.features.applications.http_ports import usual_port
 from holdfast.api.features.applications.names import TOOLS_IMAGE, ObjectName
+from holdfast.api.features.applications.users import has_named_user
 from holdfast.api.features.images import images
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import affinity, readiness, taints

@@ -25,7 +25,6 @@ from holdfast.api.features.applications import (
     templates,
     validation,
 )
-from holdfast.api.features.applications.compiler.containers import ARCHITECTURE_LABEL
 from holdfast.api.features.applications.compiler.workloads import RELOAD_ANNOTATION
 from holdfast.api.features.applications.descriptions import (
     DependencyCondition,
@@ -39,6 +38,7 @@ from holdfast.api.objects import completion
 from holdfast.api.objects.application_labels import holds_variables
 from holdfast.api.objects.dependencies import DEPENDS_ON
 from holdfast.api.objects.first_request import FIRST_REQUEST
+from holdfast.api.objects.labels import ARCHITECTURE_LABEL
 from holdfast.control.migrations.applications import manifests, mounts, networks, services
 
 if TYPE_CHECKING:

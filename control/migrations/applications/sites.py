@@ -19,7 +19,6 @@ from typing import TYPE_CHECKING
 from holdfast.api.applications.v1 import applications_pb2 as api
 from holdfast.api.apps.v1.apps_pb2 import Deployment
 from holdfast.api.features.applications import descriptions, names, objects, templates, validation
-from holdfast.api.features.applications.compiler.containers import ARCHITECTURE_LABEL
 from holdfast.api.features.applications.descriptions import WEB, Description
 from holdfast.api.features.applications.records import ReleaseRecord
 from holdfast.api.features.compose.description import SITE_GRACE_S
@@ -27,6 +26,7 @@ from holdfast.api.features.compose.processes import TemplateWriter
 from holdfast.api.features.compose.procfiles import RELEASE
 from holdfast.api.names import STORED_IMAGES
 from holdfast.api.objects.first_request import FIRST_REQUEST
+from holdfast.api.objects.labels import ARCHITECTURE_LABEL
 from holdfast.control.migrations.applications import manifests, services
 from holdfast.control.migrations.applications.stored_plans import DAMAGE
 

@@ -7,7 +7,13 @@ import pytest
 
 from holdfast.api.applications.v1.applications_pb2 import ResolvedImage
 from holdfast.api.errors import ApiError
-from holdfast.api.features.applications import build_arguments, descriptions, promotion, transitions
+from holdfast.api.features.applications import (
+    build_arguments,
+    descriptions,
+    promoted_files,
+    promotion,
+    transitions,
+)
 from holdfast.api.features.applications.records import ReleasePhase
 from holdfast.api.features.compose.description import (
     BuiltImage,
@@ -218,7 +224,7 @@ def test_a_file_that_git_does_not_track_comes_from_the_destination(tmp_path):
     def promote(running):
         project = corpus.load(tmp_path)
         files = PromotedFiles(project, running, "production", warnings.append)
-        offered = promotion.with_own_files(describe(WEB), running, files.stays)
+        offered = promoted_files.with_own_files(describe(WEB), running, files.stays)
         result = describe_project(project, files, DescribeOptions(pack=pack, promoted=offered))[0]
         return {
             k.rpartition("/")[2]: v for k, v in descriptions.values_of(result, "web").files.items()

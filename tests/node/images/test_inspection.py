@@ -7,7 +7,7 @@ import pytest
 
 from holdfast.api.accounts import UserDatabase
 from holdfast.api.errors import ApiError
-from holdfast.api.features.applications.compiler.ingresses import usual_port
+from holdfast.api.features.applications.http_ports import usual_port
 from holdfast.node.features.images import inspection
 from holdfast.node.volumes import account_files
 

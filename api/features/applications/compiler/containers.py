@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import itertools
 import posixpath
-import re
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
 
@@ -22,13 +21,11 @@ from holdfast.api.features.applications import descriptions, health_checks, name
 from holdfast.api.features.applications.compiler import shell_lines
 from holdfast.api.features.applications.compiler.context import PodDraft, escape
 from holdfast.api.features.applications.compiler.volumes import BUSYBOX
+from holdfast.api.features.applications.users import has_named_user
 from holdfast.api.objects.application_helpers import PRE_START
+from holdfast.api.objects.labels import ARCHITECTURE_LABEL
 
-ARCHITECTURE_LABEL = "kubernetes.io/arch"
 GRACE_S = 10
-ID = "(?:1?[0-9]|20)?[0-9]{1,8}"
-"""The pattern of a user's or a group's number."""
-_NUMERIC_USER = re.compile(rf"({ID}|root)?(?::({ID}|root)?)?")
 _LOW_PORTS = "net.ipv4.ip_unprivileged_port_start"
 
 
@@ -79,11 +76,6 @@ class SecretWords:
         if part.is_variable:
             return f"$({part.text})"
         return f"$({self.hide(_bytes(part.text))})" if is_hidden else part.text.replace("$", "$$")
-
-
-def has_named_user(user: str) -> bool:
-    """Return whether a service's `user` must be looked up in its image."""
-    return not _NUMERIC_USER.fullmatch(user)
 
 
 def compile_container(pod: PodDraft) -> None:

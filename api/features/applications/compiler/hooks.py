@@ -9,7 +9,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from holdfast.api.features.applications.compiler.containers import has_named_user, set_numeric_user
+from holdfast.api.features.applications.compiler.containers import set_numeric_user
+from holdfast.api.features.applications.users import has_named_user
 from holdfast.api.messages import copy_of, remove_where
 from holdfast.api.objects.replica_settings import RUN_ONCE
 

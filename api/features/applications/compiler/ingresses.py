@@ -8,7 +8,6 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
@@ -17,6 +16,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.features.applications import descriptions, names
 from holdfast.api.features.applications.compiler import networks
 from holdfast.api.features.applications.descriptions import NO_ISSUER
+from holdfast.api.features.applications.http_ports import parse_port, usual_port
 from holdfast.api.features.gateway import exposure, gateway, policies
 from holdfast.api.features.gateway.ingress.annotations import NGINX_PREFIX
 from holdfast.api.messages import copy_of
@@ -30,18 +30,6 @@ if TYPE_CHECKING:
 DEFAULT_PORT = 8080
 """The port of a service for which nothing names one. The program finds it in PORT."""
 REDIRECT_ANNOTATION = NGINX_PREFIX + "permanent-redirect"
-USUAL_PORTS = (exposure.HTTP_PORT, 8080, 8000, 3000, 5000)
-
-
-def parse_port(text: str | None) -> int | None:
-    """Return the port that a variable names, or None."""
-    is_port = text and re.fullmatch("[0-9]{1,5}", text) and 0 < int(text) < 65536
-    return int(text) if text and is_port else None
-
-
-def usual_port(ports: Sequence[int]) -> int | None:
-    """Return the only port, or else the most usual one for HTTP."""
-    return ports[0] if len(ports) == 1 else next((n for n in USUAL_PORTS if n in ports), None)
 
 
 def compile_hosts(pod: PodDraft) -> None:
